@@ -1,22 +1,24 @@
-//! Proof: a cluster of real processes under real faults ([`conduct`]: [`schedule`], [`faults`], [`workloads`], [`verdicts`],
-//! [`report`]), held to what must always hold ([`invariants`]), and end-to-end steps driven by stock kubectl and our own CLI,
-//! with what they measure. The store under simulated faults is a crate beside.
+//! Chaos and end-to-end tests on a cluster of real processes.
 //!
-//! What lives here: the harness around `raftsman up` and kubectl, one file a step, a fault, a workload or a verdict, checkers
-//! and measured figures. What must not: any back door into a real cluster. Whatever is done, a person at a terminal could have
-//! done; schedules, verdicts and reports are pure.
+//! A chaos run ([`runner`]) injects [`faults`] on a [`schedule`] while [`workloads`] run, checks the recording
+//! ([`checks`], [`invariants`]) and writes a [`report`]. The end-to-end steps use stock kubectl and the raftsman CLI,
+//! and take measurements. The store's deterministic simulation is a separate crate.
+//!
+//! This crate holds the harness around `raftsman up` and kubectl, with one file per step, fault, workload or check. It
+//! must not use any back door into the cluster: every action is one that a person at a terminal could take. Schedules,
+//! checks and reports are pure.
 
+mod api_read;
+pub mod checks;
 pub mod cluster;
-pub mod conduct;
-mod driver;
+mod csi_driver;
 pub mod faults;
-pub mod figures;
 pub mod lab;
-mod look;
+pub mod measurements;
+mod recovery;
+pub mod runner;
 pub mod schedule;
-mod service;
 pub mod steps;
-pub mod verdicts;
 pub mod workloads;
 pub mod writer;
 

@@ -1,9 +1,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+use crate::checks::check_all;
 use crate::record::*;
 use crate::report::*;
-use crate::schedule::{Schedule, Spec, Step, Who};
-use crate::verdicts::judge;
+use crate::schedule::{FaultSpec, HostSelector, Schedule, Step};
 use std::time::Duration;
 
 fn s(seconds: f64) -> Duration {
@@ -12,26 +12,37 @@ fn s(seconds: f64) -> Duration {
 
 fn write(at: f64, took: f64, error: Option<&str>) -> Request {
     let error = error.map(str::to_owned);
-    Request { stream: Stream::Write, through: "m1".to_owned(), keeps: None, at: s(at), took: s(took), error }
+    Request {
+        stream: Stream::Write,
+        through: "m1".to_owned(),
+        keep_alive_client: None,
+        at: s(at),
+        duration: s(took),
+        error,
+    }
 }
 
-fn record() -> Record {
-    let touch = Touch { hosts: ["m1".to_owned()].into(), api: true, ..Touch::default() };
-    let kill = Span {
+fn record() -> RunRecord {
+    let impact = FaultImpact { hosts: ["m1".to_owned()].into(), api: true, ..FaultImpact::default() };
+    let kill = FaultSpan {
         kind: "kill".to_owned(),
-        what: "SIGKILL to the master on m1 <&>".to_owned(),
-        leader: true,
+        description: "SIGKILL to the master on m1 <&>".to_owned(),
+        hit_leader: true,
         silences: true,
-        begun: s(5.0),
-        from: s(5.0),
-        until: Some(s(9.0)),
-        touch,
-        ..Span::default()
+        started: s(5.0),
+        injected: s(5.0),
+        healed: Some(s(9.0)),
+        impact,
+        ..FaultSpan::default()
     };
-    let lead =
-        |at, leader: &str, term| Lead { at: s(at), says: "m2".to_owned(), leader: Some(leader.to_owned()), term };
-    Record {
-        spans: vec![kill],
+    let lead = |at, leader: &str, term| LeaderSample {
+        at: s(at),
+        reporter: "m2".to_owned(),
+        leader: Some(leader.to_owned()),
+        term,
+    };
+    RunRecord {
+        faults: vec![kill],
         requests: vec![
             write(1.0, 0.01, None),
             write(5.1, 0.3, Some("refused")),
@@ -39,33 +50,33 @@ fn record() -> Record {
             write(5.5, 0.2, None),
             write(20.0, 0.1, Some("why")),
         ],
-        leads: vec![lead(0.0, "m1", 1), lead(5.3, "m2", 2), lead(5.4, "m1", 1)],
+        leader_samples: vec![lead(0.0, "m1", 1), lead(5.3, "m2", 2), lead(5.4, "m1", 1)],
         masters: 3,
         healed: Some(s(19.0)),
-        ..Record::default()
+        ..RunRecord::default()
     }
 }
 
 fn schedule() -> Schedule {
-    let steps = vec![Step { at_ms: 5000, for_ms: 4000, fault: Spec::Kill { who: Who::of("leader") } }];
+    let steps = vec![Step { at_ms: 5000, for_ms: 4000, fault: FaultSpec::Kill { who: HostSelector::new("leader") } }];
     Schedule { scenario: "leader-kills".to_owned(), seed: Some(3), seconds: 20, steps }
 }
 
 #[test]
-fn a_run_is_told_second_by_second() {
+fn report_aggregates_per_second() {
     let (record, schedule) = (record(), schedule());
-    let judged = judge(&record);
-    let model = Model::new(&record, &schedule, &judged, "scripts/chaos.sh --seed 3".to_owned());
+    let results = check_all(&record);
+    let model = ReportModel::new(&record, &schedule, &results, "scripts/chaos.sh --seed 3".to_owned());
     let fifth = &model.seconds[&Stream::Write][5];
-    assert_eq!((fifth.good, fifth.excused, fifth.failed), (2, 1, 0));
+    assert_eq!((fifth.succeeded, fifth.excused, fifth.failed), (2, 1, 0));
     assert_eq!(model.seconds[&Stream::Write][20].failed, 1);
     assert_eq!(fifth.percentile(99), Some(s(0.4)));
-    // What an old leader says late is no news.
-    let reigns: Vec<_> = model.reigns.iter().map(|reign| (reign.leader.as_str(), reign.from)).collect();
-    assert_eq!(reigns, [("m1", s(0.0)), ("m2", s(5.3))]);
-    let recovery = model.recoveries.iter().find(|one| one.what.contains("write")).unwrap();
+    // A late report from an old leader is ignored.
+    let terms: Vec<_> = model.leader_terms.iter().map(|term| (term.leader.as_str(), term.from)).collect();
+    assert_eq!(terms, [("m1", s(0.0)), ("m2", s(5.3))]);
+    let recovery = model.recoveries.iter().find(|recovery| recovery.name.contains("write")).unwrap();
     assert_eq!(
-        (recovery.what.as_str(), recovery.times.len()),
+        (recovery.name.as_str(), recovery.times.len()),
         ("leader hit alone (kill) to the next acknowledged write", 1)
     );
     assert!((recovery.percentile(50).as_secs_f64() - 0.6).abs() < 1e-6);
@@ -73,15 +84,15 @@ fn a_run_is_told_second_by_second() {
 }
 
 #[test]
-fn the_page_stands_alone_and_says_everything() {
+fn html_report_is_self_contained_and_complete() {
     let (record, schedule) = (record(), schedule());
-    let judged = judge(&record);
-    let model = Model::new(&record, &schedule, &judged, "scripts/chaos.sh --seed 3".to_owned());
+    let results = check_all(&record);
+    let model = ReportModel::new(&record, &schedule, &results, "scripts/chaos.sh --seed 3".to_owned());
     let page = page(&model);
-    for word in
+    for text in
         ["SIGKILL to the master on m1 &lt;&amp;&gt;", "scripts/chaos.sh --seed 3", "BROKEN", "<svg", "atMs: 5000"]
     {
-        assert!(page.contains(word), "{word}");
+        assert!(page.contains(text), "{text}");
     }
     assert!(!page.contains("<script") && !page.contains("href=") && !page.contains("src="));
     let summary = summary(&model);
@@ -89,17 +100,17 @@ fn the_page_stands_alone_and_says_everything() {
 }
 
 #[test]
-fn many_runs_are_added_up_in_one_table() {
+fn summary_table_aggregates_runs() {
     let (record, schedule) = (record(), schedule());
-    let judged = judge(&record);
-    let one = Run::of(&Model::new(&record, &schedule, &judged, "again".to_owned()));
-    let text = serde_json::to_string(&one).unwrap();
-    assert_eq!(serde_json::from_str::<Run>(&text).unwrap(), one);
-    assert_eq!((one.leader_kills, one.leader_hits, one.node_losses, one.faults), (1, 1, 0, 1));
-    let mut good = Run { scenario: "power".to_owned(), ..one.clone() };
+    let results = check_all(&record);
+    let run = SavedRun::from_model(&ReportModel::new(&record, &schedule, &results, "again".to_owned()));
+    let text = serde_json::to_string(&run).unwrap();
+    assert_eq!(serde_json::from_str::<SavedRun>(&text).unwrap(), run);
+    assert_eq!((run.leader_kills, run.leader_hits, run.node_losses, run.faults), (1, 1, 0, 1));
+    let mut good = SavedRun { scenario: "power".to_owned(), ..run.clone() };
     good.verdicts.iter_mut().for_each(|verdict| verdict.holds = true);
-    let table = overall(&[one.clone(), one, good]);
-    let line = |begin: &str| table.lines().find(|line| line.starts_with(begin)).unwrap_or_default().to_owned();
+    let table = overall(&[run.clone(), run, good]);
+    let line = |prefix: &str| table.lines().find(|line| line.starts_with(prefix)).unwrap_or_default().to_owned();
     assert!(line("leader-kills").split_whitespace().take(4).eq(["leader-kills", "2", "0.7", "2"]), "{table}");
     assert!(line("leader-kills").contains("BROKEN (seed 3)") && line("power").contains("hold"), "{table}");
     assert_eq!(line("1 of 3 runs hold"), "1 of 3 runs hold, 1.0 minutes, 3 faults");

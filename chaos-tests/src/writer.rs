@@ -1,7 +1,8 @@
-//! Asks masters without a pause, and remembers when each request began and how it ended.
+//! Background load for end-to-end steps: continuously sends requests to masters and records the timing of those that
+//! succeed.
 
 use crate::cluster::Cluster;
-use crate::lab::{Answer, Api};
+use crate::lab::{ApiResult, MasterClients};
 use anyhow::{Context, Result, bail};
 use http::Method;
 use parking_lot::Mutex;
@@ -11,72 +12,74 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A new request of each kind begins so often at each master, whatever became of those before it.
-const PACE: Duration = Duration::from_millis(100);
+/// Interval between requests of each kind to each master, whether or not earlier ones have completed.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
-    /// A ConfigMap is created.
+    /// Creates a ConfigMap.
     Write,
     /// A linearizable read.
     Read,
 }
 
-/// A request that was answered with success.
+/// A request that succeeded.
 #[derive(Debug, Clone)]
-struct Answered {
+struct CompletedRequest {
     master: String,
     verb: Verb,
     name: String,
-    begun: Instant,
+    started_at: Instant,
     ended: Instant,
 }
 
-/// A thread that writes and reads ConfigMaps `w-…` through each of some masters.
+/// A thread that writes and reads ConfigMaps `w-…` through each of the given masters.
 pub struct Writer {
     stop: Arc<AtomicBool>,
-    answered: Arc<Mutex<Vec<Answered>>>,
+    completed: Arc<Mutex<Vec<CompletedRequest>>>,
     thread: Option<JoinHandle<Result<()>>>,
 }
 
 impl Writer {
-    /// Starts asking these masters about a namespace. A `prefix` that no writer before it had.
+    /// Starts sending requests for `namespace` to these masters. `prefix` must differ from that of every earlier
+    /// writer.
     pub fn start(cluster: &Cluster, namespace: &str, prefix: &str, masters: &[&str]) -> Self {
-        let (stop, answered) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (over, log, cluster) = (stop.clone(), answered.clone(), cluster.clone());
+        let (stop, completed) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
+        let (stopping, log, cluster) = (stop.clone(), completed.clone(), cluster.clone());
         let path = format!("/api/v1/namespaces/{namespace}/configmaps");
         let prefix = prefix.to_owned();
         let masters: Vec<String> = masters.iter().map(|master| (*master).to_owned()).collect();
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(ask(&cluster, &path, &prefix, &masters, &over, &log))
+            runtime.block_on(send_requests(&cluster, &path, &prefix, &masters, &stopping, &log))
         });
-        Self { stop, answered, thread: Some(thread) }
+        Self { stop, completed, thread: Some(thread) }
     }
 
-    /// From a moment to the answer of the first request that a master was sent after it, once it has come.
-    pub fn first_after(&self, moment: Instant, master: &str, verb: Verb) -> Option<Duration> {
-        let log = self.answered.lock();
-        let asked = log.iter().filter(|one| one.master == master && one.verb == verb && one.begun > moment);
-        asked.map(|one| one.ended).min().map(|ended| ended - moment)
+    /// Time from `since` to the first successful response among the requests sent to `master` after it; `None` if there
+    /// is none yet.
+    pub fn first_after(&self, since: Instant, master: &str, verb: Verb) -> Option<Duration> {
+        let log = self.completed.lock();
+        let matching =
+            log.iter().filter(|request| request.master == master && request.verb == verb && request.started_at > since);
+        matching.map(|request| request.ended).min().map(|ended| ended - since)
     }
 
-    /// Stops, and gives the names that were acknowledged.
+    /// Stops the writer and returns the names of the acknowledged writes.
     ///
     /// # Errors
-    /// It could not ask at all.
+    /// The writer could not send requests at all.
     pub fn stop(mut self) -> Result<Vec<String>> {
         self.end().context("the writer")?;
-        let log = self.answered.lock();
-        Ok(log.iter().filter(|one| one.verb == Verb::Write).map(|one| one.name.clone()).collect())
+        let log = self.completed.lock();
+        Ok(log.iter().filter(|request| request.verb == Verb::Write).map(|request| request.name.clone()).collect())
     }
 
     fn end(&mut self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         match self.thread.take().map(JoinHandle::join) {
-            Some(Ok(ended)) => ended,
-            Some(Err(_)) => bail!("it ended early"),
+            Some(Ok(result)) => result,
+            Some(Err(_)) => bail!("the thread panicked"),
             None => Ok(()),
         }
     }
@@ -84,67 +87,67 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        // Of a step that has failed already.
+        // Only matters for a step that has already failed, so the error is ignored.
         let _ = self.end();
     }
 }
 
-async fn ask(
+async fn send_requests(
     cluster: &Cluster,
     path: &str,
     prefix: &str,
     masters: &[String],
-    over: &AtomicBool,
-    log: &Arc<Mutex<Vec<Answered>>>,
+    stopping: &AtomicBool,
+    log: &Arc<Mutex<Vec<CompletedRequest>>>,
 ) -> Result<()> {
-    let api = Api::open(cluster).await?;
-    let mut pace = tokio::time::interval(PACE);
-    let mut open = tokio::task::JoinSet::new();
+    let api = MasterClients::open(cluster).await?;
+    let mut ticker = tokio::time::interval(REQUEST_INTERVAL);
+    let mut in_flight = tokio::task::JoinSet::new();
     let mut number = 0u64;
-    while !over.load(Ordering::Relaxed) {
-        pace.tick().await;
+    while !stopping.load(Ordering::Relaxed) {
+        ticker.tick().await;
         for (at, master) in api.names().iter().enumerate().filter(|(_, name)| masters.contains(name)) {
             for verb in [Verb::Write, Verb::Read] {
                 number += 1;
                 let (api, log, path, master) = (api.clone(), log.clone(), path.to_owned(), master.clone());
                 let name = format!("{prefix}-{number}");
-                open.spawn(async move {
-                    let begun = Instant::now();
-                    let answer = match verb {
+                in_flight.spawn(async move {
+                    let started_at = Instant::now();
+                    let response = match verb {
                         Verb::Write => {
                             let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
-                            api.ask(at, Method::POST, &path, Some(&object)).await
+                            api.request(at, Method::POST, &path, Some(&object)).await
                         }
                         Verb::Read => {
-                            api.ask(at, Method::GET, "/api/v1/namespaces/default/configmaps/kube-root-ca.crt", None)
+                            api.request(at, Method::GET, "/api/v1/namespaces/default/configmaps/kube-root-ca.crt", None)
                                 .await
                         }
                     };
-                    if matches!(answer, Answer::Said(200..=299, _)) {
-                        log.lock().push(Answered { master, verb, name, begun, ended: Instant::now() });
+                    if matches!(response, ApiResult::Response(200..=299, _)) {
+                        log.lock().push(CompletedRequest { master, verb, name, started_at, ended: Instant::now() });
                     }
                 });
             }
         }
-        while open.try_join_next().is_some() {}
+        while in_flight.try_join_next().is_some() {}
     }
-    // What is acknowledged now counts, too.
-    while open.join_next().await.is_some() {}
+    // Writes that are acknowledged while stopping count too.
+    while in_flight.join_next().await.is_some() {}
     Ok(())
 }
 
-/// Every acknowledged name is there, at every one of these masters.
+/// Checks that every acknowledged write exists on each of these masters.
 ///
 /// # Errors
-/// Names what was lost, and where.
-pub fn none_lost(cluster: &Cluster, namespace: &str, names: &[String], masters: &[&str]) -> Result<()> {
+/// Lists the lost writes and the master.
+pub fn ensure_none_lost(cluster: &Cluster, namespace: &str, names: &[String], masters: &[&str]) -> Result<()> {
     for master in masters {
         let listed = cluster.kubectl_at(master, &["-n", namespace, "get", "configmaps", "-oname"])?.ok()?;
-        let held: std::collections::BTreeSet<&str> =
+        let present: std::collections::BTreeSet<&str> =
             listed.lines().filter_map(|line| line.split_once('/')).map(|(_, n)| n).collect();
-        let lost: Vec<&String> = names.iter().filter(|name| !held.contains(name.as_str())).collect();
+        let lost: Vec<&String> = names.iter().filter(|name| !present.contains(name.as_str())).collect();
         if !lost.is_empty() {
-            bail!("{master} does not hold {} acknowledged writes of {}: {lost:?}", lost.len(), names.len());
+            bail!("{master} is missing {} of {} acknowledged writes: {lost:?}", lost.len(), names.len());
         }
     }
     Ok(())

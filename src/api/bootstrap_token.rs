@@ -1,4 +1,5 @@
-//! Bootstrap tokens: Secrets by which a host that is new proves itself, and by which it knows the cluster (`bootstrap.kubernetes.io/token`).
+//! Bootstrap tokens (`bootstrap.kubernetes.io/token`): Secrets with which a joining host authenticates and verifies the
+//! cluster.
 
 use crate::time;
 use crate::value::At;
@@ -7,47 +8,45 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// The type of their Secrets.
-pub const TYPE: &str = "bootstrap.kubernetes.io/token";
-/// The only namespace where they count.
+pub const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
+/// The only namespace in which token Secrets are honored.
 pub const NAMESPACE: &str = "kube-system";
-/// How their Secrets' names begin; the token's id follows.
-const PREFIX: &str = "bootstrap-token-";
-/// The group of all who come with one.
+/// Followed by the token ID.
+const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
+/// Group of every user that authenticates with a bootstrap token.
 pub const GROUP: &str = "system:bootstrappers";
 
-/// What a Secret says of its token.
+/// A bootstrap token, parsed from its Secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BootstrapToken {
-    /// What stands before the dot; everybody may know it.
+    /// The public part, before the dot.
     pub id: String,
-    /// What stands behind it.
+    /// The secret part, after the dot.
     pub secret: String,
-    /// When it ends, if it ever does; what cannot be read has ended.
+    /// `None` if the token never expires. An unparsable time counts as expired.
     pub expiration: Option<Timestamp>,
-    /// It proves a user.
-    pub authenticates: bool,
-    /// It signs the ConfigMap `cluster-info`.
-    pub signs: bool,
-    /// Further groups of that user, as they are written.
+    /// The token may authenticate a user.
+    pub allows_authentication: bool,
+    /// The token signs the `cluster-info` ConfigMap.
+    pub allows_signing: bool,
+    /// The unparsed value of `auth-extra-groups`.
     groups: String,
 }
 
-fn is_word(text: &str, length: usize) -> bool {
+fn is_token_part(text: &str, length: usize) -> bool {
     text.len() == length && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }
 
-/// Takes a token apart into id and secret; `None`: it is no bootstrap token.
+/// Splits a token into ID and secret. `None` if it is not a bootstrap token.
 pub fn parse(token: &str) -> Option<(&str, &str)> {
-    token.split_once('.').filter(|(id, secret)| is_word(id, 6) && is_word(secret, 16))
+    token.split_once('.').filter(|(id, secret)| is_token_part(id, 6) && is_token_part(secret, 16))
 }
 
-/// The name of a token's Secret.
 pub fn secret_name(id: &str) -> String {
-    format!("{PREFIX}{id}")
+    format!("{SECRET_NAME_PREFIX}{id}")
 }
 
-/// A Secret's entry as text; empty if there is none.
+/// Decodes a Secret's data entry. Empty if missing.
 fn entry(secret: &Value, name: &str) -> String {
     let data = secret.at("data").get(name).and_then(Value::as_str);
     let data = data.and_then(|data| STANDARD.decode(data).ok()).and_then(|bytes| String::from_utf8(bytes).ok());
@@ -55,40 +54,40 @@ fn entry(secret: &Value, name: &str) -> String {
 }
 
 impl BootstrapToken {
-    /// Reads a Secret; `None`: it holds no such token, or another than its name says.
-    pub fn read(secret: &Value) -> Option<Self> {
+    /// `None` if the Secret holds no bootstrap token, or its name does not match the token ID.
+    pub fn from_secret(secret: &Value) -> Option<Self> {
         let (id, key) = (entry(secret, "token-id"), entry(secret, "token-secret"));
-        let named = secret.text("metadata.name").strip_prefix(PREFIX) == Some(&id);
-        if secret.text("type") != TYPE || !named || !is_word(&id, 6) || key.is_empty() {
+        let name_matches = secret.text("metadata.name").strip_prefix(SECRET_NAME_PREFIX) == Some(&id);
+        if secret.text("type") != SECRET_TYPE || !name_matches || !is_token_part(&id, 6) || key.is_empty() {
             return None;
         }
-        let end = entry(secret, "expiration");
+        let expiration = entry(secret, "expiration");
         Some(Self {
             id,
             secret: key,
-            expiration: (!end.is_empty()).then(|| time::parse(&end).unwrap_or(Timestamp::MIN)),
-            authenticates: entry(secret, "usage-bootstrap-authentication") == "true",
-            signs: entry(secret, "usage-bootstrap-signing") == "true",
+            expiration: (!expiration.is_empty()).then(|| time::parse(&expiration).unwrap_or(Timestamp::MIN)),
+            allows_authentication: entry(secret, "usage-bootstrap-authentication") == "true",
+            allows_signing: entry(secret, "usage-bootstrap-signing") == "true",
             groups: entry(secret, "auth-extra-groups"),
         })
     }
 
-    /// It has ended.
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expiration.is_some_and(|end| end <= now)
     }
 
-    /// The groups of who comes with it.
+    /// Groups of the user that this token authenticates.
     ///
     /// # Errors
-    /// The first that no token may give.
+    ///
+    /// The first group that a bootstrap token may not grant.
     pub fn groups(&self) -> Result<Vec<String>, &str> {
         let mut all = vec![GROUP.to_owned()];
         for group in self.groups.split(',').filter(|_| !self.groups.is_empty()) {
-            let own = group.strip_prefix(GROUP).and_then(|rest| rest.strip_prefix(':')).unwrap_or_default();
-            let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-            let inner = own.bytes().all(|byte| plain(byte) || matches!(byte, b':' | b'-'));
-            if !inner || own.len() > 256 || !own.bytes().next_back().is_some_and(plain) {
+            let suffix = group.strip_prefix(GROUP).and_then(|rest| rest.strip_prefix(':')).unwrap_or_default();
+            let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+            let has_valid_chars = suffix.bytes().all(|byte| is_alphanumeric(byte) || matches!(byte, b':' | b'-'));
+            if !has_valid_chars || suffix.len() > 256 || !suffix.bytes().next_back().is_some_and(is_alphanumeric) {
                 return Err(group);
             }
             all.push(group.to_owned());
@@ -111,17 +110,17 @@ mod tests {
         for (key, value) in entries {
             data[*key] = STANDARD.encode(value).into();
         }
-        json!({ "metadata": { "name": name }, "type": TYPE, "data": data })
+        json!({ "metadata": { "name": name }, "type": SECRET_TYPE, "data": data })
     }
 
     #[test]
-    fn a_secret_says_what_its_token_is_for() {
+    fn parses_usages_groups_and_expiration() {
         let name = secret_name("abcdef");
-        let of = |entries: &[(&str, &str)]| BootstrapToken::read(&secret(&name, entries));
-        let plain = of(&[]).unwrap();
-        assert!(!plain.authenticates && !plain.signs && !plain.is_expired(Timestamp::MAX));
+        let token_with = |entries: &[(&str, &str)]| BootstrapToken::from_secret(&secret(&name, entries));
+        let plain = token_with(&[]).unwrap();
+        assert!(!plain.allows_authentication && !plain.allows_signing && !plain.is_expired(Timestamp::MAX));
         assert_eq!(plain.groups().unwrap(), [GROUP]);
-        let full = of(&[
+        let full = token_with(&[
             ("expiration", "2026-01-02T03:04:05Z"),
             ("usage-bootstrap-authentication", "true"),
             ("usage-bootstrap-signing", "true"),
@@ -129,21 +128,26 @@ mod tests {
         ]);
         let full = full.unwrap();
         let end = "2026-01-02T03:04:05Z".parse().unwrap();
-        assert!(full.authenticates && full.signs && full.is_expired(end) && !full.is_expired(Timestamp::MIN));
+        assert!(
+            full.allows_authentication
+                && full.allows_signing
+                && full.is_expired(end)
+                && !full.is_expired(Timestamp::MIN)
+        );
         assert_eq!(full.groups().unwrap(), [GROUP, "system:bootstrappers:a", "system:bootstrappers:x:y-1"]);
         for wrong in
             ["system:masters", "system:bootstrappers:", "system:bootstrappers:a-", "system:bootstrappers:A", "a,"]
         {
-            assert!(of(&[("auth-extra-groups", wrong)]).unwrap().groups().is_err(), "{wrong}");
+            assert!(token_with(&[("auth-extra-groups", wrong)]).unwrap().groups().is_err(), "{wrong}");
         }
-        assert!(of(&[("expiration", "soon")]).unwrap().is_expired(Timestamp::UNIX_EPOCH));
-        assert_eq!(BootstrapToken::read(&secret("bootstrap-token-other1", &[])), None);
-        assert_eq!(of(&[("token-secret", "")]), None);
-        assert_eq!(BootstrapToken::read(&json!({ "type": TYPE })), None);
+        assert!(token_with(&[("expiration", "soon")]).unwrap().is_expired(Timestamp::UNIX_EPOCH));
+        assert_eq!(BootstrapToken::from_secret(&secret("bootstrap-token-other1", &[])), None);
+        assert_eq!(token_with(&[("token-secret", "")]), None);
+        assert_eq!(BootstrapToken::from_secret(&json!({ "type": SECRET_TYPE })), None);
     }
 
     #[test]
-    fn tokens_have_one_form() {
+    fn rejects_malformed_tokens() {
         assert_eq!(parse("abcdef.0123456789abcdef"), Some(("abcdef", "0123456789abcdef")));
         for other in
             ["", "abcdef", "abcdef.", "abcde.0123456789abcdef", "ABCDEF.0123456789abcdef", "abcdef.0123456789abcde.f"]

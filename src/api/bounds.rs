@@ -7,7 +7,7 @@ pub const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
 /// Largest stored object, in bytes: what one Raft entry can hold.
 pub const MAX_OBJECT_BYTES: usize = 8 * 1024 * 1024;
 
-/// Most unknown fields, duplicate fields or type errors reported for one object.
+/// Maximum number of unknown fields, duplicate fields or type errors reported for one object.
 pub const MAX_REPORTED: usize = 100;
 
 /// Longest client-chosen name or path that is repeated in a message, in bytes. Every valid label key fits.

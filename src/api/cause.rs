@@ -1,4 +1,4 @@
-//! Field errors, worded as upstream's `field.Error` words them.
+//! Field errors, with the same wording as upstream's `field.Error`.
 
 use crate::status::Cause;
 use serde_json::Value;
@@ -15,16 +15,16 @@ impl Cause {
         cause("FieldValueRequired", field, message)
     }
 
-    /// `Invalid value: VALUE: detail`; strings are quoted, other values stand as their JSON.
+    /// `Invalid value: VALUE: detail`. The value is rendered as JSON.
     pub fn invalid(field: impl Into<String>, value: impl Into<Value>, detail: impl Display) -> Self {
         cause("FieldValueInvalid", field, format!("Invalid value: {}: {detail}", value.into()))
     }
 
     /// A value of the wrong JSON type.
     pub fn wrong_type(field: impl Into<String>, value: &Value, expected: &str) -> Self {
-        let mut shown = value.to_string();
-        if shown.chars().count() > 120 {
-            shown = shown.chars().take(117).chain("...".chars()).collect();
+        let mut rendered = value.to_string();
+        if rendered.chars().count() > 120 {
+            rendered = rendered.chars().take(117).chain("...".chars()).collect();
         }
         let found = match value {
             Value::Null => "null",
@@ -34,7 +34,7 @@ impl Cause {
             Value::Array(_) => "a list",
             Value::Object(_) => "an object",
         };
-        cause("FieldValueTypeInvalid", field, format!("Invalid value: {shown}: must be {expected}, not {found}"))
+        cause("FieldValueTypeInvalid", field, format!("Invalid value: {rendered}: must be {expected}, not {found}"))
     }
 
     /// `Unsupported value: "x": supported values: "a", "b"`.
@@ -42,7 +42,7 @@ impl Cause {
         Self::unsupported(field, value, supported)
     }
 
-    /// [`Cause::not_supported`] of any value.
+    /// Like [`Cause::not_supported`], for any JSON value.
     pub fn unsupported(field: impl Into<String>, value: impl Into<Value>, supported: &[&str]) -> Self {
         let mut sorted = supported.to_vec();
         sorted.sort_unstable();
@@ -66,13 +66,13 @@ impl Cause {
     }
 
     /// `Too long: may not be more than N bytes`.
-    pub fn too_long(field: impl Into<String>, most: usize) -> Self {
-        cause("FieldValueTooLong", field, format!("Too long: may not be more than {most} bytes"))
+    pub fn too_long(field: impl Into<String>, limit: usize) -> Self {
+        cause("FieldValueTooLong", field, format!("Too long: may not be more than {limit} bytes"))
     }
 
-    /// `Too many: HAVE: must have at most N items`.
-    pub fn too_many(field: impl Into<String>, have: usize, most: usize) -> Self {
-        cause("FieldValueTooMany", field, format!("Too many: {have}: must have at most {most} items"))
+    /// `Too many: ACTUAL: must have at most N items`.
+    pub fn too_many(field: impl Into<String>, actual: usize, limit: usize) -> Self {
+        cause("FieldValueTooMany", field, format!("Too many: {actual}: must have at most {limit} items"))
     }
 
     /// `Not found: VALUE`.
@@ -81,16 +81,16 @@ impl Cause {
     }
 }
 
-/// One [`Cause::invalid`] for each complaint about one value.
-pub fn invalid_each(field: &str, value: &str, complaints: Vec<String>) -> Vec<Cause> {
-    complaints.into_iter().map(|detail| Cause::invalid(field, value, detail)).collect()
+/// One [`Cause::invalid`] per detail, all for the same value.
+pub fn invalid_each(field: &str, value: &str, details: Vec<String>) -> Vec<Cause> {
+    details.into_iter().map(|detail| Cause::invalid(field, value, detail)).collect()
 }
 
-/// The value may not change.
+/// Reports an error if the value changed.
 pub fn immutable<T: PartialEq + serde::Serialize>(field: &str, new: &T, old: &T) -> Vec<Cause> {
     if new == old {
         return Vec::new();
     }
-    let shown = serde_json::to_value(new).unwrap_or_default();
-    vec![Cause::invalid(field, shown, "field is immutable")]
+    let rendered = serde_json::to_value(new).unwrap_or_default();
+    vec![Cause::invalid(field, rendered, "field is immutable")]
 }

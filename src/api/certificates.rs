@@ -1,8 +1,8 @@
-//! Certificates and trust anchors in pods' volumes: what masters and nodes agree on.
+//! Constants for pod certificate and trust bundle volumes, shared by masters and nodes.
 
-/// The resource of ClusterTrustBundles; every node has all.
+/// The ClusterTrustBundle resource. Every node receives all bundles.
 pub const TRUST_BUNDLES: &str = "certificates.k8s.io/clustertrustbundles";
-/// The resource of PodCertificateRequests.
+/// The PodCertificateRequest resource.
 pub const POD_REQUESTS: &str = "certificates.k8s.io/podcertificaterequests";
-/// Keys that a pod may ask for.
+/// Key types that a pod may request.
 pub const KEY_TYPES: &[&str] = &["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];

@@ -1,4 +1,4 @@
-//! Conditions in statuses: each kind has a type of its own for them, and all mean the same.
+//! Status conditions: shared helpers for the per-kind condition types.
 
 use crate::value::At;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, ReplicaSetCondition};
@@ -8,16 +8,16 @@ use k8s_openapi::api::core::v1::{NamespaceCondition, PodCondition, ReplicationCo
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use serde_json::Value;
 
-const SINCE: &str = "lastTransitionTime";
+const LAST_TRANSITION_TIME: &str = "lastTransitionTime";
 
-/// What all of them have.
+/// Common interface of all condition types.
 pub trait Condition {
-    /// Its type.
+    /// The `type` field.
     fn kind(&self) -> &str;
     /// `True`, `False` or `Unknown`.
     fn value(&self) -> &str;
-    /// Takes from another the time since when it has its value, if that one says so.
-    fn keep_since(&mut self, held: &Self);
+    /// Copies `lastTransitionTime` from `existing`, if it is set.
+    fn keep_transition_time(&mut self, existing: &Self);
 }
 
 macro_rules! conditions {
@@ -31,7 +31,7 @@ macro_rules! conditions {
                 &self.status
             }
 
-            fn keep_since(&mut self, held: &Self) {
+            fn keep_transition_time(&mut self, held: &Self) {
                 if let Some(since) = Option::<meta::Time>::from(held.last_transition_time.clone()) {
                     self.last_transition_time = since.into();
                 }
@@ -60,41 +60,40 @@ impl Condition for Value {
         self.text("status")
     }
 
-    fn keep_since(&mut self, held: &Self) {
-        if held.has(SINCE) {
-            crate::value::set(self, SINCE, held.at(SINCE).clone());
+    fn keep_transition_time(&mut self, existing: &Self) {
+        if existing.has(LAST_TRANSITION_TIME) {
+            crate::value::set(self, LAST_TRANSITION_TIME, existing.at(LAST_TRANSITION_TIME).clone());
         }
     }
 }
 
-/// The condition of a type.
+/// Finds a condition by type.
 pub fn get<'a, C: Condition>(all: &'a Option<Vec<C>>, kind: &str) -> Option<&'a C> {
     all.iter().flatten().find(|condition| condition.kind() == kind)
 }
 
-/// Puts a condition in the place of the one of its type, or behind the others. One whose value stays keeps the time since when it
-/// has it.
+/// Replaces the condition of the same type, or appends it. Keeps `lastTransitionTime` if the status is unchanged.
 pub fn set<C: Condition>(all: &mut Option<Vec<C>>, mut new: C) {
     let all = all.get_or_insert_default();
-    match all.iter_mut().find(|held| held.kind() == new.kind()) {
-        Some(held) => {
-            if held.value() == new.value() {
-                new.keep_since(held);
+    match all.iter_mut().find(|existing| existing.kind() == new.kind()) {
+        Some(existing) => {
+            if existing.value() == new.value() {
+                new.keep_transition_time(existing);
             }
-            *held = new;
+            *existing = new;
         }
         None => all.push(new),
     }
 }
 
-/// The conditions of an object that is JSON, with these set.
+/// Returns the conditions of a JSON object with `new` applied.
 pub fn with(object: &Value, new: impl IntoIterator<Item = Value>) -> Value {
     let mut all = Some(object.list("status.conditions").to_vec());
     new.into_iter().for_each(|new| set(&mut all, new));
     all.unwrap_or_default().into()
 }
 
-/// Takes the condition of a type away. No conditions are none at all.
+/// Removes a condition by type. An empty list becomes `None`.
 pub fn remove<C: Condition>(all: &mut Option<Vec<C>>, kind: &str) {
     if let Some(conditions) = all {
         conditions.retain(|condition| condition.kind() != kind);
@@ -109,16 +108,20 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_condition_keeps_its_place_and_its_time_moves_with_its_value_only() {
-        let one = |kind: &str, value: &str, reason: &str, year: u32| {
+    fn set_keeps_order_and_updates_time_only_on_status_change() {
+        let condition = |kind: &str, value: &str, reason: &str, year: u32| {
             let since = format!("{year}-01-01T00:00:00Z");
-            json!({ "type": kind, "status": value, "reason": reason, "message": "", SINCE: since })
+            json!({ "type": kind, "status": value, "reason": reason, "message": "", LAST_TRANSITION_TIME: since })
         };
-        let held = json!([one("A", "True", "Old", 2020), one("B", "True", "Old", 2020)]);
-        let new = [one("C", "True", "New", 2026), one("B", "False", "New", 2026), one("A", "True", "New", 2026)];
-        let expected = json!([one("A", "True", "New", 2020), new[1], new[0]]);
-        assert_eq!(with(&json!({ "status": { "conditions": held } }), new.clone()), expected);
-        let mut typed: Option<Vec<meta::Condition>> = serde_json::from_value(held).unwrap();
+        let existing = json!([condition("A", "True", "Old", 2020), condition("B", "True", "Old", 2020)]);
+        let new = [
+            condition("C", "True", "New", 2026),
+            condition("B", "False", "New", 2026),
+            condition("A", "True", "New", 2026),
+        ];
+        let expected = json!([condition("A", "True", "New", 2020), new[1], new[0]]);
+        assert_eq!(with(&json!({ "status": { "conditions": existing } }), new.clone()), expected);
+        let mut typed: Option<Vec<meta::Condition>> = serde_json::from_value(existing).unwrap();
         new.into_iter().for_each(|new| set(&mut typed, serde_json::from_value(new).unwrap()));
         assert_eq!(json!(typed), expected);
     }

@@ -11,7 +11,7 @@ fn schedule(text: &str, name: &str) -> Schedule {
 }
 
 #[test]
-fn the_next_time_is_upstreams() {
+fn next_time_matches_upstream() {
     for (text, after, next) in [
         ("*/15 * * * *", "2026-07-09T14:45:00Z", "2026-07-09T15:00:00Z"),
         ("*/15 * * * *", "2026-07-09T14:59:59.5Z", "2026-07-09T15:00:00Z"),
@@ -19,7 +19,7 @@ fn the_next_time_is_upstreams() {
         ("5/25 * * * *", "2026-07-09T14:30:00Z", "2026-07-09T14:55:00Z"),
         ("0 0 * feb mon/2", "2026-01-01T00:00:00Z", "2026-02-02T00:00:00Z"),
         ("30 08 ? Jun Sun", "2026-06-01T00:00:00Z", "2026-06-07T08:30:00Z"),
-        // Either field of the day, unless one restricts nothing.
+        // Either day field matches, unless one is a star.
         ("0 0 13 * fri", "2026-03-06T00:00:00Z", "2026-03-13T00:00:00Z"),
         ("0 0 13 * fri", "2026-03-01T00:00:00Z", "2026-03-06T00:00:00Z"),
         ("0 0 * * fri", "2026-03-06T00:00:00Z", "2026-03-13T00:00:00Z"),
@@ -35,7 +35,7 @@ fn the_next_time_is_upstreams() {
 }
 
 #[test]
-fn zones_change_their_clocks() {
+fn handles_dst_transitions() {
     let next = |text: &str, name: &str, after: &str| schedule(text, name).next(Timestamp::UNIX_EPOCH, time(after));
     assert_eq!(next("0 9 * * *", "Europe/Berlin", "2026-07-01T08:00:00Z"), Some(time("2026-07-02T07:00:00Z")));
     assert_eq!(next("0 9 * * *", "Asia/Kolkata", "2026-07-01T03:30:00Z"), Some(time("2026-07-02T03:30:00Z")));
@@ -43,13 +43,13 @@ fn zones_change_their_clocks() {
     assert_eq!(next("30 2 * * *", "Europe/Berlin", "2026-03-28T02:00:00Z"), Some(time("2026-03-30T00:30:00Z")));
     assert_eq!(next("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z"), Some(time("2026-10-25T00:30:00Z")));
     assert_eq!(next("30 2 * * *", "Europe/Berlin", "2026-10-25T00:30:00Z"), Some(time("2026-10-25T01:30:00Z")));
-    // In Beirut, the day begins at 1.
+    // In Beirut, this day starts at 1:00.
     assert_eq!(next("0 * 29 3 *", "Asia/Beirut", "2026-03-20T00:00:00Z"), Some(time("2026-03-28T22:00:00Z")));
     assert!(zone("Europe/Nowhere").is_none() && zone("europe/berlin").is_none());
 }
 
 #[test]
-fn the_last_time_is_found_wherever_it_lies() {
+fn finds_last_scheduled_time() {
     for (text, since, until, last) in [
         ("* * * * *", "2026-01-01T00:00:00Z", "2026-07-09T14:45:30Z", Some("2026-07-09T14:45:00Z")),
         ("0 * * * *", "2026-07-09T14:00:00Z", "2026-07-09T14:59:59Z", None),
@@ -67,8 +67,8 @@ fn the_last_time_is_found_wherever_it_lies() {
 }
 
 #[test]
-fn what_is_no_schedule_is_told_why() {
-    for (text, why) in [
+fn rejects_invalid_schedules() {
+    for (text, message) in [
         ("* * * *", "expected exactly 5 fields, found 4: [* * * *]"),
         ("60 * * * *", "end of range (60) above maximum (59): 60"),
         ("* * 0 * *", "beginning of range (0) below minimum (1): 0"),
@@ -80,6 +80,6 @@ fn what_is_no_schedule_is_told_why() {
         ("@often", "unrecognized descriptor: @often"),
         ("@every soon", "failed to parse duration @every soon: time: invalid duration \"soon\""),
     ] {
-        assert_eq!(Schedule::parse(text, TimeZone::UTC).unwrap_err(), why);
+        assert_eq!(Schedule::parse(text, TimeZone::UTC).unwrap_err(), message);
     }
 }

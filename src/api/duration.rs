@@ -1,9 +1,9 @@
-//! Durations as Go writes and reads them, and ages as `kubectl get` shows them.
+//! Go duration parsing, and age formatting as in `kubectl get`.
 
 use crate::time;
 use std::time::Duration;
 
-/// Reads `30s`, `1h30m`, `1.5h`, `0`; a number needs its unit.
+/// Parses `30s`, `1h30m`, `1.5h` or `0`. Any other number needs a unit.
 pub fn parse(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
@@ -59,7 +59,7 @@ pub fn human(seconds: i64) -> String {
     }
 }
 
-/// The age of something that began at `then`; `<unknown>` if that is no time.
+/// The time elapsed since `then`, or `<unknown>` if it is not a timestamp.
 pub fn age(then: &str, now: &str) -> String {
     time::elapsed(then, now).map_or_else(|| "<unknown>".to_owned(), human)
 }
@@ -69,9 +69,9 @@ mod tests {
     use super::human;
 
     #[test]
-    fn as_upstream() {
+    fn human_duration_matches_upstream() {
         const DAY: i64 = 86400;
-        for (seconds, shown) in [
+        for (seconds, expected) in [
             (-2, "<invalid>"),
             (-1, "0s"),
             (0, "0s"),
@@ -92,7 +92,7 @@ mod tests {
             (2 * 365 * DAY + DAY, "2y1d"),
             (8 * 365 * DAY + DAY, "8y"),
         ] {
-            assert_eq!(human(seconds), shown, "{seconds}");
+            assert_eq!(human(seconds), expected, "{seconds}");
         }
     }
 }

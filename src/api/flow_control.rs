@@ -1,36 +1,33 @@
-//! Whose requests wait for whose, as every cluster begins with it (`flowcontrol.apiserver.k8s.io/v1`): the objects that
-//! Kubernetes fixes, and those that it suggests.
+//! API Priority and Fairness bootstrap configuration (`flowcontrol.apiserver.k8s.io/v1`): Kubernetes' mandatory and
+//! suggested FlowSchemas and priority levels.
 
 use serde_json::{Value, json};
 
-/// The API group.
 pub const GROUP: &str = "flowcontrol.apiserver.k8s.io";
-/// Flow schemas, as keys name them.
+/// The FlowSchema resource, as named in storage keys.
 pub const FLOW_SCHEMAS: &str = "flowcontrol.apiserver.k8s.io/flowschemas";
-/// Priority levels, as keys name them.
+/// The PriorityLevelConfiguration resource, as named in storage keys.
 pub const PRIORITY_LEVELS: &str = "flowcontrol.apiserver.k8s.io/prioritylevelconfigurations";
-/// The annotation that says whether the cluster keeps an object's spec as it suggests it.
-pub const AUTO_UPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
-/// The level and the schema that nothing holds back.
+/// Controls whether the cluster resets an object's spec to the suggested one.
+pub const AUTO_UPDATE_ANNOTATION: &str = "apf.kubernetes.io/autoupdate-spec";
+/// The priority level and schema that are never throttled.
 pub const EXEMPT: &str = "exempt";
-/// The level and the schema of whatever no other schema is about.
+/// The priority level and schema for requests that match no other schema.
 pub const CATCH_ALL: &str = "catch-all";
 
 /// An object that every cluster has.
 #[derive(Debug, Clone, PartialEq)]
-pub struct FirstObject {
+pub struct BootstrapObject {
     /// [`PRIORITY_LEVELS`] or [`FLOW_SCHEMAS`].
     pub resource: &'static str,
-    /// Its name.
     pub name: &'static str,
-    /// Its spec is as Kubernetes fixes it; that of others is for administrators to change.
-    pub fixed: bool,
-    /// All of it.
+    /// Whether Kubernetes fixes the spec. Administrators may change the others.
+    pub mandatory: bool,
     pub object: Value,
 }
 
-/// A level's name, its share, the percentage of it that others may use, its queues, and how many of them one flow may fill.
-const LEVELS: &[(&str, i32, i32, i32, i32)] = &[
+/// Name, nominal concurrency shares, lendable percent, queues, hand size.
+const SUGGESTED_LEVELS: &[(&str, i32, i32, i32, i32)] = &[
     ("system", 30, 33, 64, 6),
     ("node-high", 40, 25, 64, 6),
     ("leader-election", 10, 0, 16, 4),
@@ -39,88 +36,95 @@ const LEVELS: &[(&str, i32, i32, i32, i32)] = &[
     ("global-default", 20, 50, 128, 6),
 ];
 
-/// What a schema is about.
+/// The requests that a schema matches.
 #[derive(Clone, Copy)]
-enum About {
+enum RuleScope {
     Everything,
     Probes,
     Leases,
     Nodes,
 }
 
-/// A schema's name, level, precedence, what tells its flows apart, whose requests they are and what about.
-type Schema = (&'static str, &'static str, i32, &'static str, &'static [&'static str], About);
+/// Name, priority level, matching precedence, distinguisher method, subjects, scope.
+type SuggestedSchema = (&'static str, &'static str, i32, &'static str, &'static [&'static str], RuleScope);
 
-const EVERYBODY: &[&str] = &["Group:system:unauthenticated", "Group:system:authenticated"];
-const OF_THE_SYSTEM: &str = "ServiceAccount:kube-system:*";
+const ALL_USERS: &[&str] = &["Group:system:unauthenticated", "Group:system:authenticated"];
+const KUBE_SYSTEM_SERVICE_ACCOUNTS: &str = "ServiceAccount:kube-system:*";
 
-const SCHEMAS: &[Schema] = &[
-    ("probes", EXEMPT, 2, "", EVERYBODY, About::Probes),
+const SUGGESTED_SCHEMAS: &[SuggestedSchema] = &[
+    ("probes", EXEMPT, 2, "", ALL_USERS, RuleScope::Probes),
     (
         "system-leader-election",
         "leader-election",
         100,
         "ByUser",
-        &["User:system:kube-controller-manager", "User:system:kube-scheduler", OF_THE_SYSTEM],
-        About::Leases,
+        &["User:system:kube-controller-manager", "User:system:kube-scheduler", KUBE_SYSTEM_SERVICE_ACCOUNTS],
+        RuleScope::Leases,
     ),
-    ("system-node-high", "node-high", 400, "ByUser", &["Group:system:nodes"], About::Nodes),
-    ("system-nodes", "system", 500, "ByUser", &["Group:system:nodes"], About::Everything),
+    ("system-node-high", "node-high", 400, "ByUser", &["Group:system:nodes"], RuleScope::Nodes),
+    ("system-nodes", "system", 500, "ByUser", &["Group:system:nodes"], RuleScope::Everything),
     (
         "kube-controller-manager",
         "workload-high",
         800,
         "ByNamespace",
         &["User:system:kube-controller-manager"],
-        About::Everything,
+        RuleScope::Everything,
     ),
-    ("kube-scheduler", "workload-high", 800, "ByNamespace", &["User:system:kube-scheduler"], About::Everything),
-    ("kube-system-service-accounts", "workload-high", 900, "ByNamespace", &[OF_THE_SYSTEM], About::Everything),
-    ("service-accounts", "workload-low", 9000, "ByUser", &["Group:system:serviceaccounts"], About::Everything),
-    ("global-default", "global-default", 9900, "ByUser", EVERYBODY, About::Everything),
+    ("kube-scheduler", "workload-high", 800, "ByNamespace", &["User:system:kube-scheduler"], RuleScope::Everything),
+    (
+        "kube-system-service-accounts",
+        "workload-high",
+        900,
+        "ByNamespace",
+        &[KUBE_SYSTEM_SERVICE_ACCOUNTS],
+        RuleScope::Everything,
+    ),
+    ("service-accounts", "workload-low", 9000, "ByUser", &["Group:system:serviceaccounts"], RuleScope::Everything),
+    ("global-default", "global-default", 9900, "ByUser", ALL_USERS, RuleScope::Everything),
 ];
 
-/// All of them, each after what it refers to.
-pub fn first_objects() -> Vec<FirstObject> {
-    let fixed_level = |name| (name, true, level(name).unwrap_or_default());
-    let levels = LEVELS.iter().map(|(name, shares, lendable, queues, hand)| {
-        let queuing = json!({ "queues": queues, "handSize": hand, "queueLengthLimit": 50 });
+/// All bootstrap objects, in dependency order.
+pub fn bootstrap_objects() -> Vec<BootstrapObject> {
+    let mandatory_level_entry = |name| (name, true, mandatory_level(name).unwrap_or_default());
+    let levels = SUGGESTED_LEVELS.iter().map(|(name, shares, lendable, queues, hand_size)| {
+        let queuing = json!({ "queues": queues, "handSize": hand_size, "queueLengthLimit": 50 });
         let limited = json!({
             "nominalConcurrencyShares": shares, "lendablePercent": lendable,
             "limitResponse": { "type": "Queue", "queuing": queuing },
         });
         (*name, false, json!({ "type": "Limited", "limited": limited }))
     });
-    let fixed_schema = |name| (name, true, schema(name).unwrap_or_default());
-    let schemas = SCHEMAS.iter().map(|schema| (schema.0, false, suggested(*schema)));
-    let levels = [fixed_level(EXEMPT), fixed_level(CATCH_ALL)].into_iter().chain(levels);
-    let schemas = [fixed_schema(EXEMPT), fixed_schema(CATCH_ALL)].into_iter().chain(schemas);
-    let levels = levels.map(|one| first_object(PRIORITY_LEVELS, "PriorityLevelConfiguration", one));
-    levels.chain(schemas.map(|one| first_object(FLOW_SCHEMAS, "FlowSchema", one))).collect()
+    let mandatory_schema_entry = |name| (name, true, mandatory_schema(name).unwrap_or_default());
+    let schemas = SUGGESTED_SCHEMAS.iter().map(|schema| (schema.0, false, suggested_schema(*schema)));
+    let levels = [mandatory_level_entry(EXEMPT), mandatory_level_entry(CATCH_ALL)].into_iter().chain(levels);
+    let schemas = [mandatory_schema_entry(EXEMPT), mandatory_schema_entry(CATCH_ALL)].into_iter().chain(schemas);
+    let levels = levels.map(|entry| bootstrap_object(PRIORITY_LEVELS, "PriorityLevelConfiguration", entry));
+    levels.chain(schemas.map(|entry| bootstrap_object(FLOW_SCHEMAS, "FlowSchema", entry))).collect()
 }
 
-fn first_object(
+fn bootstrap_object(
     resource: &'static str,
     kind: &str,
-    (name, fixed, mut spec): (&'static str, bool, Value),
-) -> FirstObject {
+    (name, mandatory, mut spec): (&'static str, bool, Value),
+) -> BootstrapObject {
     if spec["type"] == "Exempt" {
-        // What an administrator may set of it, as it is at first.
+        // Initial values of the fields that an administrator may change.
         spec["exempt"] = json!({ "nominalConcurrencyShares": 0, "lendablePercent": 0 });
     }
     let object = json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": kind,
-        "metadata": { "name": name, "annotations": { AUTO_UPDATE: "true" } },
+        "metadata": { "name": name, "annotations": { AUTO_UPDATE_ANNOTATION: "true" } },
         "spec": spec,
     });
-    FirstObject { resource, name, fixed, object }
+    BootstrapObject { resource, name, mandatory, object }
 }
 
-fn suggested((_, level, precedence, method, subjects, about): Schema) -> Value {
+fn suggested_schema((_, level, precedence, method, subjects, scope): SuggestedSchema) -> Value {
     let subjects: Vec<Value> = subjects.iter().filter_map(|text| subject(text)).collect();
     let mut spec = json!({
         "priorityLevelConfiguration": { "name": level }, "matchingPrecedence": precedence,
-        "rules": [rule(&subjects, about)],
+        "rules": [rule(&subjects, scope)],
     });
     if !method.is_empty() {
         spec["distinguisherMethod"] = json!({ "type": method });
@@ -141,58 +145,58 @@ fn subject(text: &str) -> Option<Value> {
     })
 }
 
-fn rule(subjects: &[Value], about: About) -> Value {
-    let of = |verbs: &[&str], group: &str, resources: &[&str]| json!({ "verbs": verbs, "apiGroups": [group], "resources": resources, "namespaces": ["*"] });
+fn rule(subjects: &[Value], scope: RuleScope) -> Value {
+    let resource_rule = |verbs: &[&str], group: &str, resources: &[&str]| json!({ "verbs": verbs, "apiGroups": [group], "resources": resources, "namespaces": ["*"] });
     let in_any_scope = |mut rule: Value| {
         rule["clusterScope"] = true.into();
         rule
     };
-    match about {
-        About::Everything => json!({
+    match scope {
+        RuleScope::Everything => json!({
             "subjects": subjects,
-            "resourceRules": [in_any_scope(of(&["*"], "*", &["*"]))],
+            "resourceRules": [in_any_scope(resource_rule(&["*"], "*", &["*"]))],
             "nonResourceRules": [{ "verbs": ["*"], "nonResourceURLs": ["*"] }],
         }),
-        About::Probes => json!({
+        RuleScope::Probes => json!({
             "subjects": subjects,
             "nonResourceRules": [{ "verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"] }],
         }),
-        About::Leases => json!({
+        RuleScope::Leases => json!({
             "subjects": subjects,
-            "resourceRules": [of(&["get", "create", "update"], "coordination.k8s.io", &["leases"])],
+            "resourceRules": [resource_rule(&["get", "create", "update"], "coordination.k8s.io", &["leases"])],
         }),
-        About::Nodes => json!({
+        RuleScope::Nodes => json!({
             "subjects": subjects,
             "resourceRules": [
-                in_any_scope(of(&["*"], "", &["nodes", "nodes/status"])),
-                of(&["*"], "coordination.k8s.io", &["leases"]),
+                in_any_scope(resource_rule(&["*"], "", &["nodes", "nodes/status"])),
+                resource_rule(&["*"], "coordination.k8s.io", &["leases"]),
             ],
         }),
     }
 }
 
-/// The spec that Kubernetes fixes for the flow schema of this name.
-pub fn schema(name: &str) -> Option<Value> {
-    let of = |groups: &[&str]| {
+/// The spec of the mandatory flow schema with this name.
+pub fn mandatory_schema(name: &str) -> Option<Value> {
+    let rule_for = |groups: &[&str]| {
         let subjects: Vec<Value> = groups.iter().filter_map(|group| subject(group)).collect();
-        rule(&subjects, About::Everything)
+        rule(&subjects, RuleScope::Everything)
     };
     match name {
         EXEMPT => Some(json!({
             "priorityLevelConfiguration": { "name": EXEMPT }, "matchingPrecedence": 1,
-            "rules": [of(&["Group:system:masters"])],
+            "rules": [rule_for(&["Group:system:masters"])],
         })),
         CATCH_ALL => Some(json!({
             "priorityLevelConfiguration": { "name": CATCH_ALL }, "matchingPrecedence": 10000,
             "distinguisherMethod": { "type": "ByUser" },
-            "rules": [of(EVERYBODY)],
+            "rules": [rule_for(ALL_USERS)],
         })),
         _ => None,
     }
 }
 
-/// The spec that Kubernetes fixes for the priority level of this name, but for what an administrator may set of it.
-pub fn level(name: &str) -> Option<Value> {
+/// The spec of the mandatory priority level with this name, without the fields that an administrator may change.
+pub fn mandatory_level(name: &str) -> Option<Value> {
     match name {
         EXEMPT => Some(json!({ "type": "Exempt" })),
         CATCH_ALL => Some(json!({
@@ -210,15 +214,15 @@ mod tests {
     use crate::registry;
 
     #[test]
-    fn every_first_object_is_valid_and_stays_as_it_is() {
-        let all = first_objects();
-        assert_eq!((all.len(), all.iter().filter(|one| one.fixed).count()), (19, 4));
-        for one in all {
-            let kind = one.object["kind"].as_str().unwrap();
+    fn bootstrap_objects_are_valid_and_fully_defaulted() {
+        let all = bootstrap_objects();
+        assert_eq!((all.len(), all.iter().filter(|entry| entry.mandatory).count()), (19, 4));
+        for entry in all {
+            let kind = entry.object["kind"].as_str().unwrap();
             let strategy = registry::by_kind(GROUP, "v1", kind).unwrap();
-            let mut object = one.object.clone();
+            let mut object = entry.object.clone();
             strategy.default(&mut object);
-            assert_eq!(object["spec"], one.object["spec"], "defaults change nothing of {}", one.name);
+            assert_eq!(object["spec"], entry.object["spec"], "defaulting must not change {}", entry.name);
             assert!(strategy.decode(object.clone()).unwrap().unknown.is_empty(), "{object}");
             assert_eq!(strategy.validate(&object), [], "{object}");
             assert!(strategy.warnings(&object).is_empty(), "{object}");

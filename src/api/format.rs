@@ -1,19 +1,20 @@
-//! The shapes that names, labels, keys and ports may have. Each check answers with complaints in upstream's words.
+//! Format validation for names, labels, keys, ports and addresses (apimachinery's `util/validation`). Each check
+//! returns error messages in upstream's wording.
 
 use std::net::IpAddr;
 
-const LABEL_MOST: usize = 63;
-const SUBDOMAIN_MOST: usize = 253;
+const MAX_LABEL_LENGTH: usize = 63;
+const MAX_SUBDOMAIN_LENGTH: usize = 253;
 
-fn too_long(most: usize) -> String {
-    format!("must be no more than {most} bytes")
+fn too_long(limit: usize) -> String {
+    format!("must be no more than {limit} bytes")
 }
 
-fn lower_alnum(byte: u8) -> bool {
+fn is_lower_alnum(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }
 
-fn shaped(text: &str, edge: fn(u8) -> bool, inner: fn(u8) -> bool) -> bool {
+fn matches_char_classes(text: &str, edge: fn(u8) -> bool, inner: fn(u8) -> bool) -> bool {
     let bytes = text.as_bytes();
     match (bytes.first(), bytes.last()) {
         (Some(&first), Some(&last)) => edge(first) && edge(last) && bytes.iter().all(|&byte| inner(byte)),
@@ -22,57 +23,57 @@ fn shaped(text: &str, edge: fn(u8) -> bool, inner: fn(u8) -> bool) -> bool {
 }
 
 fn is_label(text: &str) -> bool {
-    shaped(text, lower_alnum, |byte| lower_alnum(byte) || byte == b'-')
+    matches_char_classes(text, is_lower_alnum, |byte| is_lower_alnum(byte) || byte == b'-')
 }
 
-/// RFC 1123 label: pods' containers, namespaces, services.
+/// RFC 1123 label: names of containers, namespaces and Services.
 pub fn dns_label(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
-    if text.len() > LABEL_MOST {
-        wrong.push(too_long(LABEL_MOST));
+    let mut errors = Vec::new();
+    if text.len() > MAX_LABEL_LENGTH {
+        errors.push(too_long(MAX_LABEL_LENGTH));
     }
     if text.contains('.') && text.split('.').all(is_label) {
-        wrong.push("must not contain dots".to_owned());
+        errors.push("must not contain dots".to_owned());
     } else if !is_label(text) {
-        wrong.push(
+        errors.push(
             "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')"
                 .to_owned(),
         );
     }
-    wrong
+    errors
 }
 
-/// RFC 1035 label: versions of an API.
+/// RFC 1035 label: API version names.
 pub fn dns_1035_label(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
-    if text.len() > LABEL_MOST {
-        wrong.push(too_long(LABEL_MOST));
+    let mut errors = Vec::new();
+    if text.len() > MAX_LABEL_LENGTH {
+        errors.push(too_long(MAX_LABEL_LENGTH));
     }
     if !is_label(text) || !text.as_bytes().first().is_some_and(u8::is_ascii_lowercase) {
-        wrong.push(
+        errors.push(
             "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')"
                 .to_owned(),
         );
     }
-    wrong
+    errors
 }
 
-/// RFC 1123 subdomain: most names.
+/// RFC 1123 subdomain: most object names.
 pub fn dns_subdomain(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
-    if text.len() > SUBDOMAIN_MOST {
-        wrong.push(too_long(SUBDOMAIN_MOST));
+    let mut errors = Vec::new();
+    if text.len() > MAX_SUBDOMAIN_LENGTH {
+        errors.push(too_long(MAX_SUBDOMAIN_LENGTH));
     }
     if !text.split('.').all(is_label) {
-        wrong.push(
+        errors.push(
             "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
                 .to_owned(),
         );
     }
-    wrong
+    errors
 }
 
-/// A name that may stand in a URL's path as one segment.
+/// A name that is usable as one URL path segment.
 pub fn path_segment(text: &str) -> Vec<String> {
     match text {
         "." => vec!["may not be '.'".to_owned()],
@@ -85,28 +86,27 @@ pub fn path_segment(text: &str) -> Vec<String> {
     }
 }
 
-fn name_inner(byte: u8) -> bool {
+fn is_name_char(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.')
 }
 
-/// The value of a label.
 pub fn label_value(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
-    if text.len() > LABEL_MOST {
-        wrong.push(too_long(LABEL_MOST));
+    let mut errors = Vec::new();
+    if text.len() > MAX_LABEL_LENGTH {
+        errors.push(too_long(MAX_LABEL_LENGTH));
     }
-    if !text.is_empty() && !shaped(text, |byte| byte.is_ascii_alphanumeric(), name_inner) {
-        wrong.push(
+    if !text.is_empty() && !matches_char_classes(text, |byte| byte.is_ascii_alphanumeric(), is_name_char) {
+        errors.push(
             "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')"
                 .to_owned(),
         );
     }
-    wrong
+    errors
 }
 
-/// A key of labels and annotations, a resource's or a finalizer's name: `[prefix/]name`.
+/// `[prefix/]name`: label and annotation keys, resource names and finalizer names.
 pub fn qualified_name(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     let name = match text.split_once('/') {
         None => text,
         Some((_, name)) if name.contains('/') => {
@@ -117,58 +117,56 @@ pub fn qualified_name(text: &str) -> Vec<String> {
         }
         Some((prefix, name)) => {
             if prefix.is_empty() {
-                wrong.push("prefix part must be non-empty".to_owned());
+                errors.push("prefix part must be non-empty".to_owned());
             } else {
-                wrong.extend(dns_subdomain(prefix).into_iter().map(|text| format!("prefix part {text}")));
+                errors.extend(dns_subdomain(prefix).into_iter().map(|text| format!("prefix part {text}")));
             }
             name
         }
     };
     if name.is_empty() {
-        wrong.push("name part must be non-empty".to_owned());
-    } else if name.len() > LABEL_MOST {
-        wrong.push(format!("name part {}", too_long(LABEL_MOST)));
+        errors.push("name part must be non-empty".to_owned());
+    } else if name.len() > MAX_LABEL_LENGTH {
+        errors.push(format!("name part {}", too_long(MAX_LABEL_LENGTH)));
     }
-    if !shaped(name, |byte| byte.is_ascii_alphanumeric(), name_inner) {
-        wrong.push(
+    if !matches_char_classes(name, |byte| byte.is_ascii_alphanumeric(), is_name_char) {
+        errors.push(
             "name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"
                 .to_owned(),
         );
     }
-    wrong
+    errors
 }
 
 /// A key of a ConfigMap or Secret.
 pub fn config_key(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
-    if text.len() > SUBDOMAIN_MOST {
-        wrong.push(too_long(SUBDOMAIN_MOST));
+    let mut errors = Vec::new();
+    if text.len() > MAX_SUBDOMAIN_LENGTH {
+        errors.push(too_long(MAX_SUBDOMAIN_LENGTH));
     }
-    if text.is_empty() || !text.bytes().all(name_inner) {
-        wrong.push(
+    if text.is_empty() || !text.bytes().all(is_name_char) {
+        errors.push(
             "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"
                 .to_owned(),
         );
     }
     match text {
-        "." => wrong.push("must not be '.'".to_owned()),
-        ".." => wrong.push("must not be '..'".to_owned()),
-        _ if text.starts_with("..") => wrong.push("must not start with '..'".to_owned()),
+        "." => errors.push("must not be '.'".to_owned()),
+        ".." => errors.push("must not be '..'".to_owned()),
+        _ if text.starts_with("..") => errors.push("must not start with '..'".to_owned()),
         _ => {}
     }
-    wrong
+    errors
 }
 
-/// The name of an environment variable.
 pub fn env_name(text: &str) -> Vec<String> {
-    let fine = !text.is_empty() && text.bytes().all(|byte| (b' '..=b'~').contains(&byte) && byte != b'=');
-    if fine {
+    let valid = !text.is_empty() && text.bytes().all(|byte| (b' '..=b'~').contains(&byte) && byte != b'=');
+    if valid {
         return Vec::new();
     }
     vec!["a valid environment variable name must consist only of printable ASCII characters other than '='".to_owned()]
 }
 
-/// The name of an HTTP header.
 pub fn header_name(text: &str) -> Vec<String> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         return Vec::new();
@@ -181,26 +179,25 @@ pub fn header_name(text: &str) -> Vec<String> {
 
 /// The name of a port (IANA service name).
 pub fn port_name(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut errors = Vec::new();
     if text.len() > 15 {
-        wrong.push(too_long(15));
+        errors.push(too_long(15));
     }
-    if !text.bytes().all(|byte| lower_alnum(byte) || byte == b'-') {
-        wrong.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned());
+    if !text.bytes().all(|byte| is_lower_alnum(byte) || byte == b'-') {
+        errors.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned());
     }
     if !text.bytes().any(|byte| byte.is_ascii_lowercase()) {
-        wrong.push("must contain at least one letter (a-z)".to_owned());
+        errors.push("must contain at least one letter (a-z)".to_owned());
     }
     if text.contains("--") {
-        wrong.push("must not contain consecutive hyphens".to_owned());
+        errors.push("must not contain consecutive hyphens".to_owned());
     }
     if text.starts_with('-') || text.ends_with('-') {
-        wrong.push("must not begin or end with a hyphen".to_owned());
+        errors.push("must not begin or end with a hyphen".to_owned());
     }
-    wrong
+    errors
 }
 
-/// The number of a port.
 pub fn port_number(port: i32) -> Vec<String> {
     if (1..=65535).contains(&port) { Vec::new() } else { vec!["must be between 1 and 65535, inclusive".to_owned()] }
 }
@@ -213,8 +210,8 @@ pub fn ip(text: &str) -> Vec<String> {
     vec!["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)".to_owned()]
 }
 
-/// An IP address that machines can be reached at from others.
-pub fn outer_ip(text: &str) -> Vec<String> {
+/// An IP address that is reachable from other machines.
+pub fn non_special_ip(text: &str) -> Vec<String> {
     let Ok(ip) = text.parse::<IpAddr>() else {
         return ip(text);
     };
@@ -230,11 +227,11 @@ pub fn outer_ip(text: &str) -> Vec<String> {
     ]
     .into_iter()
     .filter(|(bad, _)| *bad)
-    .map(|(_, why)| why.to_owned())
+    .map(|(_, message)| message.to_owned())
     .collect()
 }
 
-/// An address block of either family.
+/// A CIDR of either family.
 pub fn cidr(text: &str) -> Vec<String> {
     if text.parse::<ipnet::IpNet>().is_ok() {
         return Vec::new();
@@ -242,7 +239,7 @@ pub fn cidr(text: &str) -> Vec<String> {
     vec!["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".to_owned()]
 }
 
-/// An IP address that every reader takes for the same.
+/// An IP address that all parsers interpret the same way.
 pub fn strict_ip(text: &str) -> Vec<String> {
     match text.parse::<IpAddr>() {
         Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
@@ -253,7 +250,7 @@ pub fn strict_ip(text: &str) -> Vec<String> {
     }
 }
 
-/// An address block that every reader takes for the same.
+/// A CIDR that all parsers interpret the same way.
 pub fn strict_cidr(text: &str) -> Vec<String> {
     let Ok(block) = text.parse::<ipnet::IpNet>() else {
         return cidr(text);
@@ -270,20 +267,20 @@ pub fn strict_cidr(text: &str) -> Vec<String> {
 
 /// A DNS subdomain whose first label is `*`.
 pub fn wildcard_subdomain(text: &str) -> Vec<String> {
-    let mut wrong = Vec::new();
-    if text.len() > SUBDOMAIN_MOST {
-        wrong.push(too_long(SUBDOMAIN_MOST));
+    let mut errors = Vec::new();
+    if text.len() > MAX_SUBDOMAIN_LENGTH {
+        errors.push(too_long(MAX_SUBDOMAIN_LENGTH));
     }
     if !text.strip_prefix("*.").is_some_and(|rest| rest.split('.').all(is_label)) {
-        wrong.push(
+        errors.push(
             "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex used for validation is '\\*\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
                 .to_owned(),
         );
     }
-    wrong
+    errors
 }
 
-/// A percentage such as `25%`.
+/// Parses a percentage such as `25%`.
 pub fn percent(text: &str) -> Option<i64> {
     let digits = text.strip_suffix('%')?;
     (!digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok())?

@@ -1,22 +1,19 @@
-//! Sets of completion indexes as Kubernetes writes them: `1,3-5,7` (`batch/v1 JobStatus.completedIndexes`).
+//! Sets of Job completion indexes in Kubernetes' notation: `1,3-5,7` (`batch/v1 JobStatus.completedIndexes`).
 
 use std::fmt;
 
 /// Indexes as ordered, disjoint, non-adjacent intervals, both ends included.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Indexes {
+pub struct IndexSet {
     intervals: Vec<(u32, u32)>,
 }
 
-impl Indexes {
-    /// Reads `1,3-5,7`. Indexes from `count` on are an error.
-    ///
-    /// # Errors
-    /// What is wrong, for people.
+impl IndexSet {
+    /// Parses `1,3-5,7`. Fails on malformed text and on indexes of `count` or more.
     pub fn parse(text: &str, count: u32) -> Result<Self, String> {
-        let mut found = Self::default();
+        let mut set = Self::default();
         if text.is_empty() {
-            return Ok(found);
+            return Ok(set);
         }
         let number = |text: &str| {
             let number = text.parse::<u32>().map_err(|_| format!("cannot convert {text:?} to an index"))?;
@@ -30,16 +27,17 @@ impl Indexes {
             if first > last {
                 return Err(format!("the interval {part:?} ends before it begins"));
             }
-            if found.intervals.last().is_some_and(|(_, end)| first <= *end) {
-                return Err(format!("{part:?} does not come after what stands before it"));
+            if set.intervals.last().is_some_and(|(_, end)| first <= *end) {
+                return Err(format!("{part:?} is not in increasing order"));
             }
-            found.push(first, last);
+            set.push(first, last);
         }
-        Ok(found)
+        Ok(set)
     }
 
-    /// Reads what the server wrote itself; what does not belong (a shrunk job's higher indexes, broken text) is left out.
-    pub fn below(text: &str, count: u32) -> Self {
+    /// Parses text that the server wrote. Skips malformed parts and indexes of `count` or more (left by a Job that was
+    /// scaled down).
+    pub fn parse_lenient(text: &str, count: u32) -> Self {
         let mut all = Vec::new();
         for part in text.split(',').filter(|part| !part.is_empty()) {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -51,9 +49,9 @@ impl Indexes {
             }
         }
         all.sort_unstable();
-        let mut found = Self::default();
-        all.into_iter().for_each(|(first, last)| found.push(first, last));
-        found
+        let mut set = Self::default();
+        all.into_iter().for_each(|(first, last)| set.push(first, last));
+        set
     }
 
     /// Adds an interval that begins no earlier than the last one.
@@ -64,50 +62,45 @@ impl Indexes {
         }
     }
 
-    /// Of these indexes, in any order.
-    pub fn of(indexes: impl IntoIterator<Item = u32>) -> Self {
+    /// The input may be in any order.
+    pub fn from_indexes(indexes: impl IntoIterator<Item = u32>) -> Self {
         let mut all: Vec<u32> = indexes.into_iter().collect();
         all.sort_unstable();
-        let mut found = Self::default();
-        all.into_iter().for_each(|index| found.push(index, index));
-        found
+        let mut set = Self::default();
+        all.into_iter().for_each(|index| set.push(index, index));
+        set
     }
 
-    /// Both together.
     #[must_use]
-    pub fn with(&self, other: &Self) -> Self {
+    pub fn union(&self, other: &Self) -> Self {
         let mut all: Vec<(u32, u32)> = self.intervals.iter().chain(&other.intervals).copied().collect();
         all.sort_unstable();
-        let mut found = Self::default();
-        all.into_iter().for_each(|(first, last)| found.push(first, last));
-        found
+        let mut set = Self::default();
+        all.into_iter().for_each(|(first, last)| set.push(first, last));
+        set
     }
 
-    /// An index is among them.
-    pub fn has(&self, index: u32) -> bool {
+    pub fn contains(&self, index: u32) -> bool {
         let at = self.intervals.partition_point(|(_, last)| *last < index);
         self.intervals.get(at).is_some_and(|(first, _)| *first <= index)
     }
 
-    /// Those below `count` that are not among them, lowest first. To skip what is among them costs nothing.
+    /// The indexes below `count` that are not in the set, in ascending order. Skips whole intervals at no cost.
     pub fn missing(&self, count: u32) -> impl Iterator<Item = u32> + use<'_> {
         let begins = std::iter::once(0).chain(self.intervals.iter().map(|(_, last)| last.saturating_add(1)));
         let ends = self.intervals.iter().map(|(first, _)| *first).chain([count]);
         begins.zip(ends).flat_map(move |(begin, end)| begin..end.min(count))
     }
 
-    /// How many.
     pub fn len(&self) -> usize {
         self.intervals.iter().map(|(first, last)| (last - first) as usize + 1).sum()
     }
 
-    /// None.
     pub fn is_empty(&self) -> bool {
         self.intervals.is_empty()
     }
 
-    /// How many are in both.
-    pub fn common(&self, other: &Self) -> usize {
+    pub fn intersection_len(&self, other: &Self) -> usize {
         let (mut a, mut b, mut count) = (0, 0, 0);
         while let (Some(left), Some(right)) = (self.intervals.get(a), other.intervals.get(b)) {
             let (first, last) = (left.0.max(right.0), left.1.min(right.1));
@@ -120,8 +113,8 @@ impl Indexes {
     }
 }
 
-/// `1,3-5,7`; two neighbours are written as two (`1,2`), as upstream does.
-impl fmt::Display for Indexes {
+/// `1,3-5,7`. Two adjacent indexes are written as `1,2`, as upstream does.
+impl fmt::Display for IndexSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (first, last)) in self.intervals.iter().enumerate() {
             let comma = if at > 0 { "," } else { "" };
@@ -143,28 +136,28 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn written_and_read() {
+    fn round_trips_and_rejects_invalid_text() {
         for text in ["", "0", "1,2", "1-3", "0,2,4-6,8,9"] {
-            assert_eq!(Indexes::parse(text, 10).unwrap().to_string(), text);
-            assert_eq!(Indexes::below(text, 10).to_string(), text);
+            assert_eq!(IndexSet::parse(text, 10).unwrap().to_string(), text);
+            assert_eq!(IndexSet::parse_lenient(text, 10).to_string(), text);
         }
-        for wrong in ["a", "1-", "3-1", "1,1", "2,1", "10", "1-10", "-1", ","] {
-            assert!(Indexes::parse(wrong, 10).is_err(), "{wrong}");
+        for invalid in ["a", "1-", "3-1", "1,1", "2,1", "10", "1-10", "-1", ","] {
+            assert!(IndexSet::parse(invalid, 10).is_err(), "{invalid}");
         }
-        assert_eq!(Indexes::below("0,3-7,9,x", 6).to_string(), "0,3-5");
+        assert_eq!(IndexSet::parse_lenient("0,3-7,9,x", 6).to_string(), "0,3-5");
     }
 
     proptest! {
         #[test]
-        fn as_a_set_would_be(a in prop::collection::btree_set(0..40_u32, 0..20), b in prop::collection::btree_set(0..40_u32, 0..20)) {
-            let (left, right) = (Indexes::of(a.iter().copied()), Indexes::of(b.iter().copied()));
+        fn behaves_like_btree_set(a in prop::collection::btree_set(0..40_u32, 0..20), b in prop::collection::btree_set(0..40_u32, 0..20)) {
+            let (left, right) = (IndexSet::from_indexes(a.iter().copied()), IndexSet::from_indexes(b.iter().copied()));
             prop_assert_eq!(left.len(), a.len());
-            prop_assert!((0..40).all(|index| left.has(index) == a.contains(&index)));
+            prop_assert!((0..40).all(|index| left.contains(index) == a.contains(&index)));
             prop_assert!(left.missing(30).eq((0..30).filter(|index| !a.contains(index))));
-            prop_assert_eq!(left.common(&right), a.intersection(&b).count());
-            prop_assert_eq!(left.with(&right), Indexes::of(a.union(&b).copied()));
-            prop_assert_eq!(&Indexes::below(&left.to_string(), 40), &left);
-            prop_assert_eq!(&Indexes::parse(&left.to_string(), 40).unwrap(), &left);
+            prop_assert_eq!(left.intersection_len(&right), a.intersection(&b).count());
+            prop_assert_eq!(left.union(&right), IndexSet::from_indexes(a.union(&b).copied()));
+            prop_assert_eq!(&IndexSet::parse_lenient(&left.to_string(), 40), &left);
+            prop_assert_eq!(&IndexSet::parse(&left.to_string(), 40).unwrap(), &left);
         }
     }
 }

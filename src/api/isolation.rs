@@ -1,5 +1,5 @@
-//! Network policies as masters tell them to nodes: the peers that a policy selects are sets of addresses that masters keep, and
-//! what the policies ask of one pod is found out here.
+//! NetworkPolicies in the form that masters send to nodes. Masters resolve peer selectors into address sets; this
+//! module computes the rules that apply to one pod.
 
 use crate::selector::{Selector, SelectorError};
 use ipnet::IpNet;
@@ -7,26 +7,23 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// The resource under which nodes are told [`Policy`]s, by the namespace and name of their objects.
+/// Resource under which nodes receive [`Policy`] objects, keyed by the NetworkPolicy's namespace and name.
 pub const POLICIES: &str = "raftsman.io/policies";
-/// The resource under which nodes are told [`Addresses`].
+/// Resource under which nodes receive [`AddressSetChunk`].
 pub const ADDRESSES: &str = "raftsman.io/addresses";
 
 /// Transport protocol of a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Protocol {
-    /// TCP.
     Tcp,
-    /// UDP.
     Udp,
-    /// SCTP.
     Sctp,
 }
 
 impl Protocol {
-    /// As objects name it; absent: TCP.
-    pub fn named(name: Option<&str>) -> Option<Self> {
+    /// Parses the API's spelling. Defaults to TCP.
+    pub fn from_name(name: Option<&str>) -> Option<Self> {
         match name {
             None | Some("" | "TCP") => Some(Self::Tcp),
             Some("UDP") => Some(Self::Udp),
@@ -36,44 +33,43 @@ impl Protocol {
     }
 }
 
-/// A policy.
+/// A NetworkPolicy with its peer selectors replaced by address sets.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Policy {
-    /// Which pods of its namespace it is about.
+    /// Selects the pods in the policy's namespace that it applies to.
     #[serde(default)]
     pub pods: LabelSelector,
-    /// What may reach them; absent: it says nothing about that.
+    /// Allowed inbound traffic. `None`: the policy does not affect ingress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ingress: Option<Vec<Allow>>,
-    /// What they may reach; absent: it says nothing about that.
+    pub ingress: Option<Vec<AllowRule>>,
+    /// Allowed outbound traffic. `None`: the policy does not affect egress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub egress: Option<Vec<Allow>>,
+    pub egress: Option<Vec<AllowRule>>,
 }
 
-/// Connections that may be made.
+/// An ingress or egress rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Allow {
-    /// The other side is any of these; none: it is anybody.
+pub struct AllowRule {
+    /// Allowed peers. Empty allows any peer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peers: Vec<Peer>,
-    /// Where they lead.
+    /// Allowed destination ports.
     #[serde(default)]
     pub ports: Ports,
 }
 
-/// The other side of a connection.
+/// The remote side of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Peer {
-    /// The pods whose addresses are in this set.
+    /// The pods in the address set with this name.
     Pods(String),
-    /// A range, but for parts of it.
+    /// An `ipBlock`.
     Block {
-        /// The range.
         cidr: IpNet,
-        /// What it is not.
+        /// Ranges excluded from `cidr`.
         #[serde(default)]
         except: Vec<IpNet>,
     },
@@ -88,44 +84,44 @@ pub enum Ports {
     All,
     /// Any of these.
     Any(Vec<Port>),
-    /// Those that the destination has under a name: addresses and ports are in this set.
+    /// Named ports on the destination pods, resolved to addresses and ports in the set with this name.
     Endpoints(String),
 }
 
-/// One port, or several in a row.
+/// A port or port range.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Port {
-    /// From the first to the last.
+    /// An inclusive range.
     Range(Protocol, u16, u16),
-    /// The one that the pod itself calls so.
+    /// A named port of the selected pod itself.
     Named(Protocol, String),
 }
 
-/// Some of the addresses of a set. All that are told of a set are its addresses together.
+/// Part of an address set. The set is the union of all chunks with its name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Addresses {
-    /// The set.
+pub struct AddressSetChunk {
+    /// Name of the set.
     pub set: String,
-    /// Pods.
+    /// Pod addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pods: Vec<IpAddr>,
-    /// Named ports of pods.
+    /// Resolved named ports of pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<(IpAddr, Protocol, u16)>,
 }
 
-/// A policy whose selector was read.
+/// A [`Policy`] with its selector parsed.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "Policy")]
-pub struct Rules {
+pub struct CompiledPolicy {
     selector: Selector,
-    ingress: Option<Vec<Allow>>,
-    egress: Option<Vec<Allow>>,
+    ingress: Option<Vec<AllowRule>>,
+    egress: Option<Vec<AllowRule>>,
 }
 
-impl TryFrom<Policy> for Rules {
+impl TryFrom<Policy> for CompiledPolicy {
     type Error = SelectorError;
 
     fn try_from(policy: Policy) -> Result<Self, SelectorError> {
@@ -134,29 +130,27 @@ impl TryFrom<Policy> for Rules {
     }
 }
 
-/// What policies ask of one pod. `None`: it is not isolated, everything may pass.
+/// The combined rules for one pod. `None`: the pod is not isolated in that direction, and all traffic is allowed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Isolation {
-    /// What may reach it.
-    pub ingress: Option<Vec<Allow>>,
-    /// What it may reach.
-    pub egress: Option<Vec<Allow>>,
+    pub ingress: Option<Vec<AllowRule>>,
+    pub egress: Option<Vec<AllowRule>>,
 }
 
 impl Isolation {
-    /// Of a pod with these labels and named ports, by the policies of its namespace.
-    pub fn of<'a, 'b>(
+    /// Combines the policies of a namespace for a pod with these labels and named ports.
+    pub fn from_policies<'a, 'b>(
         label: impl Fn(&str) -> Option<&'a str>,
         ports: &[(String, Protocol, u16)],
-        policies: impl IntoIterator<Item = &'b Rules>,
+        policies: impl IntoIterator<Item = &'b CompiledPolicy>,
     ) -> Self {
         let mut isolation = Self::default();
         for policy in policies.into_iter().filter(|policy| policy.selector.matches(&label)) {
             let both = [(&mut isolation.ingress, &policy.ingress), (&mut isolation.egress, &policy.egress)];
-            for (all, its) in both {
-                if let Some(its) = its {
-                    let passing = its.iter().filter_map(|allow| allow.for_pod(ports));
-                    all.get_or_insert_default().extend(passing);
+            for (all, rules) in both {
+                if let Some(rules) = rules {
+                    let resolved = rules.iter().filter_map(|allow| allow.resolve_named_ports(ports));
+                    all.get_or_insert_default().extend(resolved);
                 }
             }
         }
@@ -164,17 +158,19 @@ impl Isolation {
     }
 }
 
-impl Allow {
-    /// With the pod's own numbers in the place of names; `None`: it has no port of such a name.
-    fn for_pod(&self, own: &[(String, Protocol, u16)]) -> Option<Self> {
+impl AllowRule {
+    /// Replaces port names with the pod's port numbers. `None` if no port remains.
+    fn resolve_named_ports(&self, pod_ports: &[(String, Protocol, u16)]) -> Option<Self> {
         let Ports::Any(ports) = &self.ports else { return Some(self.clone()) };
         let mut numbers = Vec::new();
         for port in ports {
             match port {
                 Port::Range(..) => numbers.push(port.clone()),
                 Port::Named(protocol, name) => {
-                    let called = own.iter().filter(|(own, of, _)| own == name && of == protocol);
-                    numbers.extend(called.map(|(_, _, number)| Port::Range(*protocol, *number, *number)));
+                    let matching = pod_ports
+                        .iter()
+                        .filter(|(pod_ports, port_protocol, _)| pod_ports == name && port_protocol == protocol);
+                    numbers.extend(matching.map(|(_, _, number)| Port::Range(*protocol, *number, *number)));
                 }
             }
         }
@@ -188,42 +184,42 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn rules(policy: serde_json::Value) -> Rules {
+    fn compile(policy: serde_json::Value) -> CompiledPolicy {
         serde_json::from_value(policy).unwrap()
     }
 
     #[test]
-    fn policies_add_up_and_names_become_the_pods_own_ports() {
-        let web = rules(json!({ "pods": { "matchLabels": { "app": "web" } }, "ingress": [
+    fn combines_policies_and_resolves_named_ports() {
+        let web = compile(json!({ "pods": { "matchLabels": { "app": "web" } }, "ingress": [
             { "peers": [{ "pods": "s1" }], "ports": { "any": [{ "named": ["TCP", "http"] }, { "range": ["UDP", 1, 9] }] } },
             { "ports": { "any": [{ "named": ["TCP", "admin"] }] } },
         ] }));
-        let all = rules(
+        let all = compile(
             json!({ "pods": {}, "egress": [], "ingress": [{ "peers": [{ "block": { "cidr": "10.0.0.0/8" } }] }] }),
         );
         let ports = [("http".to_owned(), Protocol::Tcp, 8080), ("admin".to_owned(), Protocol::Udp, 1)];
-        let of = |app: &'static str, policies: &[&Rules]| {
-            Isolation::of(|key| (key == "app").then_some(app), &ports, policies.iter().copied())
+        let isolation = |app: &'static str, policies: &[&CompiledPolicy]| {
+            Isolation::from_policies(|key| (key == "app").then_some(app), &ports, policies.iter().copied())
         };
-        assert_eq!(of("db", &[&web]), Isolation::default());
-        let both = of("web", &[&web, &all]);
+        assert_eq!(isolation("db", &[&web]), Isolation::default());
+        let both = isolation("web", &[&web, &all]);
         let numbers = Ports::Any(vec![Port::Range(Protocol::Tcp, 8080, 8080), Port::Range(Protocol::Udp, 1, 9)]);
         let block = Peer::Block { cidr: "10.0.0.0/8".parse().unwrap(), except: Vec::new() };
         assert_eq!(
             both.ingress.unwrap(),
             [
-                Allow { peers: vec![Peer::Pods("s1".to_owned())], ports: numbers },
-                Allow { peers: vec![block], ports: Ports::All },
+                AllowRule { peers: vec![Peer::Pods("s1".to_owned())], ports: numbers },
+                AllowRule { peers: vec![block], ports: Ports::All },
             ],
-            "a name that the pod does not have lets nothing pass"
+            "a named port that the pod lacks allows nothing"
         );
-        assert_eq!(both.egress, Some(Vec::new()), "nothing at all");
-        assert_eq!(of("db", &[&all]).egress, Some(Vec::new()));
+        assert_eq!(both.egress, Some(Vec::new()), "all egress is denied");
+        assert_eq!(isolation("db", &[&all]).egress, Some(Vec::new()));
     }
 
     #[test]
-    fn a_selector_that_cannot_be_read_is_an_error() {
+    fn rejects_invalid_selector() {
         let policy = json!({ "pods": { "matchExpressions": [{ "key": "a", "operator": "Near" }] }, "ingress": [] });
-        assert!(serde_json::from_value::<Rules>(policy).unwrap_err().to_string().contains("Near"));
+        assert!(serde_json::from_value::<CompiledPolicy>(policy).unwrap_err().to_string().contains("Near"));
     }
 }

@@ -1,8 +1,8 @@
-//! The language: Kubernetes kinds, and everything that is true of an object without I/O.
+//! Kubernetes API kinds and object machinery, free of I/O.
 //!
-//! What lives here: the registry of kinds, one strategy per kind (defaults, validation, update rules, printer columns,
-//! indexed fields), selectors, quantities, patches, field ownership, OpenAPI. What must not: sockets, disks, clocks
-//! (time is passed in), the store, and any decision that needs another object than the one at hand.
+//! Contains the registry of kinds, one strategy per kind (defaults, validation, update rules, printer columns, indexed
+//! fields), selectors, quantities, patches, field ownership and OpenAPI. Must not use sockets, disks, clocks (time is
+//! passed in) or the store, nor make decisions that depend on another object.
 
 pub mod backend;
 pub mod bootstrap_token;
@@ -12,8 +12,8 @@ pub mod cel;
 pub mod certificates;
 pub mod conditions;
 pub mod config;
+pub mod crd;
 pub mod cron;
-pub mod custom;
 pub mod devices;
 pub mod disruption;
 pub mod duration;
@@ -29,7 +29,7 @@ pub mod limits;
 pub mod load_balancer;
 pub mod managed_fields;
 pub mod meta;
-pub mod metadata;
+pub mod meta_validation;
 pub mod names;
 pub mod node_affinity;
 pub mod openapi;

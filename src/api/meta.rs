@@ -1,4 +1,4 @@
-//! Reading `metadata` of an object that is JSON.
+//! Accessors for the `metadata` of JSON objects.
 
 use crate::value::At;
 use serde_json::Value;
@@ -6,13 +6,9 @@ use serde_json::Value;
 /// An owner reference (`metadata.ownerReferences[]`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnerRef<'a> {
-    /// The owner's API version.
     pub api_version: &'a str,
-    /// The owner's kind.
     pub kind: &'a str,
-    /// The owner's name.
     pub name: &'a str,
-    /// The owner's uid.
     pub uid: &'a str,
     /// `controller: true`.
     pub controller: bool,
@@ -52,17 +48,14 @@ pub fn labels(object: &Value) -> Vec<(&str, &str)> {
     pairs
 }
 
-/// One label.
 pub fn label<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
     object.at("metadata.labels").get(key)?.as_str()
 }
 
-/// One annotation.
 pub fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
     object.at("metadata.annotations").get(key)?.as_str()
 }
 
-/// Owner references.
 pub fn owners(object: &Value) -> Vec<OwnerRef<'_>> {
     object
         .list("metadata.ownerReferences")
@@ -78,7 +71,7 @@ pub fn owners(object: &Value) -> Vec<OwnerRef<'_>> {
         .collect()
 }
 
-/// The owner that manages this object.
+/// The owner reference with `controller: true`.
 pub fn controller(object: &Value) -> Option<OwnerRef<'_>> {
     owners(object).into_iter().find(|owner| owner.controller)
 }
@@ -88,7 +81,6 @@ pub fn deletion_timestamp(object: &Value) -> Option<&str> {
     object.at("metadata.deletionTimestamp").as_str()
 }
 
-/// It is being deleted.
 pub fn is_deleting(object: &Value) -> bool {
     deletion_timestamp(object).is_some()
 }
@@ -98,12 +90,11 @@ pub fn finalizers(object: &Value) -> Vec<&str> {
     object.list("metadata.finalizers").iter().filter_map(Value::as_str).collect()
 }
 
-/// A condition of `status.conditions` by its type.
+/// Finds an entry of `status.conditions` by type.
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     object.list("status.conditions").iter().find(|condition| condition.text("type") == kind)
 }
 
-/// A condition is there and `True`.
 pub fn condition_is_true(object: &Value, kind: &str) -> bool {
     condition(object, kind).is_some_and(|condition| condition.text("status") == "True")
 }

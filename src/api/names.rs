@@ -1,11 +1,10 @@
-//! Generated names and hashes in names.
+//! Name generation: `generateName` suffixes and template hashes.
 
-/// Upstream's alphabet for random suffixes: no vowels, nothing that looks like another.
+/// Upstream's alphabet for random suffixes: no vowels and no easily confused characters.
 pub const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
-/// Length of a random suffix.
-pub const SUFFIX: usize = 5;
+pub const SUFFIX_LENGTH: usize = 5;
 /// Longest prefix that `generateName` keeps.
-pub const PREFIX_MOST: usize = 63 - SUFFIX;
+pub const MAX_PREFIX_LENGTH: usize = 63 - SUFFIX_LENGTH;
 
 fn letter(index: usize) -> char {
     char::from(ALPHABET.get(index % ALPHABET.len()).copied().unwrap_or(b'b'))
@@ -13,12 +12,12 @@ fn letter(index: usize) -> char {
 
 /// Five letters of the alphabet, drawn from `random` (any source of 32-bit numbers).
 pub fn suffix(mut random: impl FnMut() -> u32) -> String {
-    (0..SUFFIX).map(|_| letter(random() as usize)).collect()
+    (0..SUFFIX_LENGTH).map(|_| letter(random() as usize)).collect()
 }
 
-/// `metadata.generateName` made a name.
+/// Generates a name from `metadata.generateName`.
 pub fn generate(prefix: &str, random: impl FnMut() -> u32) -> String {
-    let mut end = prefix.len().min(PREFIX_MOST);
+    let mut end = prefix.len().min(MAX_PREFIX_LENGTH);
     while !prefix.is_char_boundary(end) {
         end -= 1;
     }
@@ -53,7 +52,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn generated_names_are_short_and_of_the_alphabet() {
+    fn generated_names_are_truncated_and_use_the_alphabet() {
         let mut state = 7_u32;
         let mut random = || {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -66,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_tell_templates_and_collisions_apart() {
+    fn hash_depends_on_template_and_collision_count() {
         let (a, b) = (json!({"spec": {"a": 1}}), json!({"spec": {"a": 2}}));
         assert_eq!(template_hash(&a, None), template_hash(&a.clone(), None));
         assert_ne!(template_hash(&a, None), template_hash(&b, None));

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Node annotation, written by the node: [`Orphans`] as JSON. Absent when there are none.
-pub const REPORT: &str = "raftsman.io/orphans";
+pub const REPORT_ANNOTATION: &str = "raftsman.io/orphans";
 /// Node annotation, written by an administrator or a controller: comma-separated UIDs of orphaned pods to terminate.
 /// UIDs are never reused, so a stale entry is harmless.
-pub const REMOVE_PODS: &str = "raftsman.io/remove-orphaned-pods";
+pub const REMOVE_PODS_ANNOTATION: &str = "raftsman.io/remove-orphaned-pods";
 /// Upper bound on listed directories: every node receives every Node object.
 pub const MAX_DIRECTORIES: usize = 200;
 
@@ -46,7 +46,7 @@ pub struct OrphanedPod {
     pub namespace: String,
     /// `metadata.name`.
     pub name: String,
-    /// `metadata.uid`, by which [`REMOVE_PODS`] names it.
+    /// `metadata.uid`, by which [`REMOVE_PODS_ANNOTATION`] names it.
     pub uid: String,
     /// `metadata.creationTimestamp`, in seconds since 1970.
     pub created: i64,
@@ -60,14 +60,14 @@ impl OrphanedPod {
 }
 
 impl Orphans {
-    /// Parses the value of [`REPORT`]. A missing or malformed value lists nothing.
+    /// Parses the value of [`REPORT_ANNOTATION`]. A missing or malformed value lists nothing.
     pub fn parse(annotation: Option<&str>) -> Self {
         annotation.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
-    /// What a Node reports.
-    pub fn of(node: &Node) -> Self {
-        Self::parse(annotation(node, REPORT))
+    /// Parses the Node's [`REPORT_ANNOTATION`].
+    pub fn from_node(node: &Node) -> Self {
+        Self::parse(annotation(node, REPORT_ANNOTATION))
     }
 
     /// Whether nothing is listed.
@@ -75,7 +75,7 @@ impl Orphans {
         self.directories.is_empty() && self.pods.is_empty()
     }
 
-    /// The value of [`REPORT`]; empty, which removes the annotation, when nothing is listed.
+    /// The value of [`REPORT_ANNOTATION`]; empty, which removes the annotation, when nothing is listed.
     pub fn annotation(&self) -> String {
         if self.is_empty() { String::new() } else { serde_json::to_string(self).unwrap_or_default() }
     }
@@ -85,11 +85,12 @@ impl Orphans {
         let directories = self.directories.len().saturating_add(self.unlisted_directories);
         let counts = [(directories, "volume directory", "volume directories"), (self.pods.len(), "pod", "pods")];
         let present = counts.into_iter().filter(|(count, ..)| *count > 0);
-        let parts = present.map(|(count, one, many)| format!("{count} {}", if count == 1 { one } else { many }));
+        let parts =
+            present.map(|(count, singular, plural)| format!("{count} {}", if count == 1 { singular } else { plural }));
         parts.collect::<Vec<_>>().join(" and ")
     }
 
-    /// The value of [`REMOVE_PODS`] that adds the selected pods to `ordered` and drops pods that are gone.
+    /// The value of [`REMOVE_PODS_ANNOTATION`] that adds the selected pods to `ordered` and drops pods that are gone.
     pub fn removal_order(&self, ordered: &BTreeSet<&str>, selected: impl Fn(&OrphanedPod) -> bool) -> String {
         let pods = self.pods.iter().filter(|pod| ordered.contains(pod.uid.as_str()) || selected(pod));
         pods.map(|pod| pod.uid.as_str()).collect::<Vec<_>>().join(",")
@@ -98,7 +99,7 @@ impl Orphans {
 
 /// UIDs of the orphaned pods that a node is ordered to terminate.
 pub fn ordered_removals(node: &Node) -> BTreeSet<&str> {
-    let uids = annotation(node, REMOVE_PODS).unwrap_or_default().split(',');
+    let uids = annotation(node, REMOVE_PODS_ANNOTATION).unwrap_or_default().split(',');
     uids.map(str::trim).filter(|uid| !uid.is_empty()).collect()
 }
 

@@ -1,4 +1,4 @@
-//! What several rooms ask of a pod's JSON.
+//! Pod helpers shared by several crates: resource totals, QoS class, sidecars and host ports.
 
 use crate::quantity::Quantity;
 use crate::value::At;
@@ -8,32 +8,32 @@ use std::collections::BTreeMap;
 
 pub use crate::pod_state::{PodState, is_ready, is_terminal, is_terminal_phase};
 
-/// Conditions that a node sets while they hold and takes away after that.
+/// Conditions that a node sets while they apply and removes afterwards.
 pub const RESIZE_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
-/// A container that starts with the init containers and stays.
+/// Whether an init container is a sidecar (keeps running).
 pub fn is_sidecar(container: &Value) -> bool {
     container.text("restartPolicy") == "Always"
 }
 
-/// The field by which a pod shares the namespace of this kernel setting with its machine, and whether it does. `None`: no pod
-/// has the setting for itself.
-pub fn sysctl_sharing(spec: &PodSpec, name: &str) -> Option<(&'static str, bool)> {
+/// The spec field that puts this sysctl's kernel namespace on the host, and whether it is set. `None` if the sysctl is
+/// not namespaced.
+pub fn sysctl_host_namespace(spec: &PodSpec, name: &str) -> Option<(&'static str, bool)> {
     // Both spellings are valid.
     let name = name.replace('/', ".");
     if name.starts_with("net.") {
         return Some(("hostNetwork", spec.host_network == Some(true)));
     }
-    let of_ipc = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."].iter().any(|part| name.starts_with(part));
-    of_ipc.then_some(("hostIPC", spec.host_ipc == Some(true)))
+    let is_ipc = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."].iter().any(|part| name.starts_with(part));
+    is_ipc.then_some(("hostIPC", spec.host_ipc == Some(true)))
 }
 
 /// Amounts by resource name.
 pub type Resources = BTreeMap<String, Quantity>;
 
-/// `resources.FIELD` of a container or of a pod as a whole.
-pub(crate) fn amounts(holder: &Value, field: &str) -> Resources {
-    let map = holder.at("resources").get(field).and_then(Value::as_object);
+/// `resources.FIELD` of a container or a pod spec.
+pub(crate) fn resource_list(owner: &Value, field: &str) -> Resources {
+    let map = owner.at("resources").get(field).and_then(Value::as_object);
     map.into_iter()
         .flatten()
         .filter_map(|(name, amount)| Some((name.clone(), amount.as_str()?.parse().ok()?)))
@@ -46,51 +46,51 @@ fn add(total: &mut Resources, more: &Resources) {
     }
 }
 
-fn at_least(total: &mut Resources, least: &Resources) {
-    for (name, amount) in least {
-        let have = total.entry(name.clone()).or_default();
-        if *have < *amount {
-            *have = *amount;
+fn max_into(total: &mut Resources, other: &Resources) {
+    for (name, amount) in other {
+        let current = total.entry(name.clone()).or_default();
+        if *current < *amount {
+            *current = *amount;
         }
     }
 }
 
-/// `requests` or `limits` of a pod's containers together, or of the largest init phase (KEP-753).
-pub(crate) fn of_containers(spec: &Value, field: &str) -> Resources {
+/// Total `requests` or `limits` of a pod's containers, or the peak during initialization if that is higher (KEP-753).
+pub(crate) fn container_totals(spec: &Value, field: &str) -> Resources {
     let mut running = Resources::new();
     for container in spec.list("containers") {
-        add(&mut running, &amounts(container, field));
+        add(&mut running, &resource_list(container, field));
     }
-    // Init containers run one after the other, beside the sidecars that started before them.
-    let (mut sidecars, mut starting) = (Resources::new(), Resources::new());
+    // Init containers run sequentially, alongside the sidecars that started before them.
+    let (mut sidecars, mut init_peak) = (Resources::new(), Resources::new());
     for container in spec.list("initContainers") {
-        let own = amounts(container, field);
+        let own = resource_list(container, field);
         if is_sidecar(container) {
             add(&mut running, &own);
             add(&mut sidecars, &own);
-            at_least(&mut starting, &sidecars);
+            max_into(&mut init_peak, &sidecars);
         } else {
-            let mut now = sidecars.clone();
-            add(&mut now, &own);
-            at_least(&mut starting, &now);
+            let mut in_use = sidecars.clone();
+            add(&mut in_use, &own);
+            max_into(&mut init_peak, &in_use);
         }
     }
-    at_least(&mut running, &starting);
+    max_into(&mut running, &init_peak);
     running
 }
 
-/// The same of the pod: what it says as a whole stands above what its containers say (KEP-2837).
-pub(crate) fn of_pod(spec: &Value, field: &str) -> Resources {
-    let mut running = of_containers(spec, field);
-    running.extend(amounts(spec, field));
+/// Like [`container_totals`], but pod-level resources take precedence (KEP-2837).
+pub(crate) fn pod_totals(spec: &Value, field: &str) -> Resources {
+    let mut running = container_totals(spec, field);
+    running.extend(resource_list(spec, field));
     running
 }
 
-/// With what the pod costs besides its containers.
+/// Pod totals plus `spec.overhead`.
 fn effective(spec: &Value, field: &str) -> Resources {
-    let mut running = of_pod(spec, field);
+    let mut running = pod_totals(spec, field);
     for (name, amount) in spec.map("overhead").into_iter().flatten() {
-        // What has no limit gets none.
+        // Overhead does not add a limit to an unlimited resource.
         if field == "limits" && !running.contains_key(name) {
             continue;
         }
@@ -101,29 +101,31 @@ fn effective(spec: &Value, field: &str) -> Resources {
     running
 }
 
-/// What the scheduler counts for a pod spec: what the pod or its containers ask for, plus overhead.
+/// A pod's effective requests, including overhead, as the scheduler counts them.
 pub fn requests(spec: &Value) -> Resources {
     effective(spec, "requests")
 }
 
-/// The same of its limits.
+/// A pod's effective limits, including overhead.
 pub fn limits(spec: &Value) -> Resources {
     effective(spec, "limits")
 }
 
 /// `Guaranteed`, `Burstable` or `BestEffort` of a pod spec.
 pub fn qos_class(spec: &Value) -> &'static str {
-    let counted = |map: Resources| -> Resources {
+    let cpu_and_memory = |map: Resources| -> Resources {
         map.into_iter()
             .filter(|(name, amount)| matches!(name.as_str(), "cpu" | "memory") && !amount.is_zero())
             .collect()
     };
-    let of = |holder: &Value| (counted(amounts(holder, "requests")), counted(amounts(holder, "limits")));
-    let whole = of(spec);
-    let all: Vec<(Resources, Resources)> = if whole.0.is_empty() && whole.1.is_empty() {
-        spec.list("containers").iter().chain(spec.list("initContainers")).map(of).collect()
+    let requests_and_limits = |owner: &Value| {
+        (cpu_and_memory(resource_list(owner, "requests")), cpu_and_memory(resource_list(owner, "limits")))
+    };
+    let pod_level = requests_and_limits(spec);
+    let all: Vec<(Resources, Resources)> = if pod_level.0.is_empty() && pod_level.1.is_empty() {
+        spec.list("containers").iter().chain(spec.list("initContainers")).map(requests_and_limits).collect()
     } else {
-        vec![whole]
+        vec![pod_level]
     };
     if all.iter().all(|(requests, limits)| requests.is_empty() && limits.is_empty()) {
         return "BestEffort";
@@ -138,7 +140,7 @@ pub fn qos_class(spec: &Value) -> &'static str {
     if guaranteed { "Guaranteed" } else { "Burstable" }
 }
 
-/// All ports that a pod's containers take on their host: (`hostIP`, protocol, port).
+/// All host ports of a pod's containers, as (`hostIP`, protocol, port).
 pub fn host_ports(spec: &Value) -> Vec<(String, String, i64)> {
     let ports = spec
         .list("containers")
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn init_containers_count_by_their_largest() {
+    fn requests_use_peak_of_init_containers() {
         let mut sidecar = container("50m", "10Mi");
         sidecar["restartPolicy"] = "Always".into();
         let spec = json!({
@@ -177,25 +179,25 @@ mod tests {
         // Running: 300m and the sidecar; starting: 1, then 950m.
         assert_eq!(requests["cpu"].milli_value(), 1010);
         assert_eq!(requests["memory"].to_string(), "138Mi");
-        let mut whole = spec;
-        whole["resources"] = json!({ "requests": { "cpu": "2" } });
-        let requests = super::requests(&whole);
+        let mut pod_level = spec;
+        pod_level["resources"] = json!({ "requests": { "cpu": "2" } });
+        let requests = super::requests(&pod_level);
         assert_eq!((requests["cpu"].milli_value(), requests["memory"].to_string().as_str()), (2010, "138Mi"));
     }
 
     #[test]
-    fn classes() {
+    fn qos_classes() {
         let both = |requests: Value, limits: Value| json!({ "containers": [{ "resources": { "requests": requests, "limits": limits } }] });
         assert_eq!(qos_class(&json!({ "containers": [{}] })), "BestEffort");
         assert_eq!(qos_class(&both(json!({ "cpu": "1" }), json!({}))), "Burstable");
         let full = json!({ "cpu": "1", "memory": "1Gi" });
         assert_eq!(qos_class(&both(full.clone(), full.clone())), "Guaranteed");
         assert_eq!(qos_class(&both(json!({ "cpu": "500m", "memory": "1Gi" }), full.clone())), "Burstable");
-        // The pod as a whole decides, if it says anything.
-        let mut whole = both(json!({ "cpu": "500m" }), json!({}));
-        whole["resources"] = json!({ "requests": full, "limits": full });
-        assert_eq!(qos_class(&whole), "Guaranteed");
-        whole["resources"] = json!({ "limits": { "cpu": "1" } });
-        assert_eq!(qos_class(&whole), "Burstable");
+        // Pod-level resources take precedence.
+        let mut pod_level = both(json!({ "cpu": "500m" }), json!({}));
+        pod_level["resources"] = json!({ "requests": full, "limits": full });
+        assert_eq!(qos_class(&pod_level), "Guaranteed");
+        pod_level["resources"] = json!({ "limits": { "cpu": "1" } });
+        assert_eq!(qos_class(&pod_level), "Burstable");
     }
 }

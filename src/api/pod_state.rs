@@ -1,4 +1,4 @@
-//! Whether a pod is ready, and whether it has ended: one answer for its JSON and its typed form.
+//! Pod readiness and terminal phase checks that work on both JSON and typed pods.
 
 use crate::meta;
 use crate::value::At;
@@ -6,26 +6,23 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// A pod in any form.
+/// A pod, typed or as JSON.
 pub trait PodState {
-    /// Its phase; the empty string before there is one.
+    /// `status.phase`, or empty if unset.
     fn phase(&self) -> &str;
 
-    /// The condition of this type is true.
-    fn holds(&self, condition: &str) -> bool;
+    fn is_condition_true(&self, condition: &str) -> bool;
 }
 
-/// The condition `Ready` is true.
 pub fn is_ready(pod: &impl PodState) -> bool {
-    pod.holds("Ready")
+    pod.is_condition_true("Ready")
 }
 
-/// It has ended, and nothing of it will run again.
+/// Whether the pod has finished and will never run again.
 pub fn is_terminal(pod: &impl PodState) -> bool {
     is_terminal_phase(pod.phase())
 }
 
-/// The same for who has only the phase.
 pub fn is_terminal_phase(phase: &str) -> bool {
     matches!(phase, "Succeeded" | "Failed")
 }
@@ -35,7 +32,7 @@ impl PodState for Value {
         self.text("status.phase")
     }
 
-    fn holds(&self, condition: &str) -> bool {
+    fn is_condition_true(&self, condition: &str) -> bool {
         meta::condition_is_true(self, condition)
     }
 }
@@ -45,9 +42,9 @@ impl PodState for Pod {
         self.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("")
     }
 
-    fn holds(&self, condition: &str) -> bool {
+    fn is_condition_true(&self, condition: &str) -> bool {
         let mut all = self.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        all.find(|one| one.type_ == condition).is_some_and(|one| one.status == "True")
+        all.find(|entry| entry.type_ == condition).is_some_and(|entry| entry.status == "True")
     }
 }
 
@@ -56,8 +53,8 @@ impl<T: PodState> PodState for &T {
         T::phase(self)
     }
 
-    fn holds(&self, condition: &str) -> bool {
-        T::holds(self, condition)
+    fn is_condition_true(&self, condition: &str) -> bool {
+        T::is_condition_true(self, condition)
     }
 }
 
@@ -66,8 +63,8 @@ impl<T: PodState> PodState for Arc<T> {
         T::phase(self)
     }
 
-    fn holds(&self, condition: &str) -> bool {
-        T::holds(self, condition)
+    fn is_condition_true(&self, condition: &str) -> bool {
+        T::is_condition_true(self, condition)
     }
 }
 
@@ -78,7 +75,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn both_forms_of_a_pod_say_the_same() {
+    fn json_and_typed_pods_agree() {
         for (phase, ready, expected) in [
             ("Running", "True", (true, false)),
             ("Pending", "Unknown", (false, false)),

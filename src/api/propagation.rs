@@ -1,12 +1,12 @@
-//! What becomes of the dependents of a deleted object.
+//! Deletion propagation: what happens to the dependents of a deleted object.
 
 /// `propagationPolicy` of a delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Propagation {
-    /// They are collected after the owner is gone.
+    /// Dependents are garbage collected after the owner is gone.
     Background,
-    /// The owner waits for those that block its deletion.
+    /// The owner waits for the dependents that block its deletion.
     Foreground,
-    /// They lose the reference and live on.
+    /// Dependents lose their owner reference and are kept.
     Orphan,
 }

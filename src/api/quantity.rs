@@ -1,4 +1,4 @@
-//! Resource quantities (`resource.Quantity`): exact, in billionths, with upstream's canonical form.
+//! Resource quantities (`resource.Quantity`), stored exactly in nano-units and printed in upstream's canonical form.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -6,12 +6,12 @@ use std::ops::{Add, AddAssign, Neg, Sub};
 use std::str::FromStr;
 
 const NANO: i128 = 1_000_000_000;
-const MOST: i128 = i64::MAX as i128 * NANO;
-const DECIMAL: &[(&str, i32)] =
+const MAX_NANOS: i128 = i64::MAX as i128 * NANO;
+const DECIMAL_SUFFIXES: &[(&str, i32)] =
     &[("n", -9), ("u", -6), ("m", -3), ("", 0), ("k", 3), ("M", 6), ("G", 9), ("T", 12), ("P", 15), ("E", 18)];
-const BINARY: &[&str] = &["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
+const BINARY_SUFFIXES: &[&str] = &["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
-/// How a quantity was written, and is written again.
+/// The notation that a quantity was parsed from and is printed in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Format {
     /// `100m`, `5k`.
@@ -23,32 +23,29 @@ pub enum Format {
     DecimalExponent,
 }
 
-/// A quantity. Equality and order look at the amount only.
+/// Equality and ordering compare only the amount, not the format.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Quantity {
     nanos: i128,
     format: Format,
 }
 
-/// The text is no quantity.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'")]
-pub struct Malformed;
+pub struct ParseQuantityError;
 
 impl Quantity {
-    /// So many whole units.
-    pub fn units(units: i64) -> Self {
-        Self { nanos: i128::from(units) * NANO, format: Format::DecimalSi }
+    pub fn from_units(value: i64) -> Self {
+        Self { nanos: i128::from(value) * NANO, format: Format::DecimalSi }
     }
 
-    /// So many thousandths.
-    pub fn millis(millis: i64) -> Self {
-        Self { nanos: i128::from(millis) * (NANO / 1000), format: Format::DecimalSi }
+    pub fn from_millis(value: i64) -> Self {
+        Self { nanos: i128::from(value) * (NANO / 1000), format: Format::DecimalSi }
     }
 
-    /// So many bytes, written with binary suffixes.
-    pub fn bytes(bytes: i64) -> Self {
-        Self { nanos: i128::from(bytes) * NANO, format: Format::BinarySi }
+    /// A byte count, printed with binary suffixes.
+    pub fn from_bytes(value: i64) -> Self {
+        Self { nanos: i128::from(value) * NANO, format: Format::BinarySi }
     }
 
     /// Whole units, rounded up (away from zero).
@@ -61,33 +58,30 @@ impl Quantity {
         scaled(self.nanos, NANO / 1000)
     }
 
-    /// The amount as a fraction, which may lose some of it.
-    pub fn approximate(self) -> f64 {
+    /// May lose precision.
+    pub fn as_approximate_f64(self) -> f64 {
         self.nanos as f64 / NANO as f64
     }
 
-    /// Whether it is nothing.
     pub fn is_zero(self) -> bool {
         self.nanos == 0
     }
 
-    /// Below zero.
     pub fn is_negative(self) -> bool {
         self.nanos < 0
     }
 
-    /// How it is written.
     pub fn format(self) -> Format {
         self.format
     }
 }
 
-fn up(nanos: i128, unit: i128) -> i128 {
+fn div_away_from_zero(nanos: i128, unit: i128) -> i128 {
     nanos / unit + (nanos % unit).signum()
 }
 
 fn scaled(nanos: i128, unit: i128) -> i64 {
-    let value = up(nanos, unit);
+    let value = div_away_from_zero(nanos, unit);
     i64::try_from(value).unwrap_or(if value < 0 { i64::MIN } else { i64::MAX })
 }
 
@@ -111,17 +105,17 @@ impl Ord for Quantity {
     }
 }
 
-/// Upstream keeps the left side's way of writing, unless the left side is zero.
-fn joined(left: Quantity, right: Quantity, nanos: i128) -> Quantity {
+/// As upstream, keeps the left operand's format unless the left operand is zero.
+fn with_merged_format(left: Quantity, right: Quantity, nanos: i128) -> Quantity {
     let format = if left.nanos == 0 { right.format } else { left.format };
-    Quantity { nanos: nanos.clamp(-MOST, MOST), format }
+    Quantity { nanos: nanos.clamp(-MAX_NANOS, MAX_NANOS), format }
 }
 
 impl Add for Quantity {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        joined(self, other, self.nanos + other.nanos)
+        with_merged_format(self, other, self.nanos + other.nanos)
     }
 }
 
@@ -135,7 +129,7 @@ impl Sub for Quantity {
     type Output = Self;
 
     fn sub(self, other: Self) -> Self {
-        joined(self, other, self.nanos - other.nanos)
+        with_merged_format(self, other, self.nanos - other.nanos)
     }
 }
 
@@ -148,9 +142,9 @@ impl Neg for Quantity {
 }
 
 impl FromStr for Quantity {
-    type Err = Malformed;
+    type Err = ParseQuantityError;
 
-    fn from_str(text: &str) -> Result<Self, Malformed> {
+    fn from_str(text: &str) -> Result<Self, ParseQuantityError> {
         let (negative, rest) = match text.as_bytes().first() {
             Some(b'-') => (true, &text[1..]),
             Some(b'+') => (false, &text[1..]),
@@ -160,33 +154,33 @@ impl FromStr for Quantity {
         let (number, suffix) = rest.split_at(end);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
-            return Err(Malformed);
+            return Err(ParseQuantityError);
         }
-        let (format, scale) = scale(suffix)?;
-        let nanos = amount(whole, fraction, scale);
+        let (format, scale) = parse_suffix(suffix)?;
+        let nanos = to_nanos(whole, fraction, scale);
         Ok(Self { nanos: if negative { -nanos } else { nanos }, format })
     }
 }
 
 enum Scale {
-    Ten(i32),
-    Two(u32),
+    Decimal(i32),
+    Binary(u32),
 }
 
-fn scale(suffix: &str) -> Result<(Format, Scale), Malformed> {
-    if let Some((_, power)) = DECIMAL.iter().find(|(name, _)| *name == suffix) {
-        return Ok((Format::DecimalSi, Scale::Ten(*power)));
+fn parse_suffix(suffix: &str) -> Result<(Format, Scale), ParseQuantityError> {
+    if let Some((_, power)) = DECIMAL_SUFFIXES.iter().find(|(name, _)| *name == suffix) {
+        return Ok((Format::DecimalSi, Scale::Decimal(*power)));
     }
-    if let Some(index) = BINARY.iter().position(|name| *name == suffix) {
-        return Ok((Format::BinarySi, Scale::Two(10 * index as u32)));
+    if let Some(index) = BINARY_SUFFIXES.iter().position(|name| *name == suffix) {
+        return Ok((Format::BinarySi, Scale::Binary(10 * index as u32)));
     }
-    let digits = suffix.strip_prefix(['e', 'E']).ok_or(Malformed)?;
-    let power: i32 = digits.parse().map_err(|_| Malformed)?;
-    Ok((Format::DecimalExponent, Scale::Ten(power)))
+    let digits = suffix.strip_prefix(['e', 'E']).ok_or(ParseQuantityError)?;
+    let power: i32 = digits.parse().map_err(|_| ParseQuantityError)?;
+    Ok((Format::DecimalExponent, Scale::Decimal(power)))
 }
 
-/// The amount in billionths: rounded up, capped.
-fn amount(whole: &str, fraction: &str, scale: Scale) -> i128 {
+/// The amount in nano-units, rounded up and capped.
+fn to_nanos(whole: &str, fraction: &str, scale: Scale) -> i128 {
     let digits: String = whole.chars().chain(fraction.chars()).collect();
     let digits = digits.trim_start_matches('0');
     if digits.is_empty() {
@@ -194,32 +188,32 @@ fn amount(whole: &str, fraction: &str, scale: Scale) -> i128 {
     }
     let places = i32::try_from(fraction.len()).unwrap_or(i32::MAX);
     let (power, factor) = match scale {
-        Scale::Ten(power) => (power, 1),
-        Scale::Two(shift) => (0, 1_i128 << shift),
+        Scale::Decimal(power) => (power, 1),
+        Scale::Binary(shift) => (0, 1_i128 << shift),
     };
     // The value is digits · factor · 10^exponent billionths.
     let exponent = power.saturating_sub(places).saturating_add(9);
-    // 30 digits always hold the cap's 28; what lies beyond can only round up.
+    // 30 digits cover the 28 of the cap; further digits can only round up.
     let (kept, dropped) = digits.split_at(digits.len().min(18 + 12));
     let exponent = exponent.saturating_add(i32::try_from(dropped.len()).unwrap_or(i32::MAX));
-    let lost = dropped.bytes().any(|byte| byte != b'0');
+    let inexact = dropped.bytes().any(|byte| byte != b'0');
     let mantissa: i128 = kept.parse().unwrap_or(i128::MAX);
     let Some(mantissa) = mantissa.checked_mul(factor) else {
-        // A mantissa this long times a factor this large: either beyond the cap, or a fraction of very many digits.
-        let whole = if exponent >= 0 { MOST } else { divided(mantissa, exponent, lost) };
-        return whole.saturating_mul(factor).min(MOST);
+        // Overflow: the value either exceeds the cap or is a fraction with very many digits.
+        let whole = if exponent >= 0 { MAX_NANOS } else { scale_down(mantissa, exponent, inexact) };
+        return whole.saturating_mul(factor).min(MAX_NANOS);
     };
     if exponent >= 0 {
         let scaled = 10_i128.checked_pow(exponent.unsigned_abs()).and_then(|tens| mantissa.checked_mul(tens));
-        return scaled.unwrap_or(MOST).min(MOST);
+        return scaled.unwrap_or(MAX_NANOS).min(MAX_NANOS);
     }
-    divided(mantissa, exponent, lost).min(MOST)
+    scale_down(mantissa, exponent, inexact).min(MAX_NANOS)
 }
 
-fn divided(mantissa: i128, exponent: i32, lost: bool) -> i128 {
+fn scale_down(mantissa: i128, exponent: i32, inexact: bool) -> i128 {
     match 10_i128.checked_pow(exponent.unsigned_abs()) {
-        Some(tens) if mantissa % tens == 0 && lost => mantissa / tens + 1,
-        Some(tens) => up(mantissa, tens),
+        Some(tens) if mantissa % tens == 0 && inexact => mantissa / tens + 1,
+        Some(tens) => div_away_from_zero(mantissa, tens),
         None => 1,
     }
 }
@@ -232,11 +226,11 @@ impl fmt::Display for Quantity {
         let whole = self.nanos % NANO == 0;
         if self.format == Format::BinarySi && whole && self.nanos.abs() >= 1024 * NANO {
             let (mut mantissa, mut power) = (self.nanos / NANO, 0);
-            while mantissa % 1024 == 0 && power + 1 < BINARY.len() {
+            while mantissa % 1024 == 0 && power + 1 < BINARY_SUFFIXES.len() {
                 mantissa /= 1024;
                 power += 1;
             }
-            return write!(f, "{mantissa}{}", BINARY.get(power).copied().unwrap_or(""));
+            return write!(f, "{mantissa}{}", BINARY_SUFFIXES.get(power).copied().unwrap_or(""));
         }
         let (mut mantissa, mut exponent) = (self.nanos, -9);
         while mantissa % 1000 == 0 && exponent < 18 {
@@ -246,7 +240,7 @@ impl fmt::Display for Quantity {
         if self.format == Format::DecimalExponent {
             return if exponent == 0 { write!(f, "{mantissa}") } else { write!(f, "{mantissa}e{exponent}") };
         }
-        let suffix = DECIMAL.iter().find(|(_, power)| *power == exponent).map_or("", |(name, _)| name);
+        let suffix = DECIMAL_SUFFIXES.iter().find(|(_, power)| *power == exponent).map_or("", |(name, _)| name);
         write!(f, "{mantissa}{suffix}")
     }
 }

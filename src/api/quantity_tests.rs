@@ -7,7 +7,7 @@ fn parse(text: &str) -> Quantity {
 }
 
 #[test]
-fn canonical_forms_as_upstream_writes_them() {
+fn canonical_form_matches_upstream() {
     for (text, canonical) in [
         ("0", "0"),
         ("0Gi", "0"),
@@ -53,7 +53,7 @@ fn canonical_forms_as_upstream_writes_them() {
 }
 
 #[test]
-fn refused() {
+fn rejects_malformed_quantities() {
     for text in ["", "-", "1x", "Mi", "1.2.3", "1 Mi", "1mi", "1e", "0x1", "1K", "--1", "1.5.Gi", "١"] {
         assert!(text.parse::<Quantity>().is_err(), "{text}");
     }
@@ -78,7 +78,7 @@ fn sums_keep_the_left_format() {
 
 proptest! {
     #[test]
-    fn written_and_read_it_is_the_same(number in -1_000_000_000_000_i64..1_000_000_000_000, suffix in 0..16_usize) {
+    fn display_round_trips(number in -1_000_000_000_000_i64..1_000_000_000_000, suffix in 0..16_usize) {
         let suffixes = ["", "n", "u", "m", "k", "M", "G", "Ki", "Mi", "Gi", "Ti", "T", "e3", "e-3", "E-9", "P"];
         let quantity = parse(&format!("{number}{}", suffixes[suffix]));
         let shown = quantity.to_string();
@@ -87,8 +87,8 @@ proptest! {
     }
 
     #[test]
-    fn order_and_sum_are_those_of_numbers(a in -1_000_000_i64..1_000_000, b in -1_000_000_i64..1_000_000) {
-        let (left, right) = (Quantity::millis(a), Quantity::millis(b));
+    fn ordering_and_addition_match_integers(a in -1_000_000_i64..1_000_000, b in -1_000_000_i64..1_000_000) {
+        let (left, right) = (Quantity::from_millis(a), Quantity::from_millis(b));
         prop_assert_eq!(left.cmp(&right), a.cmp(&b));
         prop_assert_eq!((left + right).milli_value(), a + b);
     }

@@ -1,4 +1,4 @@
-//! The list of served kinds: a new one is one line here.
+//! Registry of served kinds. Adding a built-in kind takes one line here.
 
 use crate::kind::{Kind, KindInfo, Strategy, Typed};
 use crate::kinds;
@@ -10,12 +10,13 @@ use std::sync::{Arc, LazyLock};
 
 macro_rules! registry {
     ($($kind:ty,)*) => {
-        fn made() -> Vec<Arc<dyn Strategy>> {
+        fn built_in_strategies() -> Vec<Arc<dyn Strategy>> {
             vec![$(Arc::new(Typed::<$kind>::NEW)),*]
         }
 
-        /// JSON schemas of the served types by official definition name, for their descriptions. Made anew each time: they are large.
-        pub(crate) fn described() -> Map<String, Value> {
+        /// JSON schemas of the served types by upstream definition name, used for their descriptions. Not cached,
+        /// because they are large.
+        pub(crate) fn json_schemas() -> Map<String, Value> {
             let mut all = Descriptions::default();
             $(
                 all.add::<<$kind as Kind>::Object>();
@@ -90,78 +91,76 @@ registry! {
     kinds::ResourceSlice,
 }
 
-/// The kinds that are served at one time: the built-in ones, and those that definitions in the cluster add.
+/// The currently served kinds: the built-in ones plus those added by CRDs.
 #[derive(Clone)]
 pub struct Kinds {
     all: Vec<Arc<dyn Strategy>>,
-    /// Places in `all` by group, version and plural.
+    /// Indexes into `all` by group, version and plural.
     resources: HashMap<[&'static str; 3], usize>,
     /// By group, version and kind.
     kinds: HashMap<[&'static str; 3], usize>,
-    /// By group and plural: of several versions the one that is stored.
+    /// By group and plural: the storage version.
     stored: HashMap<[&'static str; 2], usize>,
 }
 
 impl Kinds {
-    /// Those that every cluster has.
     pub fn built_in() -> &'static Self {
-        static BUILT_IN: LazyLock<Kinds> = LazyLock::new(|| Kinds::of(made()));
+        static BUILT_IN: LazyLock<Kinds> = LazyLock::new(|| Kinds::new(built_in_strategies()));
         &BUILT_IN
     }
 
-    fn of(all: Vec<Arc<dyn Strategy>>) -> Self {
+    fn new(all: Vec<Arc<dyn Strategy>>) -> Self {
         let (mut resources, mut kinds, mut stored) = (HashMap::new(), HashMap::new(), HashMap::new());
-        for (place, kind) in all.iter().enumerate() {
+        for (index, kind) in all.iter().enumerate() {
             let info = kind.info();
-            resources.entry([info.group, info.version, info.plural]).or_insert(place);
-            kinds.entry([info.group, info.version, info.kind]).or_insert(place);
+            resources.entry([info.group, info.version, info.plural]).or_insert(index);
+            kinds.entry([info.group, info.version, info.kind]).or_insert(index);
             if kind.is_stored() {
-                stored.entry([info.group, info.plural]).or_insert(place);
+                stored.entry([info.group, info.plural]).or_insert(index);
             }
         }
         Self { all, resources, kinds, stored }
     }
 
-    /// These and some more. Of two that have one name, the first is served.
-    pub fn with(&self, more: impl IntoIterator<Item = Arc<dyn Strategy>>) -> Self {
-        Self::of(self.all.iter().cloned().chain(more).collect())
+    /// Returns a copy with more kinds. On a name conflict, the earlier kind wins.
+    pub fn with(&self, extra: impl IntoIterator<Item = Arc<dyn Strategy>>) -> Self {
+        Self::new(self.all.iter().cloned().chain(extra).collect())
     }
 
-    /// Every one.
     pub fn all(&self) -> &[Arc<dyn Strategy>] {
         &self.all
     }
 
     /// The kind at `/apis/GROUP/VERSION/…/PLURAL` (`group` is empty for core).
     pub fn by_resource(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<dyn Strategy>> {
-        let places: &HashMap<[&str; 3], usize> = &self.resources;
-        self.all.get(*places.get(&[group, version, plural])?)
+        let indexes: &HashMap<[&str; 3], usize> = &self.resources;
+        self.all.get(*indexes.get(&[group, version, plural])?)
     }
 
     /// The kind that an object names by `apiVersion` and `kind`.
     pub fn by_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Arc<dyn Strategy>> {
-        let places: &HashMap<[&str; 3], usize> = &self.kinds;
-        self.all.get(*places.get(&[group, version, kind])?)
+        let indexes: &HashMap<[&str; 3], usize> = &self.kinds;
+        self.all.get(*indexes.get(&[group, version, kind])?)
     }
 
-    /// The kind as which objects are stored under a group and plural.
+    /// The storage version of a resource.
     pub fn stored(&self, group: &str, plural: &str) -> Option<&Arc<dyn Strategy>> {
-        let places: &HashMap<[&str; 2], usize> = &self.stored;
-        self.all.get(*places.get(&[group, plural])?)
+        let indexes: &HashMap<[&str; 2], usize> = &self.stored;
+        self.all.get(*indexes.get(&[group, plural])?)
     }
 
-    /// The kind that a person means by `deploy`, `deployment`, `Deployments`, `deployments.apps` or `deployments.v1.apps`.
+    /// Resolves user input such as `deploy`, `deployment`, `Deployments`, `deployments.apps` or `deployments.v1.apps`.
     pub fn by_name_or_short(&self, text: &str) -> Option<&Arc<dyn Strategy>> {
         let text = text.to_ascii_lowercase();
         let (name, group) = text.split_once('.').map_or((text.as_str(), None), |(name, group)| (name, Some(group)));
         self.all.iter().find(|strategy| {
             let info = strategy.info();
-            let named = info.plural == name
+            let name_matches = info.plural == name
                 || info.singular == name
                 || info.short_names.contains(&name)
                 || info.kind.eq_ignore_ascii_case(name);
             let versioned = format!("{}.{}", info.version, info.group);
-            named && group.is_none_or(|group| group == info.group || group == versioned.trim_end_matches('.'))
+            name_matches && group.is_none_or(|group| group == info.group || group == versioned.trim_end_matches('.'))
         })
     }
 }
@@ -181,14 +180,14 @@ pub fn by_kind(group: &str, version: &str, kind: &str) -> Option<&'static Arc<dy
     Kinds::built_in().by_kind(group, version, kind)
 }
 
-/// The built-in kind that a person means; see [`Kinds::by_name_or_short`].
+/// Resolves user input to a built-in kind; see [`Kinds::by_name_or_short`].
 pub fn by_name_or_short(text: &str) -> Option<&'static Arc<dyn Strategy>> {
     Kinds::built_in().by_name_or_short(text)
 }
 
 /// The shapes of all built-in types.
 pub fn definitions() -> &'static Definitions {
-    Definitions::known()
+    Definitions::global()
 }
 
 /// The shape of a kind's objects.

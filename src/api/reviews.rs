@@ -1,8 +1,8 @@
-//! The kinds that are answered and never stored.
+//! Review kinds (TokenReview, SubjectAccessReview and so on), which are evaluated but never stored.
 
 use crate::kind::KindInfo;
 
-/// The groups of reviews.
+/// API groups of the review kinds.
 pub const GROUPS: [&str; 2] = ["authentication.k8s.io", "authorization.k8s.io"];
 
 const fn review(group: &'static str, kind: &'static str, plural: &'static str) -> KindInfo {
@@ -21,7 +21,6 @@ const fn review(group: &'static str, kind: &'static str, plural: &'static str) -
     }
 }
 
-/// Every review.
 pub const REVIEWS: &[KindInfo] = &[
     review(GROUPS[0], "SelfSubjectReview", "selfsubjectreviews"),
     review(GROUPS[0], "TokenReview", "tokenreviews"),

@@ -1,16 +1,17 @@
-//! Simulated nodes: objects that no machine stands behind, for capacity planning and for measurements.
+//! Simulated nodes: Node objects without a host, for capacity planning and benchmarks.
 
 use crate::value::set;
 use serde_json::{Value, json};
 
-/// The label that makes a Node one. `true`: its pods are said to run.
+/// Marks a Node as simulated. With the value `true`, its pods are reported as running.
 pub const LABEL: &str = "raftsman.io/simulated";
 /// The label's value for a node whose pods stay pending.
 pub const IDLE: &str = "idle";
-/// On a pod: it ends well after so long (`30s`); those of Jobs after a second, others never.
-pub const RUNS_FOR: &str = "raftsman.io/simulated-run";
+/// On a pod: it succeeds after this duration (`30s`). By default, Job pods succeed after one second and other pods run
+/// forever.
+pub const RUN_DURATION_ANNOTATION: &str = "raftsman.io/simulated-run";
 
-/// A simulated node in one of three zones; `tainted`: only pods that tolerate [`LABEL`] go there.
+/// Builds a simulated node in one of three zones. If `tainted`, only pods that tolerate [`LABEL`] are scheduled on it.
 pub fn node(name: &str, number: u32, value: &str, tainted: bool) -> Value {
     let resources = json!({ "cpu": "16", "memory": "64Gi", "ephemeral-storage": "200Gi", "pods": "110" });
     let mut node = json!({

@@ -1,24 +1,24 @@
-//! Errors as clients read them (`meta/v1 Status`), worded as upstream words them.
+//! API errors (`meta/v1 Status`), with upstream's wording.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Most causes in one response.
+/// Maximum number of causes in one response.
 const MAX_CAUSES: usize = 1000;
 
-/// One reason within an error (`StatusCause`).
+/// One cause of an error (`StatusCause`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
     /// `FieldValueRequired`, `FieldValueInvalid`, `FieldValueNotSupported`, `FieldValueForbidden`,
     /// `FieldValueDuplicate`, `FieldValueTypeInvalid`, …
     pub reason: String,
-    /// What is wrong, as upstream words it: `Invalid value: "x": must be …`, `Required value: …`.
+    /// Description in upstream's wording: `Invalid value: "x": must be …`, `Required value: …`.
     pub message: String,
     /// JSON path: `spec.containers[0].image`.
     pub field: String,
 }
 
-/// An error answer. `code` is the HTTP status.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{message}")]
 pub struct Status {
@@ -26,7 +26,7 @@ pub struct Status {
     pub code: u16,
     /// Machine-readable reason: `NotFound`, `AlreadyExists`, `Conflict`, `Invalid`, …; empty if upstream gives none.
     pub reason: &'static str,
-    /// What a person reads.
+    /// Human-readable description.
     pub message: String,
     /// `details`, if any: name, group, kind, uid, causes, retryAfterSeconds.
     pub details: Option<Value>,
@@ -44,7 +44,7 @@ fn qualified(group: &str, resource: &str) -> String {
 }
 
 impl Status {
-    /// Any error without details.
+    /// An error without details.
     pub fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
         Self { code, reason, message: message.into(), details: None }
     }
@@ -61,15 +61,15 @@ impl Status {
         Self { details: details(group, resource, name), ..Self::new(409, "AlreadyExists", message) }
     }
 
-    /// 409: `Operation cannot be fulfilled on pods "x": why`.
-    pub fn conflict(group: &str, resource: &str, name: &str, why: &str) -> Self {
-        let message = format!("Operation cannot be fulfilled on {} \"{name}\": {why}", qualified(group, resource));
+    /// 409: `Operation cannot be fulfilled on pods "x": DETAIL`.
+    pub fn conflict(group: &str, resource: &str, name: &str, detail: &str) -> Self {
+        let message = format!("Operation cannot be fulfilled on {} \"{name}\": {detail}", qualified(group, resource));
         Self { details: details(group, resource, name), ..Self::new(409, "Conflict", message) }
     }
 
-    /// 403: `pods "x" is forbidden: why`.
-    pub fn forbidden(group: &str, resource: &str, name: &str, why: &str) -> Self {
-        let message = format!("{} \"{name}\" is forbidden: {why}", qualified(group, resource));
+    /// 403: `pods "x" is forbidden: DETAIL`.
+    pub fn forbidden(group: &str, resource: &str, name: &str, detail: &str) -> Self {
+        let message = format!("{} \"{name}\" is forbidden: {detail}", qualified(group, resource));
         Self { details: details(group, resource, name), ..Self::new(403, "Forbidden", message) }
     }
 
@@ -88,7 +88,7 @@ impl Status {
         Self::new(500, "InternalError", message)
     }
 
-    /// 503 with a hint when to come back.
+    /// 503 with `retryAfterSeconds`.
     pub fn unavailable(message: impl Into<String>) -> Self {
         Self { details: Some(json!({ "retryAfterSeconds": 1 })), ..Self::new(503, "ServiceUnavailable", message) }
     }
@@ -106,7 +106,7 @@ impl Status {
         Self { details, ..Self::new(422, "Invalid", message) }
     }
 
-    /// The object that goes over the wire.
+    /// The wire representation.
     pub fn to_json(&self) -> Value {
         let mut status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
@@ -115,7 +115,7 @@ impl Status {
         if !self.reason.is_empty() {
             status["reason"] = self.reason.into();
         }
-        // Always there: clients look into it without asking.
+        // Always present: clients read it without checking for null.
         status["details"] = self.details.clone().unwrap_or_else(|| json!({}));
         status
     }

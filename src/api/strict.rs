@@ -1,67 +1,61 @@
-//! JSON and YAML as they were written: nothing is lost in silence, so repeated keys are found and errors name their
-//! line and document.
+//! Strict JSON and YAML parsing: reports duplicate keys, and the line and document of each error.
 
 mod any;
 
 use crate::status::Cause;
 use crate::yaml::{self, AliasBudget};
-use any::Any;
+use any::ValueSeed;
 use serde::de::DeserializeSeed;
 use serde_json::Value;
 
-/// A text read strictly: the value, and the keys that stood there more than once (the last one wins): of JSON their paths, of
-/// YAML what is to be said of them.
+/// A parsed value and its duplicate keys (the last occurrence wins): their paths for JSON, complete messages for YAML.
 pub type Parsed = (Value, Vec<String>);
 
 /// One document of a YAML stream.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Document {
-    /// Its place in the stream, from 1, empty documents not counted.
+    /// 1-based position in the stream, not counting empty documents.
     pub number: usize,
-    /// The line it begins at, from 1.
+    /// 1-based line on which the document starts.
     pub line: usize,
-    /// What it says, or why it cannot be read.
     pub parsed: Result<Parsed, Cause>,
 }
 
-fn unreadable(message: String) -> Cause {
+fn parse_error(message: String) -> Cause {
     Cause { reason: "FieldValueInvalid".to_owned(), message, field: String::new() }
 }
 
-/// Reads one JSON value.
-///
-/// # Errors
-/// Where and why the text stops to be JSON.
+/// Parses one JSON value. The error gives the position of the problem.
 pub fn parse_json(bytes: &[u8]) -> Result<Parsed, Cause> {
     let mut duplicates = Vec::new();
     let mut reader = serde_json::Deserializer::from_slice(bytes);
-    let value = Any::new(&mut duplicates)
+    let value = ValueSeed::new(&mut duplicates)
         .deserialize(&mut reader)
         .and_then(|value| reader.end().map(|()| value))
-        .map_err(|error| unreadable(format!("the JSON cannot be read: {error}")))?;
+        .map_err(|error| parse_error(format!("invalid JSON: {error}")))?;
     Ok((value, duplicates))
 }
 
-/// Reads every document of a YAML stream (JSON is YAML too). Documents that hold nothing are skipped. Keys that stand there
-/// more than once are told with their line. All documents share one budget for aliases.
+/// Parses every document of a YAML stream (which may be JSON), skipping empty ones. Duplicate keys are reported with
+/// their line. All documents share one alias budget.
 pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
-    // Most clients that say YAML send JSON, which is read much faster.
+    // Most clients that declare YAML send JSON, which parses much faster.
     if bytes.trim_ascii_start().starts_with(b"{")
-        && let Ok((value, twice)) = parse_json(bytes)
-        && twice.is_empty()
+        && let Ok((value, duplicates)) = parse_json(bytes)
+        && duplicates.is_empty()
     {
-        return vec![Document { number: 1, line: 1, parsed: Ok((value, twice)) }];
+        return vec![Document { number: 1, line: 1, parsed: Ok((value, duplicates)) }];
     }
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text.strip_prefix('\u{feff}').unwrap_or(text),
         Err(error) => {
             let line = bytes.iter().take(error.valid_up_to()).filter(|byte| **byte == b'\n').count() + 1;
-            let cause = unreadable(format!("line {line}: the text is not UTF-8"));
+            let cause = parse_error(format!("line {line}: invalid UTF-8"));
             return vec![Document { number: 1, line, parsed: Err(cause) }];
         }
     };
     let (mut documents, mut budget) = (Vec::new(), AliasBudget::for_input(text.len()));
-    for (line, text) in split(text) {
+    for (line, text) in split_documents(text) {
         let parsed = parse_yaml(&text, line, &mut budget);
         if matches!(&parsed, Ok((Value::Null, _))) {
             continue;
@@ -71,8 +65,8 @@ pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
     documents
 }
 
-/// Splits at lines that are `---`, alone or with something behind it: (first line, text).
-fn split(text: &str) -> Vec<(usize, String)> {
+/// Splits at `---` lines, which may have trailing content. Returns (first line, text) pairs.
+fn split_documents(text: &str) -> Vec<(usize, String)> {
     let mut parts = vec![(1, String::new())];
     for (index, line) in text.split_inclusive('\n').enumerate() {
         let rest = line.strip_prefix("---").filter(|rest| rest.is_empty() || rest.starts_with(char::is_whitespace));
@@ -85,17 +79,18 @@ fn split(text: &str) -> Vec<(usize, String)> {
     parts
 }
 
-fn parse_yaml(text: &str, first: usize, budget: &mut AliasBudget) -> Result<Parsed, Cause> {
-    let (value, twice) = yaml::read_leniently(text, budget).map_err(|error| {
-        // The scanner stands at or behind the line with the tab.
+fn parse_yaml(text: &str, first_line: usize, budget: &mut AliasBudget) -> Result<Parsed, Cause> {
+    let (value, duplicates) = yaml::read_leniently(text, budget).map_err(|error| {
+        // The scanner fails at or after the line with the tab.
         let tab = text.lines().take(error.line).enumerate().filter(|(_, line)| indented_by_tab(line)).last();
-        unreadable(match tab {
-            Some((index, _)) => format!("line {}: a tab cannot indent YAML: use spaces", first + index),
-            None => format!("line {}: {}", first + error.line.saturating_sub(1), error.problem),
+        parse_error(match tab {
+            Some((index, _)) => format!("line {}: a tab cannot indent YAML: use spaces", first_line + index),
+            None => format!("line {}: {}", first_line + error.line.saturating_sub(1), error.problem),
         })
     })?;
-    let told = |key: &yaml::Unreadable| format!("line {}: {}", first + key.line.saturating_sub(1), key.problem);
-    Ok((value, twice.iter().map(told).collect()))
+    let describe =
+        |key: &yaml::ParseError| format!("line {}: {}", first_line + key.line.saturating_sub(1), key.problem);
+    Ok((value, duplicates.iter().map(describe).collect()))
 }
 
 fn indented_by_tab(line: &str) -> bool {
@@ -120,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn yaml_documents_stand_for_themselves() {
+    fn yaml_documents_are_parsed_independently() {
         let text =
             "# only a comment\n---\na: 1\na: 2\n---\n\n---\nb:\n\t- c\n--- # third\nd: [1, x, 0x10, 1.5, ~]\n1: one\n";
         let documents = parse_yaml_documents(text.as_bytes());
@@ -146,23 +141,23 @@ mod tests {
     }
 
     #[test]
-    fn yaml_is_kubernetes_yaml() {
+    fn yaml_follows_kubernetes_dialect() {
         let text = b"mode: 0640\ntext: '0640'\non: no\nbase: &base {a: 1}\nall: {<<: *base, b: 2}\n";
         let documents = parse_yaml_documents(text);
-        let wanted =
+        let expected =
             json!({ "mode": 416, "text": "0640", "true": false, "base": { "a": 1 }, "all": { "a": 1, "b": 2 } });
-        assert_eq!(documents[0].parsed.clone().unwrap().0, wanted);
+        assert_eq!(documents[0].parsed.clone().unwrap().0, expected);
     }
 
     #[test]
-    fn block_text_is_no_separator() {
+    fn dashes_in_block_scalar_do_not_split_documents() {
         let documents = parse_yaml_documents(b"a: |\n  ---\n  x\nb: 1\n");
         assert_eq!(documents.len(), 1);
         assert_eq!(documents[0].parsed.clone().unwrap().0, json!({ "a": "---\nx\n", "b": 1 }));
     }
 
     #[test]
-    fn reports_of_repeated_keys_do_not_multiply_the_input() {
+    fn duplicate_key_reports_are_bounded() {
         let text = format!("{{\"{}\":{{{}}}}}", "k".repeat(20_000), vec!["\"a\":1"; 1001].join(","));
         let (_, duplicates) = parse_json(text.as_bytes()).unwrap();
         assert_eq!((duplicates.len(), duplicates.concat().len()), (100, 100 * 512));
@@ -174,7 +169,7 @@ mod tests {
     fn documents_share_one_alias_budget() {
         let document = format!("a: &a {}\nb: [{}]\n---\n", "x".repeat(10_000), vec!["*a"; 90].join(","));
         let documents = parse_yaml_documents(document.repeat(5).as_bytes());
-        let read: Vec<bool> = documents.iter().map(|document| document.parsed.is_ok()).collect();
-        assert_eq!(read, [true, true, true, false, false]);
+        let succeeded: Vec<bool> = documents.iter().map(|document| document.parsed.is_ok()).collect();
+        assert_eq!(succeeded, [true, true, true, false, false]);
     }
 }

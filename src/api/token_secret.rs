@@ -1,20 +1,19 @@
-//! Secrets that hold a token of a service account: how programs outside the cluster get one that does not end.
+//! Service account token Secrets: non-expiring tokens for clients outside the cluster.
 
 use crate::meta;
 use crate::value::At;
 use serde_json::Value;
 
-/// Their type.
-pub const TYPE: &str = "kubernetes.io/service-account-token";
-/// The annotation that names the account.
+pub const SECRET_TYPE: &str = "kubernetes.io/service-account-token";
+/// Annotation with the service account's name.
 pub const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
-/// The annotation that says which account of that name; it is written with the token.
+/// Annotation with the service account's UID, written together with the token.
 pub const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 /// The index of these Secrets by `namespace/account`.
-pub const OF_ACCOUNT: &str = "token-account";
+pub const ACCOUNT_INDEX: &str = "token-account";
 
-/// The entry of a Secret in that index.
+/// A Secret's entry in [`ACCOUNT_INDEX`].
 pub fn index(secret: &Value) -> Option<(&'static str, String)> {
-    let account = meta::annotation(secret, ACCOUNT_NAME).filter(|_| secret.text("type") == TYPE)?;
-    Some((OF_ACCOUNT, format!("{}/{account}", meta::namespace(secret))))
+    let account = meta::annotation(secret, ACCOUNT_NAME).filter(|_| secret.text("type") == SECRET_TYPE)?;
+    Some((ACCOUNT_INDEX, format!("{}/{account}", meta::namespace(secret))))
 }

@@ -1,47 +1,47 @@
-//! Names by which rooms find persistent volumes and claims, and each other's words about them.
+//! Index names, annotations and helpers for PersistentVolumes and claims, shared by several crates.
 
-pub use crate::kinds::{CLAIM_PROTECTION, DEFAULT_CLASS, LOCAL_PATH, LOCAL_PATH_NODE, VOLUME_PROTECTION};
+pub use crate::kinds::{CLAIM_PROTECTION, DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_NODE, VOLUME_PROTECTION};
 use crate::node_affinity;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use std::collections::BTreeMap;
 
 /// Index of pods by a claim that they mount: `NAMESPACE/CLAIM`.
-pub const POD_CLAIM: &str = "pod-claim";
+pub const POD_CLAIM_INDEX: &str = "pod-claim";
 /// Index of claims by storage class; empty for none.
-pub const CLAIM_CLASS: &str = "claim-class";
+pub const CLAIM_CLASS_INDEX: &str = "claim-class";
 /// Index of volumes by storage class; empty for none.
-pub const VOLUME_CLASS: &str = "volume-class";
-/// Index of volumes by the claim that they are for: `NAMESPACE/CLAIM`.
-pub const VOLUME_CLAIM: &str = "volume-claim";
-/// Index of what a node has to know of volumes beside its pods' claims: those that are directories of it, those that it is to
-/// scrub, and its attachments.
-pub const VOLUME_NODE: &str = "volume-node";
+pub const VOLUME_CLASS_INDEX: &str = "volume-class";
+/// Index of volumes by their claim: `NAMESPACE/CLAIM`.
+pub const VOLUME_CLAIM_INDEX: &str = "volume-claim";
+/// Index by node of what a node needs besides its pods' claims: its local-path volumes, the volumes it must scrub, and
+/// its attachments.
+pub const VOLUME_NODE_INDEX: &str = "volume-node";
 /// Index of attachments by their volume.
-pub const VOLUME_ATTACHMENT: &str = "volume-attachment";
-/// How the names of volumes begin that hold the token which a pod is given.
-pub const TOKEN_VOLUME: &str = "kube-api-access-";
+pub const VOLUME_ATTACHMENT_INDEX: &str = "volume-attachment";
+/// Name prefix of the volume that holds a pod's service account token.
+pub const TOKEN_VOLUME_PREFIX: &str = "kube-api-access-";
 /// Annotation of a claim: the node that the scheduler has chosen for its first consumer.
 pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// Annotation of a volume: who made it.
+/// Annotation of a volume: its provisioner.
 pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// Name of the storage class that every cluster begins with.
+/// Name of the built-in storage class.
 pub const LOCAL_PATH_CLASS: &str = "local-path";
 /// Label of nodes that volumes are bound to.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
-/// Annotation of a released volume with the policy Recycle: the node that removes what is on it.
+/// Annotation of a released volume with policy Recycle: the node that erases its contents.
 pub const SCRUBBED_BY: &str = "raftsman.io/scrubbed-by";
 /// Annotation of such a volume: the epoch of the cluster in which it was due for recycling. See [`recycle_epoch`].
 pub const RECYCLE_EPOCH: &str = "raftsman.io/recycle-epoch";
 /// `status.message` of a volume whose order to recycle is void.
 pub const RECYCLE_PREDATES_RESTORE: &str = "the volume is not recycled: it was released before a restore or rollback of the \
     cluster and may hold newer data; save or delete its files by hand, then remove its spec.claimRef";
-/// Annotation of a claim: who is to make its volume.
+/// Annotation of a claim: the provisioner that must create its volume.
 pub const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
-/// The same as older provisioners look for it.
-pub const OLD_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
-/// Annotation of a claim that has its volume.
+/// The beta form of [`PROVISIONER`], for older provisioners.
+pub const BETA_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
+/// Annotation of a bound claim.
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// Annotation of a claim whose volume nobody named.
+/// Annotation of a claim whose volume was chosen by the controller.
 pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// Annotation of a released local-path volume: a [`DeleteOrder`] for its node.
 pub const DELETE_ORDER: &str = "raftsman.io/delete-directory";
@@ -62,7 +62,7 @@ pub enum DeleteOrder {
 impl DeleteOrder {
     /// The order that a volume carries. `None` unless the volume is Released with policy Delete, from the claim that the
     /// order names.
-    pub fn of(volume: &PersistentVolume) -> Option<Self> {
+    pub fn from_volume(volume: &PersistentVolume) -> Option<Self> {
         let (state, claim) = volume.metadata.annotations.as_ref()?.get(DELETE_ORDER)?.split_once('/')?;
         let applies = volume.status.as_ref()?.phase.as_deref() == Some("Released")
             && volume.spec.as_ref()?.persistent_volume_reclaim_policy.as_deref() == Some("Delete")
@@ -125,6 +125,7 @@ pub fn is_reachable_from(volume: &PersistentVolume, node: &Node) -> bool {
     let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
     let (name, no_labels) = (node.metadata.name.as_deref().unwrap_or_default(), BTreeMap::new());
     let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
-    required
-        .is_none_or(|required| required.node_selector_terms.iter().any(|term| node_affinity::holds(term, name, labels)))
+    required.is_none_or(|required| {
+        required.node_selector_terms.iter().any(|term| node_affinity::term_matches(term, name, labels))
+    })
 }

@@ -1,32 +1,28 @@
-//! Backups as a master makes them: of a linearizable view, streamed.
+//! Streams a backup of a linearizable view from a master.
 
 use bytes::Bytes;
-use raftsman_backup::{BackupError, KeyFile, Manifest, MemberNote, write_view};
+use raftsman_backup::{BackupError, KeyFile, Manifest, MemberInfo, write_view};
 use raftsman_state::View;
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 
-/// Files of the PKI directory that a cluster is the same cluster by: its authority and the key of its tokens.
-const KEYS: [&str; 3] = ["ca.crt", "ca.key", "sa.key"];
+/// The PKI files that make up a cluster's identity: its CA and the service account signing key.
+const KEY_FILES: [&str; 3] = ["ca.crt", "ca.key", "sa.key"];
 
-/// Bytes that are sent at once.
-const PIECE: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// Pieces that wait for the client.
-const QUEUE: usize = 8;
+const MAX_QUEUED_CHUNKS: usize = 8;
 
-/// A client that takes nothing for so long is let go: what it reads keeps old objects in memory.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A client that reads nothing for this long is disconnected, because its backup keeps old objects in memory.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a master's backups say about their cluster, and where its keys are.
+/// The cluster metadata for a master's backups, and the location of its keys.
 #[derive(Debug, Clone, Default)]
 pub struct BackupSource {
-    /// The cluster's name.
     pub cluster: String,
-    /// The cluster's id.
     pub cluster_id: String,
     /// This master's name.
     pub master: String,
@@ -37,9 +33,9 @@ pub struct BackupSource {
 }
 
 impl BackupSource {
-    /// The manifest of a backup that is made now, without what the view and the keys will say.
+    /// Builds the manifest for a backup taken now, except for the fields that come from the view and the keys.
     pub fn manifest(&self, store: &dyn Store) -> Manifest {
-        let member = |member: raftsman_store::border::MemberStatus| MemberNote {
+        let member = |member: raftsman_store::interface::MemberStatus| MemberInfo {
             id: member.id,
             name: member.name,
             address: member.address,
@@ -57,59 +53,59 @@ impl BackupSource {
         }
     }
 
-    /// The keys and certificates. Blocks.
+    /// Reads the keys and certificates. Blocking.
     ///
     /// # Errors
-    /// Names the file that cannot be read.
+    ///
+    /// A file cannot be read; the error names it.
     pub fn keys(&self) -> Result<Vec<KeyFile>, String> {
         let read = |name: &str| {
             let path = self.pki.join(name);
             let content = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
             Ok(KeyFile { name: name.to_owned(), content })
         };
-        KEYS.into_iter().map(read).collect()
+        KEY_FILES.into_iter().map(read).collect()
     }
 }
 
-/// Writes a backup on a thread of its own; its bytes come out of the receiver. A backup that failed ends early, which whoever
-/// reads it sees.
+/// Writes a backup on a blocking thread and returns its bytes as a channel. A failed backup ends early, which the
+/// reader detects.
 pub(crate) fn stream(manifest: Manifest, view: View, keys: Vec<KeyFile>) -> mpsc::Receiver<Bytes> {
-    let (pieces, queue) = mpsc::channel(QUEUE);
+    let (chunks, queue) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let runtime = tokio::runtime::Handle::current();
     tokio::task::spawn_blocking(move || {
-        let out = Pieces { pieces, runtime, pending: Vec::with_capacity(PIECE) };
+        let out = ChannelWriter { chunks, runtime, pending: Vec::with_capacity(CHUNK_BYTES) };
         match write_view(out, manifest, &view, &keys, None) {
-            Ok((_, totals)) => tracing::info!(objects = totals.objects, bytes = totals.bytes, "a backup was given out"),
-            Err(BackupError::Io { source, .. }) => tracing::warn!(error = %source, "a backup was broken off"),
-            Err(error) => tracing::error!(%error, "a backup could not be made"),
+            Ok((_, totals)) => tracing::info!(objects = totals.objects, bytes = totals.bytes, "backup sent"),
+            Err(BackupError::Io { source, .. }) => tracing::warn!(error = %source, "backup interrupted"),
+            Err(error) => tracing::error!(%error, "backup failed"),
         }
     });
     queue
 }
 
-/// Writes into a channel.
-struct Pieces {
-    pieces: mpsc::Sender<Bytes>,
+struct ChannelWriter {
+    chunks: mpsc::Sender<Bytes>,
     runtime: tokio::runtime::Handle,
     pending: Vec<u8>,
 }
 
-impl Write for Pieces {
+impl Write for ChannelWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.pending.extend_from_slice(bytes);
-        if self.pending.len() >= PIECE {
+        if self.pending.len() >= CHUNK_BYTES {
             self.flush()?;
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let piece = std::mem::replace(&mut self.pending, Vec::with_capacity(PIECE));
-        let sent = self.runtime.block_on(tokio::time::timeout(PATIENCE, self.pieces.send(Bytes::from(piece))));
+        let chunk = std::mem::replace(&mut self.pending, Vec::with_capacity(CHUNK_BYTES));
+        let sent = self.runtime.block_on(tokio::time::timeout(SEND_TIMEOUT, self.chunks.send(Bytes::from(chunk))));
         match sent {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client went away")),
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the client takes nothing")),
+            Ok(Err(_)) => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the client to read")),
         }
     }
 }

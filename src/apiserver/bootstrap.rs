@@ -1,10 +1,11 @@
-//! What every cluster has: made by each new leader if it is missing, and again when it was deleted.
+//! The bootstrap objects of every cluster. Each new leader creates those that are missing, and deleted ones are
+//! recreated.
 
 use crate::ApiConfig;
 use crate::write::{Api, Caller, Target, WriteOptions};
 use raftsman_api::config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP};
 use raftsman_api::status::Status;
-use raftsman_api::volumes::{DEFAULT_CLASS, LOCAL_PATH, LOCAL_PATH_CLASS};
+use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_CLASS};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
@@ -22,13 +23,13 @@ const PRIORITY_CLASSES: &[(&str, i32, &str)] = &[
     ),
 ];
 
-/// The first namespaces, the priority classes of system pods, the range of Services, the Service `kubernetes`, the storage class
-/// of the built-in provisioner and, if the configuration says anything of them, the names outside the cluster, in the order in which
-/// they can be made.
+/// Returns, in creation order: the system namespaces, the system PriorityClasses, the ServiceCIDR, the Service
+/// `kubernetes`, the StorageClass of the built-in provisioner and, if configured, the DNS ConfigMap.
 ///
 /// # Errors
-/// The range of Services has no address.
-pub fn first_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status> {
+///
+/// The service CIDR has no address.
+pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status> {
     let key = |resource: &str, namespace: &str, name: &str| Key::new(&Resource::from(resource), namespace, name);
     let mut objects = Vec::new();
     for name in NAMESPACES {
@@ -42,10 +43,10 @@ pub fn first_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status> {
         });
         objects.push((key("scheduling.k8s.io/priorityclasses", "", name), class));
     }
-    let blocks: Vec<String> = config.service_cidr.iter().map(ToString::to_string).collect();
+    let cidrs: Vec<String> = config.service_cidr.iter().map(ToString::to_string).collect();
     let range = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",
-        "metadata": { "name": "kubernetes" }, "spec": { "cidrs": blocks },
+        "metadata": { "name": "kubernetes" }, "spec": { "cidrs": cidrs },
     });
     objects.push((key("networking.k8s.io/servicecidrs", "", "kubernetes"), range));
     let ip = config
@@ -65,7 +66,7 @@ pub fn first_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status> {
     objects.push((key("services", "default", "kubernetes"), service));
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
-        "metadata": { "name": LOCAL_PATH_CLASS, "annotations": { DEFAULT_CLASS: "true" } },
+        "metadata": { "name": LOCAL_PATH_CLASS, "annotations": { DEFAULT_CLASS_ANNOTATION: "true" } },
         "provisioner": LOCAL_PATH, "reclaimPolicy": "Delete", "volumeBindingMode": "WaitForFirstConsumer",
         "allowVolumeExpansion": true,
     });
@@ -82,14 +83,15 @@ pub fn first_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status> {
     Ok(objects)
 }
 
-/// Makes the [`first_objects`]; what exists is left as it is. A leader calls it, with its duty's caller, before its controllers
-/// start.
+/// Creates the missing [`bootstrap_objects`]. A leader calls this, with its leader task's caller, before starting
+/// controllers.
 ///
 /// # Errors
-/// What the store refuses; it is safe to call again.
+///
+/// The store rejects a write; it is safe to retry.
 pub async fn bootstrap(api: &Api, caller: &Caller) -> Result<(), Status> {
-    for (key, object) in first_objects(api.config())? {
-        // Looked for first: what holds an address would be refused for the address, not for the name.
+    for (key, object) in bootstrap_objects(api.config())? {
+        // Check first: recreating an object that holds an address would fail on the address, not with AlreadyExists.
         if api.store().view().get(&key).is_some() {
             continue;
         }

@@ -1,4 +1,4 @@
-//! What the write path and the server must know of the cluster.
+//! Cluster configuration for the API server and the write path.
 
 use crate::audit::Auditor;
 use ipnet::IpNet;
@@ -7,39 +7,40 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The same on all masters of a cluster.
+/// Must be the same on all masters of a cluster.
 #[derive(Debug, Clone)]
 pub struct ApiConfig {
-    /// The range of Services' addresses, or one of each family; the first one's first is the Service `kubernetes`.
+    /// The service CIDR, or one per IP family. The first address of the first belongs to the Service `kubernetes`.
     pub service_cidr: PerFamily<IpNet>,
-    /// Addresses within it that are never given at random (the resolver's).
+    /// Service addresses that are never allocated at random, such as the cluster DNS address.
     pub reserved_ips: Vec<IpAddr>,
     /// First and last port of NodePort Services.
     pub node_ports: (u16, u16),
-    /// Addresses that Services of type LoadBalancer are given here.
+    /// The addresses allocated to Services of type LoadBalancer.
     pub load_balancer: LoadBalancerConfig,
-    /// What nodes are told of names outside the cluster, until somebody changes it.
+    /// The initial DNS configuration for names outside the cluster.
     pub dns: DnsConfig,
-    /// `tolerationSeconds` of the tolerations that admission gives to pods which have none of their own.
+    /// `tolerationSeconds` of the default tolerations that admission adds to pods without their own.
     pub default_toleration_seconds: i64,
-    /// The file of the key that signs service accounts' tokens; without it there are none.
+    /// The key file for signing service account tokens; `None` disables them.
     pub token_key: Option<PathBuf>,
-    /// Who those tokens say they are from.
+    /// The issuer of service account tokens.
     pub issuer: String,
-    /// Who may sign in besides those with a certificate or such a token.
+    /// Authenticators in addition to client certificates and service account tokens.
     pub authentication: AuthenticationConfig,
-    /// Records requests; `None`: nobody does.
+    /// The audit log; `None` disables auditing.
     pub audit: Option<Arc<Auditor>>,
-    /// The port of the API, which the Service `kubernetes` leads to.
+    /// The API server's port, which the Service `kubernetes` targets.
     pub api_port: u16,
     /// The port of the nodes' own gRPC service.
     pub node_port: u16,
-    /// Seats for requests of all priority levels together, watches and streams not counted once they have begun.
-    pub in_flight: usize,
-    /// Requests of strangers that take time, served at once; more get 429.
-    pub strangers: usize,
-    /// Connections held at once, watches and streams included; beyond that, those without a client certificate give way.
-    pub connections: usize,
+    /// Total seats of all priority levels. Watches and streams do not count once they have started.
+    pub max_in_flight: usize,
+    /// Maximum number of slow unauthenticated requests served at once; further ones get 429.
+    pub max_unauthenticated: usize,
+    /// Maximum number of open connections, including watches and streams. Beyond it, those without a client certificate
+    /// are closed first.
+    pub max_connections: usize,
 }
 
 impl Default for ApiConfig {
@@ -49,7 +50,6 @@ impl Default for ApiConfig {
 }
 
 impl ApiConfig {
-    /// What the cluster's configuration says.
     pub fn from_network(
         network: &raftsman_api::config::NetworkConfig,
         ports: &raftsman_api::config::Ports,
@@ -57,7 +57,7 @@ impl ApiConfig {
     ) -> Self {
         Self {
             service_cidr: network.service_cidr,
-            reserved_ips: network.resolver().into_iter().chain(network.kubernetes_ip()).collect(),
+            reserved_ips: network.cluster_dns_ip().into_iter().chain(network.kubernetes_ip()).collect(),
             node_ports: network.node_ports,
             load_balancer: network.load_balancer.clone(),
             dns: network.dns.clone(),
@@ -68,9 +68,9 @@ impl ApiConfig {
             audit: None,
             api_port: ports.api,
             node_port: ports.node,
-            in_flight: 600,
-            strangers: 100,
-            connections: 10_000,
+            max_in_flight: 600,
+            max_unauthenticated: 100,
+            max_connections: 10_000,
         }
     }
 

@@ -1,12 +1,12 @@
-//! The HTTPS front and the one write path.
+//! The Kubernetes API server: the HTTPS frontend and the single write path.
 //!
-//! What lives here: routing, discovery, authentication, authorization, admission, the verbs, watches, streaming
-//! subresources, and [`write::Api`], which requests, controllers, the scheduler and node streams all write through. What
-//! must not: what a kind means (that is `raftsman_api`), how a transaction is replicated (`raftsman_store`), and any
-//! decision of a controller.
+//! This crate has routing, discovery, authentication, authorization, admission, the verbs, watches, streaming
+//! subresources, and [`write::Api`], through which requests, controllers, the scheduler and node streams all write. It
+//! must not contain the semantics of kinds (`raftsman_api`), replication (`raftsman_store`), or controller logic.
 
 pub mod admission;
 mod aggregate;
+mod allocator;
 mod audit;
 pub mod auth;
 mod backup;
@@ -15,26 +15,27 @@ mod bootstrap;
 mod cache_tests;
 mod cbor;
 mod config;
+mod dialer;
 mod fairness;
 mod http;
-mod kept;
 mod kinds;
-pub mod outside;
 mod protobuf;
-mod reach;
 mod read;
+mod revision_cache;
 mod stream;
-mod unique;
 mod usage;
+pub mod webhook_client;
 pub mod write;
 
-pub use aggregate::{answering, purge_namespace, read_group};
+pub use aggregate::{check_api_services, purge_namespace, read_group};
 pub use audit::Auditor;
-pub use auth::policy::make_default_roles;
+pub use auth::policy::create_default_roles;
 pub use backup::BackupSource;
-pub use bootstrap::{bootstrap, first_objects};
+pub use bootstrap::{bootstrap, bootstrap_objects};
 pub use config::ApiConfig;
-pub use http::{Clients, Connected, Operation, Operations, Server, ServerError, TlsPems, own_versions};
-pub use reach::{Destination, Trust, Webhooks};
+pub use dialer::{Destination, HttpWebhookClient, Trust};
+pub use http::{
+    ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, TlsPems, local_group_versions,
+};
 pub use stream::{NodeClients, NodeTls};
-pub use usage::{Measured, usage_of};
+pub use usage::{PodMeasurement, pod_usage};

@@ -39,10 +39,10 @@ fn passphrase() -> Passphrase {
     Passphrase::new("correct horse\n").unwrap()
 }
 
-/// Sealed once: making the key takes its time on purpose.
-fn sealed() -> &'static [u8] {
-    static SEALED: OnceLock<Vec<u8>> = OnceLock::new();
-    SEALED.get_or_init(|| written(Some(&passphrase()), 40))
+/// Encrypted only once, because key derivation is deliberately slow.
+fn encrypted() -> &'static [u8] {
+    static ENCRYPTED: OnceLock<Vec<u8>> = OnceLock::new();
+    ENCRYPTED.get_or_init(|| written(Some(&passphrase()), 40))
 }
 
 fn read(bytes: &[u8], passphrase: Option<&Passphrase>) -> Result<(Manifest, Vec<Item>), BackupError> {
@@ -55,13 +55,13 @@ fn read(bytes: &[u8], passphrase: Option<&Passphrase>) -> Result<(Manifest, Vec<
 }
 
 #[test]
-fn what_is_read_is_what_the_view_held() {
+fn view_round_trips() {
     // Enough for several blocks.
     let state = state(6000);
     let view = state.view();
     let (bytes, totals) = write_view(Vec::new(), manifest(), &view, &keys(), None).unwrap();
     let (manifest, items) = read(&bytes, None).unwrap();
-    assert_eq!((manifest.revision, manifest.objects()), (6001, 5999));
+    assert_eq!((manifest.revision, manifest.object_count()), (6001, 5999));
     assert_eq!(manifest.counts["secrets"], 2000);
     assert_eq!(manifest.keys, ["ca.key"]);
     assert_eq!((totals.objects, totals.keys), (5999, 1));
@@ -72,65 +72,65 @@ fn what_is_read_is_what_the_view_held() {
         .map(|object| Item::Object(Record::from(&**object)))
         .collect();
     assert_eq!(items[1..], expected);
-    let outline = outline(&bytes[..]).unwrap();
-    assert_eq!((outline.sealed, outline.bytes), (false, bytes.len() as u64));
+    let outline = verify_checksums(&bytes[..]).unwrap();
+    assert_eq!((outline.encrypted, outline.bytes), (false, bytes.len() as u64));
     assert!(outline.blocks > 4, "{outline:?}");
 }
 
 #[test]
-fn a_sealed_file_opens_with_its_passphrase_only_and_shows_nothing() {
-    let (_, items) = read(sealed(), Some(&passphrase())).unwrap();
+fn encrypted_file_needs_its_passphrase_and_leaks_nothing() {
+    let (_, items) = read(encrypted(), Some(&passphrase())).unwrap();
     assert_eq!(items.len(), 40);
-    assert!(matches!(read(sealed(), None), Err(BackupError::NeedsPassphrase)));
+    assert!(matches!(read(encrypted(), None), Err(BackupError::NeedsPassphrase)));
     let other = Passphrase::new("correct horsf").unwrap();
-    assert!(matches!(read(sealed(), Some(&other)), Err(BackupError::WrongPassphrase)));
+    assert!(matches!(read(encrypted(), Some(&other)), Err(BackupError::WrongPassphrase)));
     for secret in [&b"secret of"[..], b"ca.key", b"resourceVersion", b"deployments"] {
-        assert!(!sealed().windows(secret.len()).any(|window| window == secret));
+        assert!(!encrypted().windows(secret.len()).any(|window| window == secret));
         assert!(Passphrase::new("\n").is_err());
     }
-    assert!(outline(sealed()).unwrap().sealed);
+    assert!(verify_checksums(encrypted()).unwrap().encrypted);
 }
 
 #[test]
-fn a_cut_is_seen_wherever_it_is() {
+fn detects_truncation_at_any_offset() {
     let plain = written(None, 40);
     for length in 0..plain.len() {
         assert!(read(&plain[..length], None).is_err(), "cut at {length} of {}", plain.len());
-        assert!(outline(&plain[..length]).is_err(), "cut at {length}");
+        assert!(verify_checksums(&plain[..length]).is_err(), "cut at {length}");
     }
     let mut longer = plain.clone();
     longer.push(0);
     assert!(read(&longer, None).is_err());
-    assert!(outline(&longer[..]).is_err());
+    assert!(verify_checksums(&longer[..]).is_err());
 }
 
 #[test]
-fn a_newer_format_and_other_files_are_named() {
-    assert!(matches!(read(b"PK\x03\x04 something else entirely", None), Err(BackupError::Foreign)));
-    assert!(matches!(read(b"", None), Err(BackupError::Foreign)));
+fn rejects_newer_formats_and_other_files() {
+    assert!(matches!(read(b"PK\x03\x04 something else entirely", None), Err(BackupError::NotABackup)));
+    assert!(matches!(read(b"", None), Err(BackupError::NotABackup)));
     let mut newer = written(None, 1);
     newer[16] = 9;
     assert!(matches!(read(&newer, None), Err(BackupError::Version { found: 9, .. })));
 }
 
 #[test]
-fn a_manifest_that_lies_is_found_out() {
+fn detects_wrong_manifest_counts() {
     let view = state(9).view();
     let mut manifest = manifest();
-    manifest.describe(&view);
+    manifest.update_from_view(&view);
     manifest.counts.insert("pods".into(), 7);
     let mut writer = Writer::begin(Vec::new(), &manifest, None).unwrap();
     for (_, table) in view.tables() {
         for object in table.list(None, None) {
-            writer.object(&Record::from(&**object)).unwrap();
+            writer.add_object(&Record::from(&**object)).unwrap();
         }
     }
     let (bytes, _) = writer.finish().unwrap();
-    assert!(matches!(read(&bytes, None), Err(BackupError::Damaged { .. })));
+    assert!(matches!(read(&bytes, None), Err(BackupError::Corrupt { .. })));
 }
 
 #[test]
-fn a_file_is_there_whole_or_not_at_all() {
+fn write_file_is_atomic() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("b");
     let view = state(50).view();
@@ -139,13 +139,13 @@ fn a_file_is_there_whole_or_not_at_all() {
     assert_eq!((done.totals.objects, done.manifest.revision), (49, 51));
     assert_eq!(done.bytes, std::fs::metadata(&path).unwrap().len());
     let before = std::fs::read(&path).unwrap();
-    // Broken off: what was there stays, and nothing else is left.
+    // An aborted write keeps the old file and leaves no temporary file.
     let failed = write_file(&path, None, |mut out| {
         std::io::Write::write_all(&mut out, b"half").unwrap();
         Err(BackupError::Unwritable("the rest".into()))
     });
     assert!(failed.is_err());
-    // Written wrongly: found by reading it back.
+    // Reading back detects a corrupt write.
     let wrong = write_file(&path, None, |out| {
         let (mut out, totals) = write_view(out, manifest(), &view, &[], None)?;
         std::io::Write::write_all(&mut out, b"more").unwrap();
@@ -172,16 +172,16 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_flipped_bit_is_seen_wherever_it_is(place in any::<prop::sample::Index>(), bit in 0u8..8) {
+    fn detects_any_flipped_bit(position in any::<prop::sample::Index>(), bit in 0u8..8) {
         let mut plain = written(None, 20);
-        let at = place.index(plain.len());
+        let at = position.index(plain.len());
         plain[at] ^= 1 << bit;
         prop_assert!(read(&plain, None).is_err());
-        prop_assert!(outline(&plain[..]).is_err());
+        prop_assert!(verify_checksums(&plain[..]).is_err());
     }
 
     #[test]
-    fn bytes_from_anywhere_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..400), keep in 0usize..120) {
+    fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..400), keep in 0usize..120) {
         let mut file = written(None, 3);
         file.truncate(keep);
         file.extend_from_slice(&bytes);
@@ -190,31 +190,31 @@ proptest! {
 }
 
 #[test]
-fn blocks_of_a_sealed_file_keep_their_places() {
-    // The sums are mended, so that only the seal can tell.
-    let mut file = sealed().to_vec();
+fn encrypted_blocks_cannot_be_dropped_or_modified() {
+    // The checksums are recomputed, so that only the AEAD can detect the changes.
+    let mut file = encrypted().to_vec();
     let header = 20 + usize::from(u16::from_le_bytes([file[18], file[19]])) + 4;
     let length = |file: &[u8], at: usize| 5 + u32::from_le_bytes(file[at + 1..at + 5].try_into().unwrap()) as usize + 4;
     let manifest = header..header + length(&file, header);
     let key = manifest.end..manifest.end + length(&file, manifest.end);
     let objects = key.end..key.end + length(&file, key.end);
-    // Without the keys' block.
+    // Drop the key block.
     let mut dropped = [&file[..manifest.end], &file[objects.start..file.len() - 32]].concat();
-    mend(&mut dropped);
-    assert!(outline(&dropped[..]).is_ok());
-    assert!(matches!(read(&dropped, Some(&passphrase())), Err(BackupError::Damaged { block: 1, .. })));
-    // A changed byte of the manifest, its checksum mended.
+    append_digest(&mut dropped);
+    assert!(verify_checksums(&dropped[..]).is_ok());
+    assert!(matches!(read(&dropped, Some(&passphrase())), Err(BackupError::Corrupt { block: 1, .. })));
+    // Change a byte of the manifest and fix its checksum.
     file[manifest.start + 8] ^= 1;
     let end = manifest.end - 4;
     let sum = crc32fast::hash(&file[manifest.start..end]).to_le_bytes();
     file[end..manifest.end].copy_from_slice(&sum);
     file.truncate(file.len() - 32);
-    mend(&mut file);
-    assert!(outline(&file[..]).is_ok());
-    assert!(matches!(read(&file, Some(&passphrase())), Err(BackupError::Damaged { block: 0, .. })));
+    append_digest(&mut file);
+    assert!(verify_checksums(&file[..]).is_ok());
+    assert!(matches!(read(&file, Some(&passphrase())), Err(BackupError::Corrupt { block: 0, .. })));
 }
 
-fn mend(file: &mut Vec<u8>) {
+fn append_digest(file: &mut Vec<u8>) {
     use sha2::Digest;
     let sum = sha2::Sha256::digest(&file[..]);
     file.extend_from_slice(&sum);

@@ -1,53 +1,52 @@
-//! What can be wrong with a backup file.
+//! Backup errors.
 
 use std::io;
 
-/// An error of reading or writing a backup.
+/// An error while reading or writing a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The disk or the connection failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// Why it failed.
         source: io::Error,
     },
-    /// It does not begin as a backup does.
-    #[error("this is no backup of raftsman")]
-    Foreign,
-    /// A newer raftsman wrote it.
-    #[error("the backup's format {found} is newer than this raftsman's {known}: use a raftsman of its age or newer")]
+    /// The magic bytes are missing.
+    #[error("not a raftsman backup")]
+    NotABackup,
+    /// Written by a newer raftsman.
+    #[error(
+        "backup format version {found} is newer than the supported version {supported}: use the raftsman that wrote it, or a newer one"
+    )]
     Version {
-        /// The file's.
+        /// The file's format version.
         found: u16,
-        /// The newest known here.
-        known: u16,
+        /// The newest supported version.
+        supported: u16,
     },
-    /// It ends before its end.
-    #[error("the backup is cut off after block {block}: what wrote or copied it did not finish")]
-    CutOff {
-        /// Blocks that are whole.
+    /// The file ends prematurely.
+    #[error("the backup is truncated after block {block}: it was not completely written or copied")]
+    Truncated {
+        /// The number of complete blocks.
         block: u64,
     },
-    /// Its bytes are not those that were written.
+    /// The content fails an integrity check.
     #[error("the backup is damaged at block {block}: {what}")]
-    Damaged {
-        /// Counted from 0, which is the manifest.
+    Corrupt {
+        /// 0-based; block 0 is the manifest.
         block: u64,
-        /// What does not hold.
         what: String,
     },
-    /// It is sealed and no passphrase was given.
+    /// The backup is encrypted and no passphrase was given.
     #[error("the backup is encrypted: give its passphrase")]
     NeedsPassphrase,
-    /// The passphrase is not the one it was sealed with.
-    #[error("the passphrase is not the one that the backup was encrypted with")]
+    #[error("wrong passphrase for this backup")]
     WrongPassphrase,
     /// The passphrase cannot be used.
     #[error("passphrase: {0}")]
     Passphrase(String),
-    /// Something cannot be written in this format.
+    /// A value cannot be represented in this format.
     #[error("{0} cannot be written into a backup")]
     Unwritable(String),
 }

@@ -1,4 +1,4 @@
-//! Backup files on disk: whole and checked, or not there.
+//! Writes backup files atomically and verifies them.
 
 use crate::{BackupError, Manifest, Passphrase, Reader, Totals};
 use std::fs::{File, OpenOptions};
@@ -8,56 +8,59 @@ use std::path::{Path, PathBuf};
 
 /// A backup that was written and read back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
-    /// What it says about itself.
+pub struct WrittenBackup {
     pub manifest: Manifest,
-    /// What it holds.
     pub totals: Totals,
-    /// Its length.
+    /// The file size.
     pub bytes: u64,
 }
 
-/// Writes a file beside `path` by what `fill` does with the output, syncs it, reads all of it back, and only then gives it
-/// its name. Only its owner may read it: it holds Secrets.
+/// Calls `write_content` on a temporary file beside `path`, syncs it, reads it back, and only then renames it. The file
+/// is readable by its owner only, because it holds Secrets.
 ///
 /// # Errors
-/// `fill`'s own, or the disk's; or what was read back is not what was written. Nothing is left at `path` then, and what
-/// was there before stays.
+///
+/// `write_content` or the disk fails, or the file reads back differently. Any existing file at `path` is then left
+/// unchanged.
 pub fn write_file(
     path: &Path,
     passphrase: Option<&Passphrase>,
-    fill: impl FnOnce(BufWriter<File>) -> Result<(BufWriter<File>, Totals), BackupError>,
-) -> Result<Written, BackupError> {
-    let part = Part::beside(path);
-    // Never an existing file or link: it would keep its owner and mode. If it cannot be removed, creating fails below.
-    let _ = std::fs::remove_file(&part.0);
+    write_content: impl FnOnce(BufWriter<File>) -> Result<(BufWriter<File>, Totals), BackupError>,
+) -> Result<WrittenBackup, BackupError> {
+    let temp = TempFile::beside(path);
+    // Never reuse an existing file or link, which would keep its owner and mode. If removal fails, so does the creation
+    // below.
+    let _ = std::fs::remove_file(&temp.0);
     let file = OpenOptions::new()
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(&part.0)
-        .map_err(BackupError::io("create the backup's file"))?;
-    let (out, totals) = fill(BufWriter::with_capacity(1 << 20, file))?;
+        .open(&temp.0)
+        .map_err(BackupError::io("create the backup file"))?;
+    let (out, totals) = write_content(BufWriter::with_capacity(1 << 20, file))?;
     let file =
         out.into_inner().map_err(|error| BackupError::Io { what: "write the backup", source: error.into_error() })?;
     file.sync_all().map_err(BackupError::io("write the backup"))?;
     drop(file);
-    let file = File::open(&part.0).map_err(BackupError::io("read the backup back"))?;
+    let file = File::open(&temp.0).map_err(BackupError::io("read the backup back"))?;
     let mut reader = Reader::open(BufReader::with_capacity(1 << 20, file), passphrase)?;
     let found = reader.drain()?;
     if found != totals {
-        return Err(BackupError::Damaged { block: 0, what: "it was read back as something else".into() });
+        return Err(BackupError::Corrupt {
+            block: 0,
+            what: "the content read back differs from what was written".into(),
+        });
     }
-    std::fs::rename(&part.0, path).map_err(BackupError::io("give the backup its name"))?;
+    std::fs::rename(&temp.0, path).map_err(BackupError::io("rename the backup file"))?;
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(parent).and_then(|dir| dir.sync_all()).map_err(BackupError::io("make the backup's name durable"))?;
-    Ok(Written { manifest: reader.manifest().clone(), totals, bytes: reader.bytes() })
+    File::open(parent).and_then(|dir| dir.sync_all()).map_err(BackupError::io("sync the backup directory"))?;
+    Ok(WrittenBackup { manifest: reader.manifest().clone(), totals, bytes: reader.bytes() })
 }
 
-/// A file that is removed unless it was renamed.
-struct Part(PathBuf);
+/// Removes the file on drop unless it was renamed.
+struct TempFile(PathBuf);
 
-impl Part {
+impl TempFile {
     fn beside(path: &Path) -> Self {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".{}.part", std::process::id()));
@@ -65,7 +68,7 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for TempFile {
     fn drop(&mut self) {
         // Gone already if it was renamed.
         let _ = std::fs::remove_file(&self.0);

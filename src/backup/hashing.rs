@@ -1,33 +1,31 @@
-//! Readers and writers that sum what passes.
+//! A reader and writer adapter that computes the SHA-256 of the bytes passing through.
 
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
 
-/// Length of a SHA-256.
-pub(crate) const DIGEST: usize = 32;
+pub(crate) const DIGEST_LEN: usize = 32;
 
-/// Sums the bytes that were read or written through it.
 pub(crate) struct Hashing<T> {
     pub(crate) inner: T,
-    sum: Sha256,
+    hasher: Sha256,
     pub(crate) bytes: u64,
 }
 
 impl<T> Hashing<T> {
     pub(crate) fn new(inner: T) -> Self {
-        Self { inner, sum: Sha256::new(), bytes: 0 }
+        Self { inner, hasher: Sha256::new(), bytes: 0 }
     }
 
-    /// Of everything until now.
-    pub(crate) fn digest(&self) -> [u8; DIGEST] {
-        self.sum.clone().finalize().into()
+    /// The digest of all bytes so far.
+    pub(crate) fn digest(&self) -> [u8; DIGEST_LEN] {
+        self.hasher.clone().finalize().into()
     }
 }
 
 impl<R: Read> Read for Hashing<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
-        self.sum.update(&buffer[..read]);
+        self.hasher.update(&buffer[..read]);
         self.bytes += read as u64;
         Ok(read)
     }
@@ -36,7 +34,7 @@ impl<R: Read> Read for Hashing<R> {
 impl<W: Write> Write for Hashing<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.inner.write(bytes)?;
-        self.sum.update(&bytes[..written]);
+        self.hasher.update(&bytes[..written]);
         self.bytes += written as u64;
         Ok(written)
     }

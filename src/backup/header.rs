@@ -1,28 +1,25 @@
-//! The beginning of the file: what it is and how it is sealed.
+//! The file header: magic, format version and encryption parameters.
 
 use crate::BackupError;
-use crate::seal::Sealing;
+use crate::encryption::KdfParams;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::io::{Read, Write};
 
 const MAGIC: &[u8; 16] = b"RAFTSMAN-BACKUP\n";
 
-/// The format that this raftsman writes; it reads this and older ones.
+/// The format version that is written. This and older versions can be read.
 pub(crate) const VERSION: u16 = 1;
 
-/// Longest header.
-const LIMIT: usize = 4096;
+const MAX_HEADER_BYTES: usize = 4096;
 
-/// How the blocks are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
-    /// `None`: readable by everybody.
-    pub(crate) sealing: Option<Sealing>,
+    /// The key derivation parameters; `None` if the backup is not encrypted.
+    pub(crate) sealing: Option<KdfParams>,
 }
 
 impl Header {
-    /// Its bytes in the file.
     fn encode(&self) -> Result<Vec<u8>, BackupError> {
         let content = postcard::to_stdvec(self).map_err(|error| BackupError::Unwritable(format!("header: {error}")))?;
         let mut out = MAGIC.to_vec();
@@ -33,45 +30,45 @@ impl Header {
         Ok(out)
     }
 
-    /// Writes it and gives its digest, which binds the blocks to it.
+    /// Writes the header and returns its digest, which binds the blocks to it.
     pub(crate) fn write(&self, out: &mut impl Write) -> Result<[u8; 32], BackupError> {
         let bytes = self.encode()?;
         out.write_all(&bytes).map_err(BackupError::io("write the backup"))?;
         Ok(Sha256::digest(&bytes).into())
     }
 
-    /// Reads it, with its digest.
+    /// Reads the header and returns it with its digest.
     pub(crate) fn read(input: &mut impl Read) -> Result<(Self, [u8; 32]), BackupError> {
         let mut bytes = vec![0; MAGIC.len() + 4];
-        fill(input, &mut bytes, BackupError::Foreign)?;
+        read_exact_or(input, &mut bytes, BackupError::NotABackup)?;
         if !bytes.starts_with(MAGIC) {
-            return Err(BackupError::Foreign);
+            return Err(BackupError::NotABackup);
         }
         let number = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
         let (version, length) = (number(MAGIC.len()), usize::from(number(MAGIC.len() + 2)));
         if version > VERSION {
-            return Err(BackupError::Version { found: version, known: VERSION });
+            return Err(BackupError::Version { found: version, supported: VERSION });
         }
-        let damaged = |what: &str| BackupError::Damaged { block: 0, what: format!("its header {what}") };
-        if length > LIMIT {
-            return Err(damaged("is too long"));
+        let corrupt = |what: &str| BackupError::Corrupt { block: 0, what: format!("the header {what}") };
+        if length > MAX_HEADER_BYTES {
+            return Err(corrupt("is too long"));
         }
-        let begin = bytes.len();
-        bytes.resize(begin + length + 4, 0);
-        fill(input, &mut bytes[begin..], BackupError::CutOff { block: 0 })?;
+        let start = bytes.len();
+        bytes.resize(start + length + 4, 0);
+        read_exact_or(input, &mut bytes[start..], BackupError::Truncated { block: 0 })?;
         let (head, sum) = bytes.split_at(bytes.len() - 4);
         if crc32fast::hash(head).to_le_bytes() != *sum {
-            return Err(damaged("has another checksum"));
+            return Err(corrupt("has a wrong checksum"));
         }
-        let header = postcard::from_bytes(&head[begin..]).map_err(|_| damaged("cannot be read"))?;
+        let header = postcard::from_bytes(&head[start..]).map_err(|_| corrupt("cannot be decoded"))?;
         Ok((header, Sha256::digest(&bytes).into()))
     }
 }
 
-/// Fills the buffer; the end of input before that is `short`.
-pub(crate) fn fill(input: &mut impl Read, buffer: &mut [u8], short: BackupError) -> Result<(), BackupError> {
+/// Fills `buffer`, returning `on_eof` if the input ends first.
+pub(crate) fn read_exact_or(input: &mut impl Read, buffer: &mut [u8], on_eof: BackupError) -> Result<(), BackupError> {
     input.read_exact(buffer).map_err(|error| match error.kind() {
-        std::io::ErrorKind::UnexpectedEof => short,
+        std::io::ErrorKind::UnexpectedEof => on_eof,
         _ => BackupError::Io { what: "read the backup", source: error },
     })
 }

@@ -1,26 +1,26 @@
-//! Backup files: what a cluster holds at one revision, in one file that can be checked without a cluster.
+//! Backup files: a cluster's state at one revision, in a single file that can be verified offline.
 //!
-//! What lives here: the format, its checksums and its encryption, writing a [`raftsman_state::View`] into it and reading it
-//! back. What must not: network, data directories of members, command lines.
+//! This crate holds the format, its checksums and encryption, and writes and reads a [`raftsman_state::View`]. It has
+//! no networking, member data directories or command lines.
 //!
 //! # The format
 //!
-//! All numbers are little-endian; values are in postcard's encoding.
+//! All numbers are little-endian; values are encoded with postcard.
 //!
 //! ```text
-//! magic "RAFTSMAN-BACKUP\n", version u16, length u16, header (how it is sealed), CRC-32 of all that
+//! magic "RAFTSMAN-BACKUP" + newline, version u16, length u16, header (encryption parameters), CRC-32 of all that
 //! blocks:  kind u8, length u32, content, CRC-32 of kind, length and content
 //!          kinds: 1 manifest (first) · 2 a key or certificate · 3 objects · 4 end (totals)
 //! SHA-256 of everything before
 //! ```
 //!
-//! A block's content is compressed (LZ4) and, in a sealed file, then encrypted: ChaCha20-Poly1305 (RFC 8439) under a key made
-//! of the passphrase and a salt of this file by Argon2id (RFC 9106); the nonce is the block's number, and the file's header and
-//! the block's kind are authenticated with it. So blocks can be neither changed, reordered, dropped, nor taken from another
-//! file. Without the passphrase, checksums tell whether a sealed file is whole, nothing else.
+//! A block's content is compressed (LZ4) and then optionally encrypted with ChaCha20-Poly1305 (RFC 8439). The key is
+//! derived from the passphrase and a per-file salt by Argon2id (RFC 9106). The nonce is the block number, and the file
+//! header and the block kind are authenticated data, so blocks cannot be modified, reordered, dropped or copied from
+//! another file. Without the passphrase, only the checksums of an encrypted file can be verified.
 
 mod block;
-mod check;
+mod encryption;
 mod error;
 mod file;
 mod hashing;
@@ -29,16 +29,16 @@ mod manifest;
 mod passphrase;
 mod reader;
 mod record;
-mod seal;
+mod verify;
 mod writer;
 
-pub use check::{Outline, outline};
 pub use error::BackupError;
-pub use file::{Written, write_file};
-pub use manifest::{Manifest, MemberNote};
+pub use file::{WrittenBackup, write_file};
+pub use manifest::{Manifest, MemberInfo};
 pub use passphrase::Passphrase;
 pub use reader::{Item, Reader};
 pub use record::{KeyFile, Record};
+pub use verify::{FileSummary, verify_checksums};
 pub use writer::{Totals, Writer, write_view};
 
 #[cfg(test)]

@@ -1,60 +1,56 @@
-//! What a backup says about itself.
+//! The backup manifest: cluster identity, revision, members and object counts.
 
 use raftsman_state::View;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A member of the cluster at the time.
+/// A cluster member at the time of the backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberNote {
-    /// Member id.
+pub struct MemberInfo {
     pub id: u64,
     /// Host name.
     pub name: String,
     /// `host:port` of its peer service.
     pub address: String,
-    /// It voted.
+    /// Whether it was a voter rather than a learner.
     pub voter: bool,
 }
 
-/// The first block.
+/// The first block of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// The cluster's name.
     pub cluster: String,
-    /// The cluster's id.
     pub cluster_id: String,
-    /// The revision that it shows.
+    /// The revision at which the backup was taken.
     pub revision: u64,
-    /// Which life of the cluster it was made in ([`View::epoch`]).
+    /// The cluster's epoch ([`View::epoch`]).
     pub epoch: u64,
-    /// When it was made, in seconds since 1970.
+    /// The creation time in Unix seconds.
     pub time: u64,
-    /// The master that made it.
+    /// The master that took the backup.
     pub master: String,
-    /// raftsman's version there.
+    /// The raftsman version of that master.
     pub program: String,
-    /// The members.
-    pub members: Vec<MemberNote>,
+    pub members: Vec<MemberInfo>,
     /// The cluster's network settings as JSON (`NetworkConfig`); empty if unknown.
     pub network: String,
-    /// Objects by resource.
+    /// Object counts by resource.
     pub counts: BTreeMap<String, u64>,
-    /// Names of the keys and certificates in it.
+    /// The names of the included key and certificate files.
     pub keys: Vec<String>,
 }
 
 impl Manifest {
-    /// Takes over what a view knows: revision, epoch and counts.
-    pub fn describe(&mut self, view: &View) {
+    /// Sets the revision, epoch and counts from `view`.
+    pub fn update_from_view(&mut self, view: &View) {
         self.revision = view.revision();
         self.epoch = view.epoch();
-        let held = view.tables().filter(|(_, table)| !table.is_empty());
-        self.counts = held.map(|(resource, table)| (resource.as_str().to_owned(), table.len() as u64)).collect();
+        let non_empty = view.tables().filter(|(_, table)| !table.is_empty());
+        self.counts = non_empty.map(|(resource, table)| (resource.as_str().to_owned(), table.len() as u64)).collect();
     }
 
-    /// All objects.
-    pub fn objects(&self) -> u64 {
+    pub fn object_count(&self) -> u64 {
         self.counts.values().sum()
     }
 }

@@ -1,4 +1,4 @@
-//! What seals a backup.
+//! The passphrase that encrypts a backup.
 
 use crate::BackupError;
 
@@ -7,22 +7,23 @@ use crate::BackupError;
 pub struct Passphrase(Vec<u8>);
 
 impl Passphrase {
-    /// From what a person or a file gave: line ends behind it do not count.
+    /// Strips trailing line endings.
     ///
     /// # Errors
-    /// It is empty.
+    ///
+    /// The passphrase is empty.
     pub fn new(text: impl Into<Vec<u8>>) -> Result<Self, BackupError> {
         let mut bytes: Vec<u8> = text.into();
         while bytes.last().is_some_and(|byte| matches!(byte, b'\n' | b'\r')) {
             bytes.pop();
         }
         if bytes.is_empty() {
-            return Err(BackupError::Passphrase("it is empty".into()));
+            return Err(BackupError::Passphrase("must not be empty".into()));
         }
         Ok(Self(bytes))
     }
 
-    /// The passphrase itself, for handing it to a process of ours.
+    /// Exposes the secret, for passing it to a raftsman child process.
     pub fn reveal(&self) -> &std::ffi::OsStr {
         std::os::unix::ffi::OsStrExt::from_bytes(&self.0)
     }

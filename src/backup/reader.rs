@@ -1,15 +1,14 @@
-//! Reading a backup, checking everything that can be checked.
+//! Reads and verifies a backup.
 
-use crate::block::{Kind, Raw};
-use crate::hashing::{DIGEST, Hashing};
-use crate::header::{Header, fill};
-use crate::seal::{FileKey, Seal};
+use crate::block::{BlockKind, RawBlock};
+use crate::encryption::{Cipher, FileKey};
+use crate::hashing::{DIGEST_LEN, Hashing};
+use crate::header::{Header, read_exact_or};
 use crate::{BackupError, KeyFile, Manifest, Passphrase, Record, Totals};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::io::Read;
 
-/// What comes out of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Item {
     /// A key or certificate.
@@ -18,117 +17,122 @@ pub enum Item {
     Object(Record),
 }
 
-/// Reads a backup. What it gave may be used only after it has given the end without an error.
+/// Streams a backup. Its items can be trusted only after the end has been reached without an error.
 pub struct Reader<R> {
     input: Hashing<R>,
-    seal: Option<Seal>,
+    seal: Option<Cipher>,
     manifest: Manifest,
-    number: u64,
+    block_number: u64,
     content: Vec<u8>,
-    at: usize,
+    offset: usize,
     totals: Totals,
     counts: BTreeMap<String, u64>,
     ended: bool,
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads header and manifest.
+    /// Reads the header and manifest.
     ///
     /// # Errors
-    /// It is no backup, of a newer format, damaged, or sealed with another passphrase.
+    ///
+    /// The file is not a backup, has a newer format or is corrupt, or the passphrase is wrong.
     pub fn open(input: R, passphrase: Option<&Passphrase>) -> Result<Self, BackupError> {
         let mut input = Hashing::new(input);
         let (header, digest) = Header::read(&mut input)?;
-        let seal = match (&header.sealing, passphrase) {
+        let cipher = match (&header.sealing, passphrase) {
             (None, _) => None,
             (Some(_), None) => return Err(BackupError::NeedsPassphrase),
-            (Some(sealing), Some(passphrase)) => Some(FileKey::of(sealing, passphrase)?.bind(digest)),
+            (Some(sealing), Some(passphrase)) => Some(FileKey::derive(sealing, passphrase)?.bind(digest)),
         };
-        let (kind, content) = Raw::read(&mut input, 0)?.open(seal.as_ref(), 0)?;
-        if kind != Kind::Manifest {
-            return Err(BackupError::Damaged { block: 0, what: "it is not the manifest".into() });
+        let (kind, content) = RawBlock::read(&mut input, 0)?.decode(cipher.as_ref(), 0)?;
+        if kind != BlockKind::Manifest {
+            return Err(BackupError::Corrupt { block: 0, what: "the first block is not the manifest".into() });
         }
         Ok(Self {
             input,
-            seal,
+            seal: cipher,
             manifest: decode(&content, 0)?,
-            number: 1,
+            block_number: 1,
             content: Vec::new(),
-            at: 0,
+            offset: 0,
             totals: Totals::default(),
             counts: BTreeMap::new(),
             ended: false,
         })
     }
 
-    /// What it says about itself.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// It is encrypted.
-    pub fn sealed(&self) -> bool {
+    pub fn is_encrypted(&self) -> bool {
         self.seal.is_some()
     }
 
-    /// What was read until now.
+    /// The totals read so far.
     pub fn totals(&self) -> Totals {
         self.totals
     }
 
-    /// Bytes of the file that were read until now.
+    /// The number of file bytes read so far.
     pub fn bytes(&self) -> u64 {
         self.input.bytes
     }
 
-    /// The next item; `None` at the end, once all of it was found to be whole.
+    /// Returns the next item, or `None` once the whole file has been verified.
     ///
     /// # Errors
-    /// It is damaged or cut off.
+    ///
+    /// The backup is corrupt or truncated.
     pub fn next_item(&mut self) -> Result<Option<Item>, BackupError> {
         loop {
-            if self.at < self.content.len() {
-                return self.record().map(|record| Some(Item::Object(record)));
+            if self.offset < self.content.len() {
+                return self.next_record().map(|record| Some(Item::Object(record)));
             }
             if self.ended {
                 return Ok(None);
             }
-            let number = self.number;
-            let (kind, content) = Raw::read(&mut self.input, number)?.open(self.seal.as_ref(), number)?;
-            self.number += 1;
+            let block_number = self.block_number;
+            let (kind, content) =
+                RawBlock::read(&mut self.input, block_number)?.decode(self.seal.as_ref(), block_number)?;
+            self.block_number += 1;
             match kind {
-                Kind::Manifest => return Err(damaged(number, "a second manifest")),
-                Kind::KeyFile => {
+                BlockKind::Manifest => return Err(corrupt(block_number, "duplicate manifest")),
+                BlockKind::KeyFile => {
                     self.totals.keys += 1;
-                    return Ok(Some(Item::Key(decode(&content, number)?)));
+                    return Ok(Some(Item::Key(decode(&content, block_number)?)));
                 }
-                Kind::Objects => {
+                BlockKind::Objects => {
                     self.content = content;
-                    self.at = 0;
+                    self.offset = 0;
                 }
-                Kind::End => self.end(number, &decode(&content, number)?)?,
+                BlockKind::End => self.verify_end(block_number, &decode(&content, block_number)?)?,
             }
         }
     }
 
-    /// Reads everything that is left, for checking.
+    /// Reads and verifies the rest of the file.
     ///
     /// # Errors
-    /// It is damaged or cut off.
+    ///
+    /// The backup is corrupt or truncated.
     pub fn drain(&mut self) -> Result<Totals, BackupError> {
         while self.next_item()?.is_some() {}
         Ok(self.totals)
     }
 
-    fn record(&mut self) -> Result<Record, BackupError> {
-        let rest = self.content.get(self.at..).unwrap_or_default();
-        let (record, left): (Record, &[u8]) =
-            postcard::take_from_bytes(rest).map_err(|error| damaged(self.number - 1, format!("an object: {error}")))?;
+    fn next_record(&mut self) -> Result<Record, BackupError> {
+        let rest = self.content.get(self.offset..).unwrap_or_default();
+        let (record, left): (Record, &[u8]) = postcard::take_from_bytes(rest)
+            .map_err(|error| corrupt(self.block_number - 1, format!("failed to decode an object: {error}")))?;
         let length = rest.len() - left.len();
-        if record.body.at.is_some_and(|at| at as usize > record.body.json.len()) {
-            return Err(damaged(self.number - 1, format!("{}: its revision lies outside of it", record.key)));
+        if record.body.at.is_some_and(|offset| offset as usize > record.body.json.len()) {
+            return Err(corrupt(
+                self.block_number - 1,
+                format!("{}: resourceVersion offset is out of bounds", record.key),
+            ));
         }
-        self.at += length;
+        self.offset += length;
         self.totals.objects += 1;
         self.totals.bytes += length as u64;
         match self.counts.get_mut(record.key.resource.as_str()) {
@@ -138,33 +142,33 @@ impl<R: Read> Reader<R> {
         Ok(record)
     }
 
-    fn end(&mut self, number: u64, said: &Totals) -> Result<(), BackupError> {
+    fn verify_end(&mut self, block_number: u64, declared: &Totals) -> Result<(), BackupError> {
         self.ended = true;
-        let found = self.input.digest();
-        let mut stored = [0; DIGEST];
-        fill(&mut self.input, &mut stored, BackupError::CutOff { block: number + 1 })?;
-        if found != stored {
-            return Err(damaged(number, "the file's checksum differs"));
+        let computed = self.input.digest();
+        let mut stored = [0; DIGEST_LEN];
+        read_exact_or(&mut self.input, &mut stored, BackupError::Truncated { block: block_number + 1 })?;
+        if computed != stored {
+            return Err(corrupt(block_number, "file checksum mismatch"));
         }
         let mut more = [0];
         if self.input.read(&mut more).map_err(BackupError::io("read the backup"))? != 0 {
-            return Err(damaged(number, "something follows the end"));
+            return Err(corrupt(block_number, "trailing data after the end block"));
         }
-        if *said != self.totals || self.counts != self.manifest.counts {
-            return Err(damaged(number, "it does not hold as many objects as it says"));
+        if *declared != self.totals || self.counts != self.manifest.counts {
+            return Err(corrupt(block_number, "the object counts do not match the contents"));
         }
         Ok(())
     }
 }
 
-fn decode<T: DeserializeOwned>(content: &[u8], number: u64) -> Result<T, BackupError> {
+fn decode<T: DeserializeOwned>(content: &[u8], block_number: u64) -> Result<T, BackupError> {
     match postcard::take_from_bytes(content) {
         Ok((value, [])) => Ok(value),
-        Ok(_) => Err(damaged(number, "it is longer than what it holds")),
-        Err(error) => Err(damaged(number, format!("it cannot be read: {error}"))),
+        Ok(_) => Err(corrupt(block_number, "trailing bytes in the block")),
+        Err(error) => Err(corrupt(block_number, format!("failed to decode the block: {error}"))),
     }
 }
 
-fn damaged(block: u64, what: impl Into<String>) -> BackupError {
-    BackupError::Damaged { block, what: what.into() }
+fn corrupt(block: u64, what: impl Into<String>) -> BackupError {
+    BackupError::Corrupt { block, what: what.into() }
 }

@@ -1,4 +1,4 @@
-//! What the blocks hold.
+//! The contents of backup blocks: object records and key files.
 
 use raftsman_state::{Body, Key, Meta, Object};
 use serde::{Deserialize, Serialize};
@@ -7,13 +7,11 @@ use std::sync::Arc;
 /// One object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// Its key.
     pub key: Key,
     /// The revision of its newest change.
     pub revision: u64,
-    /// What was extracted from it.
     pub meta: Arc<Meta>,
-    /// Its JSON without the revision.
+    /// The JSON without the revision.
     pub body: Body,
 }
 

@@ -1,53 +1,53 @@
-//! Writing a backup, block by block.
+//! Writes a backup block by block.
 
-use crate::block::{self, BLOCK, Kind};
+use crate::block::{self, BlockKind, TARGET_BLOCK_BYTES};
+use crate::encryption::{Cipher, FileKey};
 use crate::hashing::Hashing;
 use crate::header::Header;
-use crate::seal::{FileKey, Seal};
 use crate::{BackupError, KeyFile, Manifest, Passphrase, Record};
 use raftsman_state::View;
 use serde::{Deserialize, Serialize};
 use std::io::Write;
 
-/// What was written: the last block.
+/// The totals stored in the end block.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// Objects.
     pub objects: u64,
-    /// Their bytes before compression.
+    /// The size of the objects before compression.
     pub bytes: u64,
     /// Keys and certificates.
     pub keys: u64,
 }
 
-/// Writes a backup; whole only after [`Writer::finish`].
+/// Writes a backup, which is complete only after [`Writer::finish`].
 pub struct Writer<W> {
     out: Hashing<W>,
-    seal: Option<Seal>,
-    number: u64,
+    seal: Option<Cipher>,
+    block_number: u64,
     pending: Vec<u8>,
     totals: Totals,
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins with the manifest; sealed if there is a passphrase.
+    /// Writes the header and manifest. The backup is encrypted if there is a passphrase.
     ///
     /// # Errors
-    /// The output fails, or there is no key for the passphrase.
+    ///
+    /// Writing or key derivation fails.
     pub fn begin(out: W, manifest: &Manifest, passphrase: Option<&Passphrase>) -> Result<Self, BackupError> {
         let mut out = Hashing::new(out);
         let key = passphrase.map(FileKey::generate).transpose()?;
         let (key, sealing) = key.map_or((None, None), |(key, sealing)| (Some(key), Some(sealing)));
         let header = Header { sealing }.write(&mut out)?;
-        let seal = key.map(|key| key.bind(header));
-        let mut this = Self { out, seal, number: 0, pending: Vec::new(), totals: Totals::default() };
-        this.block(Kind::Manifest, &encode("the manifest", manifest)?)?;
+        let cipher = key.map(|key| key.bind(header));
+        let mut this = Self { out, seal: cipher, block_number: 0, pending: Vec::new(), totals: Totals::default() };
+        this.write_block(BlockKind::Manifest, &encode("the manifest", manifest)?)?;
         Ok(this)
     }
 
-    fn block(&mut self, kind: Kind, content: &[u8]) -> Result<(), BackupError> {
-        block::write(&mut self.out, self.seal.as_ref(), self.number, kind, content)?;
-        self.number += 1;
+    fn write_block(&mut self, kind: BlockKind, content: &[u8]) -> Result<(), BackupError> {
+        block::write(&mut self.out, self.seal.as_ref(), self.block_number, kind, content)?;
+        self.block_number += 1;
         Ok(())
     }
 
@@ -55,22 +55,22 @@ impl<W: Write> Writer<W> {
     ///
     /// # Errors
     /// The output fails.
-    pub fn key(&mut self, file: &KeyFile) -> Result<(), BackupError> {
+    pub fn add_key(&mut self, file: &KeyFile) -> Result<(), BackupError> {
         self.totals.keys += 1;
-        self.block(Kind::KeyFile, &encode(&file.name, file)?)
+        self.write_block(BlockKind::KeyFile, &encode(&file.name, file)?)
     }
 
     /// Adds an object.
     ///
     /// # Errors
     /// The output fails.
-    pub fn object(&mut self, record: &Record) -> Result<(), BackupError> {
+    pub fn add_object(&mut self, record: &Record) -> Result<(), BackupError> {
         let before = self.pending.len();
         self.pending = postcard::to_extend(record, std::mem::take(&mut self.pending))
             .map_err(|error| BackupError::Unwritable(format!("{}: {error}", record.key)))?;
         self.totals.objects += 1;
         self.totals.bytes += (self.pending.len() - before) as u64;
-        if self.pending.len() >= BLOCK { self.flush() } else { Ok(()) }
+        if self.pending.len() >= TARGET_BLOCK_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> Result<(), BackupError> {
@@ -78,20 +78,21 @@ impl<W: Write> Writer<W> {
             return Ok(());
         }
         let pending = std::mem::take(&mut self.pending);
-        self.block(Kind::Objects, &pending)?;
+        self.write_block(BlockKind::Objects, &pending)?;
         self.pending = pending;
         self.pending.clear();
         Ok(())
     }
 
-    /// Writes the end and gives the output back.
+    /// Writes the end block and checksum, and returns the output.
     ///
     /// # Errors
+    ///
     /// The output fails.
     pub fn finish(mut self) -> Result<(W, Totals), BackupError> {
         self.flush()?;
         let totals = self.totals;
-        self.block(Kind::End, &encode("the end", &totals)?)?;
+        self.write_block(BlockKind::End, &encode("the end", &totals)?)?;
         let digest = self.out.digest();
         let mut out = self.out.inner;
         out.write_all(&digest).and_then(|()| out.flush()).map_err(BackupError::io("write the backup"))?;
@@ -103,9 +104,10 @@ fn encode<T: Serialize>(what: &str, value: &T) -> Result<Vec<u8>, BackupError> {
     postcard::to_stdvec(value).map_err(|error| BackupError::Unwritable(format!("{what}: {error}")))
 }
 
-/// Writes a whole backup of a view. Revision, epoch, counts and key names of the manifest come from what is written.
+/// Writes a complete backup of `view`, filling in the manifest's revision, epoch, counts and key names.
 ///
 /// # Errors
+///
 /// The output fails.
 pub fn write_view<W: Write>(
     out: W,
@@ -114,15 +116,15 @@ pub fn write_view<W: Write>(
     keys: &[KeyFile],
     passphrase: Option<&Passphrase>,
 ) -> Result<(W, Totals), BackupError> {
-    manifest.describe(view);
+    manifest.update_from_view(view);
     manifest.keys = keys.iter().map(|file| file.name.clone()).collect();
     let mut writer = Writer::begin(out, &manifest, passphrase)?;
     for file in keys {
-        writer.key(file)?;
+        writer.add_key(file)?;
     }
     for (_, table) in view.tables() {
         for object in table.list(None, None) {
-            writer.object(&Record::from(&**object))?;
+            writer.add_object(&Record::from(&**object))?;
         }
     }
     writer.finish()

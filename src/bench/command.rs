@@ -11,43 +11,44 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What is measured. Members are processes on loopback; all of them end with the command.
+/// Run a benchmark. Members run as processes on loopback and exit with the command.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Writes, linearizable reads and watches under load: rates, latencies, CPU time
+    /// Writes, linearizable reads and watches under load: throughput, latency and CPU time
     Store(StoreOptions),
     /// The Kubernetes API: creates, gets, patches, lists and watches over HTTPS; the masters' CPU time and memory
     Api(ApiOptions),
-    /// What a user who lists without end leaves another of the Kubernetes API
+    /// API latency of one user while another floods the server with list requests
     Fairness(FairnessOptions),
-    /// Pods bound to thousands of nodes: how many a second, without and with rules about other pods
+    /// Scheduling throughput on thousands of nodes, with and without inter-pod constraints
     Scheduler(SchedulerOptions),
-    /// Pods started and removed on a local cluster: time and processor time, beside containerd if it is named; as root
+    /// Time and CPU time to start and remove pods on a local cluster, optionally compared with containerd; requires
+    /// root
     Pods(PodsOptions),
-    /// A change among thousands of network policies and pods: when it is in force on nodes, and what it costs them; as root
+    /// Latency and node cost of one change among thousands of network policies and pods; requires root
     Policies(PoliciesOptions),
-    /// The built-in proxy for Ingresses: requests for each second of processor time, beside nginx if it is named
+    /// Requests per CPU second of the built-in Ingress proxy, optionally compared with nginx
     Proxy(ProxyOptions),
-    /// Kill the leader again and again: time to the next acknowledged write through another member
+    /// Kill the leader repeatedly and measure the time to the next acknowledged write through another member
     Failover(FailoverOptions),
-    /// Elections while all processors are busy: there must be none
+    /// Check that no elections occur while all CPUs are busy
     Quiet(QuietOptions),
-    /// How long a restarted and a wiped member take to serve again
+    /// Time until a restarted member and a wiped member serve again
     Recovery(RecoveryOptions),
-    /// One member of a cluster under measurement
+    /// Run one member of a benchmark cluster
     #[command(hide = true)]
     Member {
-        /// Its settings
+        /// The member's settings file
         settings: PathBuf,
     },
 }
 
-/// Runs a measurement. To be awaited on the main thread: members live as long as the thread that started them. `urgent` is
-/// their stores', as a master's.
+/// Runs a benchmark. Must be awaited on the main thread, because members live only as long as the thread that started
+/// them. `set_priority` is passed to the members' stores, as on a master.
 ///
 /// # Errors
-/// What could not be started or measured, or a measurement that must not be (an election for want of processors).
-pub async fn run(command: Command, urgent: fn(i32, bool)) -> anyhow::Result<ExitCode> {
+/// Startup or measurement failed, or the result is unacceptable (an election caused by CPU starvation).
+pub async fn run(command: Command, set_priority: fn(i32, bool)) -> anyhow::Result<ExitCode> {
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
     let work = async {
@@ -62,10 +63,10 @@ pub async fn run(command: Command, urgent: fn(i32, bool)) -> anyhow::Result<Exit
             Command::Failover(options) => failover(&options).await,
             Command::Quiet(options) => quiet(&options).await,
             Command::Recovery(options) => recovery(&options).await,
-            Command::Member { settings } => return member::serve(&settings, urgent).await,
+            Command::Member { settings } => return member::serve(&settings, set_priority).await,
         }
     };
-    // Dropping the work ends all members and removes their directories. A member itself listens to TERM.
+    // Dropping the future kills all members and removes their directories. A member handles SIGTERM itself.
     tokio::select! {
         biased;
         result = work => result.map(|()| ExitCode::SUCCESS),

@@ -1,11 +1,12 @@
-//! Measurements of the replicated store and of the API, and of etcd and Kubernetes by the same client code: `raftsman bench`.
+//! `raftsman bench`: benchmarks of the replicated store and the API, and of etcd and Kubernetes with the same client
+//! code.
 //!
-//! What lives here: members as processes of their own on loopback, the load that clients put on them, reports. What must
-//! not: anything that a running cluster needs, and a number that no command here measures.
+//! Contains members that run as separate processes on loopback, load generators, and reports. It must not contain
+//! anything that a running cluster needs, or any number that no command here measures.
 //!
-//! Every member is a process with its own data directory on one disk, fsync on, mutual TLS between members; clients are
-//! one further process (this one) and pay a gRPC round trip without TLS, as clients of etcd do here. CPU time is counted
-//! over all processes of a cluster and for the client apart, so that figures hold on a machine that does other work too.
+//! Every member is a process with its own data directory on one disk, with fsync on and mutual TLS between members.
+//! Clients run in this process and pay a gRPC round trip without TLS, as etcd's clients do here. CPU time is summed
+//! over a cluster's processes and counted separately for the client, so that results hold on a busy machine.
 
 mod api;
 mod client;

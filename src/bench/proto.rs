@@ -1,6 +1,6 @@
-//! The generated code of the contracts.
+//! Generated protobuf and gRPC code.
 
-/// What members under measurement serve.
+/// The service of benchmark members.
 #[allow(missing_docs, clippy::all)]
 pub(crate) mod bench {
     tonic::include_proto!("raftsman.bench.v1");

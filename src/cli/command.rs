@@ -1,4 +1,4 @@
-//! The command line.
+//! Subcommands and their dispatch.
 
 use crate::{
     apply, backup, check, completion, create, delete, describe, encryption, exec, get, logs, masters, members, pki,
@@ -8,60 +8,60 @@ use clap::{Args, Subcommand};
 use clap_complete::Shell;
 use std::process::ExitCode;
 
-/// What can be done with a cluster, with kubectl's words and flags.
+/// Client commands, with kubectl's verbs and flags.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show objects
+    /// Display one or many resources
     Get(get::GetOptions),
-    /// Make objects as manifests say
+    /// Create or update resources from manifests
     Apply(apply::ApplyOptions),
-    /// Create objects that must not exist yet
+    /// Create resources that do not exist yet
     Create(create::CreateOptions),
-    /// Show an object in detail, with its events
+    /// Show details of a resource, including its events
     Describe(describe::DescribeOptions),
-    /// Delete objects
+    /// Delete resources
     Delete(delete::DeleteOptions),
-    /// Print the log of a container
+    /// Print the logs of a container
     Logs(logs::LogsOptions),
     /// Run a command in a container
     Exec(exec::ExecOptions),
     /// Set the number of replicas
     Scale(scale::ScaleOptions),
-    /// Add simulated nodes, whose pods are only said to run, for capacity planning; or remove them
+    /// Add or remove simulated nodes for capacity planning; their pods are reported as running but do not run
     Simulate(simulate::SimulateOptions),
-    /// Show how much processor and memory is used
+    /// Show CPU and memory usage
     #[command(subcommand)]
     Top(top::TopCommand),
-    /// Check the network of pods: pods on every node try what workloads need
+    /// Test the pod network with probe pods on every node
     Check(check::CheckOptions),
-    /// Show the versions of this program and of the server
+    /// Show the client and server versions
     Version(version::VersionOptions),
-    /// Restart all masters, one after the other, with the program that is installed by now
+    /// Restart the masters one at a time with the currently installed binary
     Upgrade(masters::Upgrade),
-    /// The masters: list, join, promote, remove, replace, hand over
+    /// Manage masters: list, join, promote, remove, replace, transfer leadership
     #[command(subcommand)]
     Members(members::MembersCommand),
-    /// What masters encrypt on their disks: show it, or give each a new key
+    /// Show the status of encryption at rest, or rotate each master's key
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
     /// List, adopt or remove volume directories and pods that nodes keep but the API does not know
     #[command(subcommand)]
     Orphans(crate::orphans::OrphansCommand),
-    /// Save the whole cluster to a file, or check such a file
+    /// Back up the whole cluster to a file, or verify a backup
     Backup(backup::BackupOptions),
-    /// Keys, certificates and configuration files for real machines
+    /// Generate keys, certificates and configuration files for hosts
     #[command(subcommand)]
     Pki(pki::PkiCommand),
-    /// Print a script that completes commands in a shell
+    /// Print a shell completion script
     ///
-    /// It completes verbs, types, names and hosts: `source <(raftsman completion bash)`
+    /// Completes commands, resource types, names and hosts: `source <(raftsman completion bash)`
     Completion(CompletionOptions),
 }
 
-/// Which shell.
+/// Options of `raftsman completion`.
 #[derive(Debug, Args)]
 pub struct CompletionOptions {
-    /// The shell
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }
@@ -69,7 +69,9 @@ pub struct CompletionOptions {
 /// Runs a command. Needs a tokio runtime with I/O and time.
 ///
 /// # Errors
-/// What was wrong, with which object, and what to do. Exit code 1, as kubectl's; `exec` gives the command's own.
+///
+/// Errors name the problem, the object and the remedy. The exit code is 1, as in kubectl; `exec` returns the remote
+/// command's.
 pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
     let result = match command {
         Command::Get(options) => get::run(&options).await,
@@ -96,12 +98,12 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         }
     };
     match result {
-        // What a server said is printed as it said it.
-        Err(error) if error.downcast_ref::<crate::connect::Failure>().is_some() => {
+        // Print server errors verbatim.
+        Err(error) if error.downcast_ref::<crate::connect::ClientError>().is_some() => {
             crate::output::print_error(&error);
             Ok(ExitCode::FAILURE)
         }
-        Ok(code) => crate::output::warnings::judge().map(|()| code),
+        Ok(code) => crate::output::warnings::check().map(|()| code),
         other => other,
     }
 }
@@ -113,14 +115,14 @@ mod tests {
     use clap::Parser;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct TestCli {
         #[command(subcommand)]
         command: Command,
     }
 
     #[test]
-    fn lines_that_people_type() {
-        <Line as clap::CommandFactory>::command().debug_assert();
+    fn parses_common_command_lines() {
+        <TestCli as clap::CommandFactory>::command().debug_assert();
         for line in [
             "get pods -A -o wide",
             "encryption status -o json",
@@ -189,8 +191,8 @@ mod tests {
             "pki issue -f cluster.yaml n4",
             "completion bash",
         ] {
-            let words = std::iter::once("raftsman").chain(line.split(' '));
-            assert!(Line::try_parse_from(words).is_ok(), "{line}");
+            let args = std::iter::once("raftsman").chain(line.split(' '));
+            assert!(TestCli::try_parse_from(args).is_ok(), "{line}");
         }
         for line in [
             "members update m3",
@@ -208,8 +210,8 @@ mod tests {
             "get pods --username=u",
             "create -f a --raw /x --edit",
         ] {
-            let words = std::iter::once("raftsman").chain(line.split(' '));
-            assert!(Line::try_parse_from(words).is_err(), "{line}");
+            let args = std::iter::once("raftsman").chain(line.split(' '));
+            assert!(TestCli::try_parse_from(args).is_err(), "{line}");
         }
     }
 }

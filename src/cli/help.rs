@@ -1,15 +1,15 @@
-//! The program's help: its commands by what people do with them, and manual pages.
+//! Grouped `--help` output, command suggestions, and man pages.
 
 use anyhow::Context;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::path::Path;
 
-/// A command that is in none stands in the last.
+/// Commands that are not listed appear in the last group.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("A cluster on this machine", &["up", "down", "host", "image", "kubeconfig"]),
+    ("Local cluster", &["up", "down", "host", "image", "kubeconfig"]),
     (
-        "Look after a cluster",
+        "Cluster administration",
         &[
             "status",
             "check",
@@ -27,14 +27,14 @@ const GROUPS: [(&str, &[&str]); 5] = [
         ],
     ),
     (
-        "Work in a cluster, with kubectl's words",
+        "Workloads (kubectl-compatible)",
         &["get", "describe", "logs", "exec", "top", "create", "apply", "scale", "delete"],
     ),
-    ("Hosts on real machines", &["pki", "serve"]),
-    ("This program", &["version", "completion", "bench"]),
+    ("Hosts", &["pki", "serve"]),
+    ("Other", &["version", "completion", "bench"]),
 ];
 
-/// The whole command line, whose help shows its commands in groups.
+/// Makes the root command's help list its subcommands in groups.
 #[must_use]
 pub fn grouped(root: Command) -> Command {
     let (title, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
@@ -57,29 +57,31 @@ pub fn grouped(root: Command) -> Command {
     ))
 }
 
-/// An error about a verb that there is not, with the one that was probably meant: ours or kubectl's. `verb` is what was typed.
+/// Adds the closest raftsman or kubectl verb to an unknown-subcommand error. `verb` is what the user typed.
 #[must_use]
-pub fn suggesting(mut error: clap::Error, verb: &str, root: &Command) -> clap::Error {
-    let about_it =
-        matches!(error.get(ContextKind::InvalidSubcommand), Some(ContextValue::String(word)) if word == verb);
-    if error.kind() == ErrorKind::InvalidSubcommand && about_it {
+pub fn with_suggestion(mut error: clap::Error, verb: &str, root: &Command) -> clap::Error {
+    let is_about_verb =
+        matches!(error.get(ContextKind::InvalidSubcommand), Some(ContextValue::String(arg)) if arg == verb);
+    if error.kind() == ErrorKind::InvalidSubcommand && is_about_verb {
         let known = root.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name);
-        let near = known.chain(crate::kubectl::VERBS).map(|name| (strsim::damerau_levenshtein(name, verb), name)).min();
-        // Of short words nearly all are near.
-        if let Some((_, name)) = near.filter(|(distance, _)| *distance <= verb.len().min(8) / 3) {
+        let closest =
+            known.chain(crate::kubectl::VERBS).map(|name| (strsim::damerau_levenshtein(name, verb), name)).min();
+        // Scale the threshold with the length, because nearly all short words are close to each other.
+        if let Some((_, name)) = closest.filter(|(distance, _)| *distance <= verb.len().min(8) / 3) {
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![name.to_owned()]));
         }
     }
     error
 }
 
-/// Writes a manual page for the program and for each of its commands.
+/// Writes a man page for the binary and for each subcommand.
 ///
 /// # Errors
-/// The directory cannot be written to.
-pub fn write_pages(root: Command, directory: &Path) -> anyhow::Result<()> {
+///
+/// Fails if the directory is not writable.
+pub fn write_man_pages(root: Command, directory: &Path) -> anyhow::Result<()> {
     clap_mangen::generate_to(root, directory)
-        .with_context(|| format!("{}: cannot write manual pages there", directory.display()))
+        .with_context(|| format!("{}: failed to write man pages", directory.display()))
 }
 
 #[cfg(test)]
@@ -89,16 +91,16 @@ mod tests {
     use clap::Subcommand;
 
     #[test]
-    fn a_slip_of_the_pen_is_answered_by_what_was_meant() {
+    fn suggests_command_for_typo() {
         let root = crate::Command::augment_subcommands(Command::new("raftsman"));
-        for (verb, meant) in
+        for (verb, expected) in
             [("gte", Some("get")), ("rolout", Some("rollout")), ("describ", Some("describe")), ("frobnicate", None)]
         {
             let error = root.clone().try_get_matches_from(["raftsman", verb]).unwrap_err();
-            let said = suggesting(error, verb, &root).to_string();
-            match meant {
-                Some(meant) => assert!(said.contains(&format!("'{meant}'")), "{said}"),
-                None => assert!(!said.contains("similar"), "{said}"),
+            let message = with_suggestion(error, verb, &root).to_string();
+            match expected {
+                Some(expected) => assert!(message.contains(&format!("'{expected}'")), "{message}"),
+                None => assert!(!message.contains("similar"), "{message}"),
             }
         }
     }
@@ -107,10 +109,10 @@ mod tests {
     fn each_command_has_a_page() {
         let root = crate::Command::augment_subcommands(Command::new("raftsman"));
         let dir = tempfile::tempdir().unwrap();
-        write_pages(root, dir.path()).unwrap();
+        write_man_pages(root, dir.path()).unwrap();
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
         assert!(read("raftsman.1").contains("raftsman\\-get(1)"), "{}", read("raftsman.1"));
         assert!(read("raftsman-members-token-create.1").contains("ttl"));
-        assert!(write_pages(Command::new("x"), &dir.path().join("none")).is_err());
+        assert!(write_man_pages(Command::new("x"), &dir.path().join("none")).is_err());
     }
 }

@@ -1,8 +1,8 @@
-//! The user's commands against a cluster: get, apply, create, describe, delete, logs, exec, scale, backup, and keys for machines.
+//! Client commands: get, apply, create, describe, delete, logs, exec, scale, backup, and PKI for hosts.
 //!
-//! What lives here: kubeconfig files, the connection that knows all masters and moves on when one is down, the verbs with
-//! kubectl's flags, and the public key infrastructure that new clusters start with. What must not: anything that only works
-//! on the cluster's own machine (that is `local`), and any rule about objects (that is `api`, on the server).
+//! Contains kubeconfig handling, the connection with failover between masters, the kubectl-compatible verbs, and the
+//! initial PKI of a cluster. Commands that only work on the cluster's own machine belong in `local`, and rules about
+//! objects in `api`.
 
 pub mod apply;
 pub mod backup;

@@ -1,82 +1,85 @@
-//! From a name on the command line to pods: `web`, `pod/web`, or those behind `deploy/web`.
+//! Resolves a command-line argument to pods: `web`, `pod/web`, or a workload such as `deploy/web`.
 
-use crate::connect::{Cluster, Failure};
-use crate::resources::{Catalog, Named, parse_arguments, query};
+use crate::connect::{ClientError, Cluster};
+use crate::resources::{Catalog, Selection, parse_arguments, query};
 use anyhow::{Context, bail};
 use raftsman_api::selector::Selector;
 use serde_json::Value;
 use std::cmp::Reverse;
 
-/// The path of a pod.
 pub fn pod_path(namespace: &str, name: &str) -> String {
     format!("/api/v1/namespaces/{namespace}/pods/{}", crate::resources::escape(name))
 }
 
-/// The pods that `POD` or `TYPE/NAME` means; of several the one that serves best is the first, as kubectl chooses.
+/// Resolves `POD` or `TYPE/NAME` to pods, best first, as kubectl ranks them.
 ///
 /// # Errors
-/// There is none.
-pub async fn pods_of(cluster: &Cluster, what: &str) -> anyhow::Result<Vec<Value>> {
+///
+/// Fails if there is no such pod.
+pub async fn resolve_pods(cluster: &Cluster, argument: &str) -> anyhow::Result<Vec<Value>> {
     let namespace = cluster.namespace();
-    match what.split_once('/') {
-        None => return Ok(vec![cluster.read(&pod_path(namespace, what)).await?]),
+    match argument.split_once('/') {
+        None => return Ok(vec![cluster.read(&pod_path(namespace, argument)).await?]),
         Some(("pod" | "pods" | "po", name)) => return Ok(vec![cluster.read(&pod_path(namespace, name)).await?]),
         Some(_) => {}
     }
     let catalog = Catalog::fetch(cluster).await?;
-    let asked = parse_arguments(&catalog, &[what.to_owned()])?;
-    let Some(named) = asked.first() else { bail!("{what}: names nothing") };
-    behind(cluster, named).await.with_context(|| what.to_owned())
+    let selections = parse_arguments(&catalog, &[argument.to_owned()])?;
+    let Some(selection) = selections.first() else { bail!("{argument}: no resource specified") };
+    workload_pods(cluster, selection).await.with_context(|| argument.to_owned())
 }
 
-/// The pods behind the first name.
+/// Returns the pods of the selection's first object, best first.
 ///
 /// # Errors
-/// As of [`pods_of`].
-pub async fn behind(cluster: &Cluster, named: &Named) -> anyhow::Result<Vec<Value>> {
-    let Named { resource, names, .. } = named;
+///
+/// As for [`resolve_pods`].
+pub async fn workload_pods(cluster: &Cluster, selection: &Selection) -> anyhow::Result<Vec<Value>> {
+    let Selection { resource, names, .. } = selection;
     let name = names.first().map(String::as_str).unwrap_or_default();
-    let namespace = named.namespace(cluster);
-    let object = cluster.read(&resource.object(namespace, name)).await?;
+    let namespace = selection.namespace(cluster);
+    let object = cluster.read(&resource.object_path(namespace, name)).await?;
     if resource.kind == "Pod" {
         return Ok(vec![object]);
     }
-    let selector = selector_of(&object).with_context(|| format!("{} select no pods", resource.plural))?;
-    let mut found = selected(cluster, namespace, &selector).await?;
+    let selector = selector_of(&object).with_context(|| format!("{} have no pod selector", resource.plural))?;
+    let mut found = list_by_selector(cluster, namespace, &selector).await?;
     if found.is_empty() {
-        bail!("it has no pods yet; `raftsman describe {}/{name}` says why", resource.plural);
+        bail!("no pods found; see `raftsman describe {}/{name}`", resource.plural);
     }
     found.sort_by_cached_key(rank);
     Ok(found)
 }
 
-/// The pods with these labels.
+/// Lists the pods that match a label selector.
 ///
 /// # Errors
-/// The server's.
-pub async fn selected(cluster: &Cluster, namespace: &str, selector: &str) -> Result<Vec<Value>, Failure> {
+///
+/// Returns the server's error.
+pub async fn list_by_selector(cluster: &Cluster, namespace: &str, selector: &str) -> Result<Vec<Value>, ClientError> {
     let query = query(&[("labelSelector", Some(selector.to_owned()))]);
     let list = cluster.read(&format!("/api/v1/namespaces/{namespace}/pods{query}")).await?;
     Ok(list["items"].as_array().cloned().unwrap_or_default())
 }
 
-/// Ready ones that stay come first, then running ones, then those that have a node; the older before the younger.
+/// Sort key: non-terminating pods first, then ready, running and scheduled ones, then the oldest.
 fn rank(pod: &Value) -> (bool, Reverse<bool>, Reverse<bool>, Reverse<bool>, String) {
     let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
     let ready = conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
     let running = pod["status"]["phase"] == "Running";
-    let placed = pod["spec"]["nodeName"].is_string();
-    let born = pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default().to_owned();
-    (!pod["metadata"]["deletionTimestamp"].is_null(), Reverse(ready), Reverse(running), Reverse(placed), born)
+    let scheduled = pod["spec"]["nodeName"].is_string();
+    let created = pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default().to_owned();
+    (!pod["metadata"]["deletionTimestamp"].is_null(), Reverse(ready), Reverse(running), Reverse(scheduled), created)
 }
 
-/// `spec.selector` as a query, of either form.
+/// Converts `spec.selector`, a label map or a LabelSelector, to query syntax.
 pub fn selector_of(object: &Value) -> Option<String> {
     let selector = Selector::from_json(object.pointer("/spec/selector")?).ok()?.to_string();
     Some(selector).filter(|selector| !selector.is_empty())
 }
 
-/// The container that is meant when none is named: the annotated one, else the first; it is said if there are several.
+/// Returns the annotated default container, or else the first. Unless `quiet`, prints a notice when it picks the first
+/// of several.
 pub fn default_container(pod: &Value, quiet: bool) -> Option<String> {
     let names: Vec<&str> = pod["spec"]["containers"]
         .as_array()
@@ -84,8 +87,8 @@ pub fn default_container(pod: &Value, quiet: bool) -> Option<String> {
         .flatten()
         .filter_map(|container| container["name"].as_str())
         .collect();
-    let marked = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
-    if let Some(name) = marked.filter(|name| names.contains(name)) {
+    let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
+    if let Some(name) = annotated.filter(|name| names.contains(name)) {
         return Some(name.to_owned());
     }
     if let [first, _, ..] = &names[..]
@@ -100,7 +103,7 @@ pub fn default_container(pod: &Value, quiet: bool) -> Option<String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::connect::fake::{Answer, Fake};
+    use crate::connect::fake::{FakeCluster, FakeResponse};
     use serde_json::json;
 
     #[test]
@@ -114,20 +117,20 @@ mod tests {
         assert_eq!(selector_of(&json!({"spec": {}})), None);
     }
 
-    fn pod(name: &str, phase: &str, ready: &str, ends: bool) -> Value {
+    fn pod(name: &str, phase: &str, ready: &str, terminating: bool) -> Value {
         let mut pod = json!({
             "metadata": {"name": name}, "spec": {"nodeName": "n1"},
             "status": {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]},
         });
-        if ends {
+        if terminating {
             pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         }
         pod
     }
 
     #[tokio::test]
-    async fn a_workload_means_its_pods_and_the_best_is_the_first() {
-        let fake = Fake::new();
+    async fn resolves_workload_to_ranked_pods() {
+        let fake = FakeCluster::new();
         let server = fake
             .server(|line| {
                 let body = if line.contains("/apis ") || line.ends_with("/apis") {
@@ -142,13 +145,13 @@ mod tests {
                 } else {
                     json!({"kind": "APIGroupDiscoveryList", "items": []})
                 };
-                Answer::Json(200, body.to_string())
+                FakeResponse::Json(200, body.to_string())
             })
             .await;
         let cluster = fake.cluster(&[server.address]).await;
-        let found = pods_of(&cluster, "deploy/web").await.unwrap();
+        let found = resolve_pods(&cluster, "deploy/web").await.unwrap();
         let names: Vec<&str> = found.iter().filter_map(|pod| pod["metadata"]["name"].as_str()).collect();
         assert_eq!(names, ["serves", "ails", "starts", "ends"]);
-        assert!(pods_of(&cluster, "nothing/web").await.is_err());
+        assert!(resolve_pods(&cluster, "nothing/web").await.is_err());
     }
 }

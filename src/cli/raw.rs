@@ -1,33 +1,34 @@
-//! `--raw`: a request at a path as it is, and the answer byte for byte.
+//! `--raw`: sends a request to a path and prints the response verbatim.
 
 use crate::connect::Cluster;
 use crate::kubeconfig::Target;
-use crate::manifest::Sources;
+use crate::manifest::ManifestSources;
 use anyhow::{Context, bail};
 use http::{Method, Request};
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Sends what is in the one file that is named, if one is, and prints what the server says.
+/// Sends the `-f` file, if any, as the body, and prints the response.
 ///
 /// # Errors
-/// The path is none, the file cannot be read, or the server refuses.
-pub async fn send(target: &Target, method: Method, path: &str, sources: &Sources) -> anyhow::Result<ExitCode> {
+///
+/// Fails if the path is invalid, the file cannot be read, or the server rejects the request.
+pub async fn send(target: &Target, method: Method, path: &str, sources: &ManifestSources) -> anyhow::Result<ExitCode> {
     if !path.starts_with('/') {
-        bail!("--raw {path}: a path begins with a slash, such as /api/v1/nodes");
+        bail!("--raw {path}: the path must begin with a slash, such as /api/v1/nodes");
     }
     let body = match &sources.files[..] {
         [] => Vec::new(),
         [file] => read(file)?,
-        _ => bail!("--raw goes with one -f only: what is in it is sent as it is"),
+        _ => bail!("--raw accepts only one -f, whose content is sent verbatim"),
     };
     let request = Request::builder().method(method).uri(path).body(body).with_context(|| format!("--raw {path}"))?;
     let cluster = Cluster::open(target).await?;
-    let answer = cluster.send(request).await?.into_body().collect_bytes().await.with_context(|| path.to_owned())?;
+    let response = cluster.send(request).await?.into_body().collect_bytes().await.with_context(|| path.to_owned())?;
     let mut out = std::io::stdout().lock();
-    if let Err(error) = out.write_all(&answer).and_then(|()| out.flush()) {
-        crate::output::cannot_print(&error);
+    if let Err(error) = out.write_all(&response).and_then(|()| out.flush()) {
+        crate::output::exit_on_write_error(&error);
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,11 +1,11 @@
 //! `raftsman scale`.
 
 use crate::connect::Cluster;
-use crate::flags::{DryRun, timeout};
+use crate::flags::{DryRun, parse_timeout};
 use crate::kubeconfig::Target;
-use crate::manifest::Sources;
-use crate::output::{Finish, Printing};
-use crate::resources::{Catalog, Named, Resource, is_selective, named_in, parse_arguments, query};
+use crate::manifest::ManifestSources;
+use crate::output::{ErrorReporter, PrintFlags};
+use crate::resources::{Catalog, Resource, Selection, is_selective, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
 use clap::Args;
 use http::Method;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// `raftsman scale`.
 #[derive(Debug, Args)]
@@ -24,96 +24,103 @@ pub struct ScaleOptions {
     #[arg(value_name = "TYPE NAME")]
     what: Vec<String>,
     #[command(flatten)]
-    sources: Sources,
-    /// All of the type
+    sources: ManifestSources,
+    /// Select all resources of the type
     #[arg(long)]
     all: bool,
-    /// Those with these labels
+    /// Label selector to filter on
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     selector: Option<String>,
-    /// How many there shall be
+    /// Desired number of replicas
     #[arg(long, value_name = "N")]
     replicas: u32,
-    /// Only if there are so many now; -1: however many
+    /// Precondition: the current number of replicas; -1 for none
     #[arg(long, value_name = "N", allow_negative_numbers = true, default_value_t = -1)]
     current_replicas: i64,
-    /// Only if it has this version now
+    /// Precondition: the current resource version
     #[arg(long, value_name = "VERSION")]
     resource_version: Option<String>,
-    /// Wait so long until there are so many: 30s, 1m; 0: not at all
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = timeout)]
+    /// How long to wait for the new replica count, such as 30s or 1m; 0 does not wait
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_timeout)]
     timeout: Duration,
-    /// Try it without storing
+    /// Do not persist the change
     #[arg(long, value_enum, default_value_t = DryRun::None, num_args = 0..=1, require_equals = true, default_missing_value = "client")]
     dry_run: DryRun,
     #[command(flatten)]
-    printing: Printing,
+    printing: PrintFlags,
 }
 
 impl ScaleOptions {
-    /// So many replicas as it is said that there are.
-    fn expects(&self) -> bool {
+    /// Whether `--current-replicas` was given.
+    fn has_precondition(&self) -> bool {
         self.current_replicas >= 0
     }
 }
 
-/// Scales.
 pub async fn run(options: &ScaleOptions) -> anyhow::Result<ExitCode> {
-    check(options)?;
-    let mut objects = options.printing.objects()?;
+    validate(options)?;
+    let mut printer = options.printing.printer()?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = Finish::default();
-    let asked = if options.sources.given() {
-        named_in(&options.sources, options.selector.as_deref(), &catalog, &cluster, &options.target, &mut finish)?
+    let mut outcome = ErrorReporter::default();
+    let selections = if options.sources.is_specified() {
+        select_from_manifests(
+            &options.sources,
+            options.selector.as_deref(),
+            &catalog,
+            &cluster,
+            &options.target,
+            &mut outcome,
+        )?
     } else {
         parse_arguments(&catalog, &options.what)?
     };
-    for mut named in asked {
-        if !named.resource.subresources.iter().any(|sub| sub == "scale") {
-            bail!("{} cannot be scaled: they have no scale subresource", named.resource.plural);
+    for mut selection in selections {
+        if !selection.resource.subresources.iter().any(|sub| sub == "scale") {
+            bail!("{} cannot be scaled: they have no scale subresource", selection.resource.plural);
         }
-        if named.names.is_empty() {
-            named.names = listed(&cluster, options, &named).await?;
+        if selection.names.is_empty() {
+            selection.names = list_names(&cluster, options, &selection).await?;
         }
-        for name in &named.names {
-            let path = named.resource.object(named.namespace(&cluster), name);
-            match scale(&cluster, options, &named.resource, name, &path).await {
+        for name in &selection.names {
+            let path = selection.resource.object_path(selection.namespace(&cluster), name);
+            match scale(&cluster, options, &selection.resource, name, &path).await {
                 Ok(()) => {
-                    let qualified = named.resource.qualified(name);
-                    match &mut objects {
-                        Some(objects) => objects.print(&cluster.read(&path).await?, &qualified)?,
+                    let qualified = selection.resource.qualified(name);
+                    match &mut printer {
+                        Some(printer) => printer.print(&cluster.read(&path).await?, &qualified)?,
                         None => crate::outln!("{qualified} scaled{}", options.dry_run.suffix()),
                     }
                 }
-                Err(error) => finish.error(&error),
+                Err(error) => outcome.report(&error),
             }
         }
     }
-    Ok(finish.code())
+    Ok(outcome.exit_code())
 }
 
-fn check(options: &ScaleOptions) -> anyhow::Result<()> {
-    if !options.sources.given() && options.what.is_empty() {
-        bail!("say what to scale: `raftsman scale deploy/NAME --replicas N`, or -f FILE");
+fn validate(options: &ScaleOptions) -> anyhow::Result<()> {
+    if !options.sources.is_specified() && options.what.is_empty() {
+        bail!("specify what to scale: `raftsman scale deploy/NAME --replicas N`, or -f FILE");
     }
-    if options.sources.given() && !options.what.is_empty() {
-        bail!("-f and names exclude each other: the manifests say what to scale");
+    if options.sources.is_specified() && !options.what.is_empty() {
+        bail!("-f cannot be combined with resource names");
     }
     if options.all && options.selector.is_some() {
-        bail!("--all and --selector exclude each other");
+        bail!("--all and --selector are mutually exclusive");
     }
     Ok(())
 }
 
-/// The names of all that are meant, where none is named.
-async fn listed(cluster: &Cluster, options: &ScaleOptions, named: &Named) -> anyhow::Result<Vec<String>> {
-    let plural = &named.resource.plural;
+/// Lists the names selected by `--all` or `--selector`.
+async fn list_names(cluster: &Cluster, options: &ScaleOptions, selection: &Selection) -> anyhow::Result<Vec<String>> {
+    let plural = &selection.resource.plural;
     if !options.all && !is_selective(options.selector.as_deref()) {
-        bail!("say which {plural}: `raftsman scale {plural}/NAME --replicas N`, -l SELECTOR, or --all");
+        bail!("specify which {plural} to scale: `raftsman scale {plural}/NAME --replicas N`, -l SELECTOR, or --all");
     }
     let query = query(&[("labelSelector", options.selector.clone())]);
-    let list = cluster.read(&format!("{}{query}", named.resource.collection(Some(cluster.namespace())))).await?;
+    let list =
+        cluster.read(&format!("{}{query}", selection.resource.collection_path(Some(cluster.namespace())))).await?;
     let items = list["items"].as_array().into_iter().flatten();
     let names: Vec<String> = items.filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned)).collect();
     if names.is_empty() {
@@ -133,25 +140,26 @@ async fn scale(
         query(&[("fieldManager", Some("raftsman-scale".to_owned())), ("dryRun", options.dry_run.parameter())]);
     let target = format!("{path}/scale{parameters}");
     loop {
-        let patch = patch(cluster, options, resource, name, path).await?;
+        let patch = build_patch(cluster, options, resource, name, path).await?;
         if options.dry_run == DryRun::Client {
             return Ok(());
         }
         let patched = cluster.write(Method::PATCH, &target, "application/merge-patch+json", &patch).await;
         match patched {
-            // Something of it has changed since our look, perhaps only its status: it is looked at again.
-            Err(error) if error.code() == Some(409) && options.resource_version.is_none() && options.expects() => {}
+            // The object changed since it was read, perhaps only in its status: check the precondition again.
+            Err(error)
+                if error.code() == Some(409) && options.resource_version.is_none() && options.has_precondition() => {}
             patched => break drop(patched?),
         }
     }
     if !options.timeout.is_zero() && options.dry_run == DryRun::None {
-        reached(cluster, options, &resource.qualified(name), path).await?;
+        wait_for_replicas(cluster, options, &resource.qualified(name), path).await?;
     }
     Ok(())
 }
 
-/// What is to be written, if it has as many replicas as expected.
-async fn patch(
+/// Checks `--current-replicas` and builds the patch.
+async fn build_patch(
     cluster: &Cluster,
     options: &ScaleOptions,
     resource: &Resource,
@@ -159,13 +167,13 @@ async fn patch(
     path: &str,
 ) -> anyhow::Result<Value> {
     let mut patch = json!({"spec": {"replicas": options.replicas}});
-    if options.expects() {
+    if options.has_precondition() {
         let scale = cluster.read(&format!("{path}/scale")).await?;
         let (found, expected) = (scale["spec"]["replicas"].as_i64().unwrap_or(0), options.current_replicas);
         if found != expected {
             bail!("{}: expected {expected} replicas, there are {found}", resource.qualified(name));
         }
-        // Nobody may change it between our look and our write.
+        // Fail if the object changes between this read and the write.
         patch["metadata"] = json!({"resourceVersion": scale["metadata"]["resourceVersion"]});
     }
     if let Some(version) = &options.resource_version {
@@ -174,23 +182,23 @@ async fn patch(
     Ok(patch)
 }
 
-/// Until there are as many as there shall be.
-async fn reached(cluster: &Cluster, options: &ScaleOptions, what: &str, path: &str) -> anyhow::Result<()> {
+/// Polls until the status shows the desired number of replicas.
+async fn wait_for_replicas(cluster: &Cluster, options: &ScaleOptions, name: &str, path: &str) -> anyhow::Result<()> {
     let start = Instant::now();
     loop {
         let scale = cluster.read(&format!("{path}/scale")).await?;
-        let there = scale["status"]["replicas"].as_u64().unwrap_or(0);
-        if there == u64::from(options.replicas) {
+        let current = scale["status"]["replicas"].as_u64().unwrap_or(0);
+        if current == u64::from(options.replicas) {
             return Ok(());
         }
         if start.elapsed() >= options.timeout {
-            let patience = options.timeout.as_secs_f64();
+            let timeout = options.timeout.as_secs_f64();
             bail!(
-                "timed out waiting for {what}: it has {there} replicas, not {}, after {patience} s",
+                "timed out waiting for {name}: it has {current} replicas, not {}, after {timeout} s",
                 options.replicas
             );
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -198,85 +206,86 @@ async fn reached(cluster: &Cluster, options: &ScaleOptions, what: &str, path: &s
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::connect::fake::{Answer, Fake, catalog};
+    use crate::connect::fake::{FakeCluster, FakeResponse, discovery_response};
     use clap::Parser;
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct TestCli {
         #[command(flatten)]
         options: ScaleOptions,
     }
 
     fn options(line: &str) -> ScaleOptions {
-        Line::try_parse_from(std::iter::once("scale").chain(line.split_whitespace())).unwrap().options
+        TestCli::try_parse_from(std::iter::once("scale").chain(line.split_whitespace())).unwrap().options
     }
 
-    /// Two deployments with as many replicas as asked for; what was patched, with its body.
-    async fn scaled(line: &str) -> (anyhow::Result<ExitCode>, Vec<String>, Vec<Value>) {
-        let fake = Fake::new();
+    /// Runs `scale` against two Deployments. Returns the result, the PATCH requests and their bodies.
+    async fn run_scale(line: &str) -> (anyhow::Result<ExitCode>, Vec<String>, Vec<Value>) {
+        let fake = FakeCluster::new();
         let server = fake
             .server(|line| {
                 let list = json!({"items": [{"metadata": {"name": "a"}}, {"metadata": {"name": "b"}}]});
                 let scale =
                     json!({"metadata": {"resourceVersion": "7"}, "spec": {"replicas": 2}, "status": {"replicas": 2}});
                 let body = if line.contains("/scale") { scale } else { list };
-                catalog(line).unwrap_or_else(|| Answer::Json(200, body.to_string()))
+                discovery_response(line).unwrap_or_else(|| FakeResponse::Json(200, body.to_string()))
             })
             .await;
         let mut options = options(line);
         options.target = fake.target(&[server.address]);
         let code = run(&options).await;
-        let asked = server.asked.lock().unwrap().iter().filter(|line| line.starts_with("PATCH")).cloned().collect();
+        let requests =
+            server.requests.lock().unwrap().iter().filter(|line| line.starts_with("PATCH")).cloned().collect();
         let bodies = server.bodies.lock().unwrap().clone();
-        (code, asked, bodies)
+        (code, requests, bodies)
     }
 
     #[tokio::test]
-    async fn all_or_some_are_scaled_under_what_must_hold() {
-        let (code, asked, bodies) = scaled("deployments --all --replicas=3").await;
-        assert_eq!((code.unwrap(), asked.len()), (ExitCode::SUCCESS, 2));
-        assert!(asked[1].starts_with("PATCH /apis/apps/v1/namespaces/default/deployments/b/scale?"), "{asked:?}");
+    async fn scales_selected_objects_with_preconditions() {
+        let (code, requests, bodies) = run_scale("deployments --all --replicas=3").await;
+        assert_eq!((code.unwrap(), requests.len()), (ExitCode::SUCCESS, 2));
+        assert!(requests[1].starts_with("PATCH /apis/apps/v1/namespaces/default/deployments/b/scale?"), "{requests:?}");
         assert_eq!(bodies[0], json!({"spec": {"replicas": 3}}));
 
-        let (_, asked, bodies) = scaled("deployment a --replicas=2 --current-replicas=2 --timeout=1s").await;
-        assert_eq!((asked.len(), &bodies[0]["metadata"]["resourceVersion"]), (1, &json!("7")));
-        let (_, _, bodies) = scaled("deployment/a --replicas=3 --resource-version=5").await;
+        let (_, requests, bodies) = run_scale("deployment a --replicas=2 --current-replicas=2 --timeout=1s").await;
+        assert_eq!((requests.len(), &bodies[0]["metadata"]["resourceVersion"]), (1, &json!("7")));
+        let (_, _, bodies) = run_scale("deployment/a --replicas=3 --resource-version=5").await;
         assert_eq!(bodies[0]["metadata"]["resourceVersion"], "5");
-        assert!(scaled("deployment/a --replicas=3 --current-replicas=9").await.1.is_empty());
-        assert!(scaled("deployment/a --replicas=3 --dry-run=client").await.1.is_empty());
-        assert!(scaled("deployment/a --replicas=3 --dry-run=server").await.1[0].contains("dryRun=All"));
+        assert!(run_scale("deployment/a --replicas=3 --current-replicas=9").await.1.is_empty());
+        assert!(run_scale("deployment/a --replicas=3 --dry-run=client").await.1.is_empty());
+        assert!(run_scale("deployment/a --replicas=3 --dry-run=server").await.1[0].contains("dryRun=All"));
         assert_eq!(
-            scaled("deployment/a --replicas=3 --timeout=300ms").await.0.unwrap(),
+            run_scale("deployment/a --replicas=3 --timeout=300ms").await.0.unwrap(),
             ExitCode::FAILURE,
-            "two stay two"
+            "the replica count never changes"
         );
-        assert!(scaled("deployments --replicas=3").await.0.is_err());
-        assert!(scaled("deployments --selector= --replicas=0").await.0.is_err(), "an empty selector is not --all");
-        assert!(scaled("pod/a --replicas=3").await.0.unwrap_err().to_string().contains("cannot be scaled"));
+        assert!(run_scale("deployments --replicas=3").await.0.is_err());
+        assert!(run_scale("deployments --selector= --replicas=0").await.0.is_err(), "an empty selector is not --all");
+        assert!(run_scale("pod/a --replicas=3").await.0.unwrap_err().to_string().contains("cannot be scaled"));
     }
 
     #[tokio::test]
-    async fn who_was_overtaken_looks_again() {
-        let fake = Fake::new();
+    async fn retries_precondition_after_conflict() {
+        let fake = FakeCluster::new();
         let version = AtomicU64::new(7);
         let server = fake
             .server(move |line| {
                 let now = version.load(Ordering::Relaxed);
                 let scale = json!({"metadata": {"resourceVersion": now.to_string()}, "spec": {"replicas": 2}});
                 let conflict = json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "overtaken"});
-                match catalog(line) {
-                    Some(answer) => answer,
+                match discovery_response(line) {
+                    Some(response) => response,
                     None if line.starts_with("PATCH") && version.fetch_add(1, Ordering::Relaxed) == 7 => {
-                        Answer::Json(409, conflict.to_string())
+                        FakeResponse::Json(409, conflict.to_string())
                     }
-                    None => Answer::Json(200, scale.to_string()),
+                    None => FakeResponse::Json(200, scale.to_string()),
                 }
             })
             .await;
         for (line, code, versions) in [
             ("deployment/a --replicas=3 --current-replicas=2", ExitCode::SUCCESS, ["7", "8"].as_slice()),
-            // Who names a version means that one.
+            // An explicit resource version is sent as given.
             ("deployment/a --replicas=3 --resource-version=9", ExitCode::SUCCESS, &["9"]),
         ] {
             server.bodies.lock().unwrap().clear();

@@ -6,21 +6,21 @@ use anyhow::bail;
 use clap::Args;
 use std::process::ExitCode;
 
-const OURS: &str = env!("CARGO_PKG_VERSION");
+const CLIENT_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// `raftsman version`.
 #[derive(Debug, Args)]
 pub struct VersionOptions {
     #[command(flatten)]
     target: Target,
-    /// Do not ask the server
+    /// Show only the client version, without contacting the server
     #[arg(long)]
     client: bool,
 }
 
-/// Prints ours, and the server's.
+/// Prints the client and server versions.
 pub async fn run(options: &VersionOptions) -> anyhow::Result<ExitCode> {
-    crate::outln!("raftsman: v{OURS}");
+    crate::outln!("raftsman: v{CLIENT_VERSION}");
     if options.client {
         return Ok(ExitCode::SUCCESS);
     }
@@ -29,16 +29,17 @@ pub async fn run(options: &VersionOptions) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// For `--match-server-version`.
+/// Implements `--match-server-version`.
 ///
 /// # Errors
-/// The server's program is of another version.
+///
+/// Fails if the server runs a different raftsman version.
 pub async fn require_same(cluster: &Cluster) -> anyhow::Result<()> {
     let version = cluster.read("/version").await?;
     let server = version["gitVersion"].as_str().unwrap_or("unknown");
-    // Behind the version of Kubernetes whose API it serves stands its own.
-    if server.split_once("+raftsman.").is_none_or(|(_, own)| own != OURS) {
-        bail!("--match-server-version: this is raftsman v{OURS}, and the server is {server}: nothing was done");
+    // `gitVersion` is the Kubernetes API version, followed by `+raftsman.VERSION`.
+    if server.split_once("+raftsman.").is_none_or(|(_, own)| own != CLIENT_VERSION) {
+        bail!("--match-server-version: client version v{CLIENT_VERSION} does not match server version {server}");
     }
     Ok(())
 }
@@ -47,15 +48,15 @@ pub async fn require_same(cluster: &Cluster) -> anyhow::Result<()> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::connect::fake::{Answer, Fake};
+    use crate::connect::fake::{FakeCluster, FakeResponse};
     use serde_json::json;
 
     #[tokio::test]
-    async fn who_asks_for_the_same_version_gets_no_other() {
-        let fake = Fake::new();
-        for (version, same) in [(OURS, true), ("0.0.0", false)] {
+    async fn match_server_version_rejects_other_versions() {
+        let fake = FakeCluster::new();
+        for (version, same) in [(CLIENT_VERSION, true), ("0.0.0", false)] {
             let git = format!("v1.36.0+raftsman.{version}");
-            let server = fake.server(move |_| Answer::Json(200, json!({ "gitVersion": git }).to_string())).await;
+            let server = fake.server(move |_| FakeResponse::Json(200, json!({ "gitVersion": git }).to_string())).await;
             let mut target = fake.target(&[server.address]);
             assert!(Cluster::open(&target).await.is_ok());
             target.overrides.match_server_version = true;

@@ -1,4 +1,4 @@
-//! What a plan wants done, as plain data.
+//! The actions of a plan, as plain data.
 
 use crate::Key;
 use raftsman_api::kind::Subresource;
@@ -9,30 +9,25 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-/// The object that an Event speaks of (`v1 Event.involvedObject`).
+/// The object that an Event is about (`v1 Event.involvedObject`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObjectRef {
-    /// Its key.
     pub key: Key,
     /// `apps/v1`, `v1`.
     pub api_version: &'static str,
     /// `Deployment`.
     pub kind: &'static str,
-    /// Its uid.
     pub uid: Arc<str>,
 }
 
-/// Whether an Event is good or bad news (`v1 Event.type`).
+/// The severity of an Event (`v1 Event.type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventType {
-    /// As it should be.
     Normal,
-    /// Somebody should look.
     Warning,
 }
 
 impl EventType {
-    /// As the API writes it.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Normal => "Normal",
@@ -43,77 +38,69 @@ impl EventType {
 
 /// An Event to record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Note {
-    /// What it speaks of.
+pub struct EventSpec {
     pub regarding: ObjectRef,
-    /// Good or bad.
     pub kind: EventType,
-    /// CamelCase, for machines.
+    /// A machine-readable reason, in CamelCase.
     pub reason: Cow<'static, str>,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
 }
 
-/// One write. Whoever executes it makes no choices.
+/// One write, fully specified: the executor makes no decisions.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
-    /// Create an object; planners make its name.
+    /// Create an object. The planner chooses its name.
     Create {
-        /// Where.
         key: Key,
         /// The whole object, `apiVersion` and `kind` included.
         object: Value,
     },
-    /// Replace an object or a part of it.
+    /// Replace an object or a subresource.
     Update {
-        /// Where.
         key: Key,
         /// Conflict unless the object is still at this revision.
         revision: u64,
         /// The whole object.
         object: Value,
         /// `/status`, `/finalize`.
-        part: Option<Subresource>,
+        subresource: Option<Subresource>,
     },
     /// Change some fields by a JSON merge patch (RFC 7396).
     Patch {
-        /// Where.
         key: Key,
         /// Conflict unless the object has this uid.
         uid: Arc<str>,
         /// Conflict unless the object is still at this revision; for patches that replace a list others write too.
         revision: Option<u64>,
-        /// The patch.
         patch: Value,
         /// `/status`.
-        part: Option<Subresource>,
+        subresource: Option<Subresource>,
     },
     /// Delete an object.
     Delete {
-        /// Where.
         key: Key,
         /// Conflict unless the object has this uid.
         uid: Arc<str>,
         /// Conflict unless the object is still at this revision.
         revision: Option<u64>,
-        /// Seconds; `None` is the kind's own, 0 is at once, without the node's word.
+        /// The grace period in seconds. `None` is the kind's default; 0 deletes immediately, without the node's
+        /// confirmation.
         grace: Option<i64>,
-        /// What becomes of its dependents; `None` leaves it to the kind.
+        /// The propagation policy for its dependents; `None` is the kind's default.
         propagation: Option<Propagation>,
     },
     /// Record an Event. The runner turns it into a create or a patch before it reaches an executor.
-    Event(Note),
-    /// Ask somebody outside about an object. What they say is left where the planner looks for it: it is asked again once this is
-    /// carried out.
-    Ask {
-        /// The object.
+    Event(EventSpec),
+    /// Query an external service about an object. The response is stored where the planner reads it, and the planner
+    /// then runs again.
+    Query {
         about: Key,
-        /// The question, as its planner and whoever carries it know it.
-        question: Value,
+        /// The request, in a form that the planner and the executor agree on.
+        request: Value,
     },
-    /// `pods/binding`: give a pod to a node, if it has none.
+    /// `pods/binding`: assign an unscheduled pod to a node.
     Bind {
-        /// The pod.
         pod: Key,
         /// Conflict unless it has this uid.
         uid: Arc<str>,
@@ -122,7 +109,6 @@ pub enum Action {
     },
     /// Set `spec.podCIDR` and `spec.podCIDRs` of a node that has none, together with the key that reserves the range.
     AssignPodCidr {
-        /// The node.
         node: Key,
         /// Conflict unless it has this uid.
         uid: Arc<str>,
@@ -132,43 +118,43 @@ pub enum Action {
 }
 
 impl Action {
-    /// A patch that is refused unless the object is as it was seen.
-    pub fn patch(seen: &Object, patch: Value) -> Self {
-        let (key, uid, revision) = (seen.key.clone(), seen.meta.uid.clone(), Some(seen.revision));
-        Self::Patch { key, uid, revision, patch, part: None }
+    /// A patch that fails unless the object is still at the observed revision.
+    pub fn patch(observed: &Object, patch: Value) -> Self {
+        let (key, uid, revision) = (observed.key.clone(), observed.meta.uid.clone(), Some(observed.revision));
+        Self::Patch { key, uid, revision, patch, subresource: None }
     }
 
-    /// The same of its status.
-    pub fn patch_status(seen: &Object, patch: Value) -> Self {
-        let (key, uid, revision) = (seen.key.clone(), seen.meta.uid.clone(), Some(seen.revision));
-        Self::Patch { key, uid, revision, patch, part: Some(Subresource::Status) }
+    /// Like [`Action::patch`], for the status.
+    pub fn patch_status(observed: &Object, patch: Value) -> Self {
+        let (key, uid, revision) = (observed.key.clone(), observed.meta.uid.clone(), Some(observed.revision));
+        Self::Patch { key, uid, revision, patch, subresource: Some(Subresource::Status) }
     }
 
-    /// A patch that holds whatever was written to the object since.
-    pub fn merge(of: &Object, patch: Value) -> Self {
-        let (key, uid) = (of.key.clone(), of.meta.uid.clone());
-        Self::Patch { key, uid, revision: None, patch, part: None }
+    /// A patch that applies regardless of concurrent writes to the object.
+    pub fn merge(object: &Object, patch: Value) -> Self {
+        let (key, uid) = (object.key.clone(), object.meta.uid.clone());
+        Self::Patch { key, uid, revision: None, patch, subresource: None }
     }
 
-    /// A patch of its status that holds whatever was written to the object since.
-    pub fn merge_status(of: &Object, patch: Value) -> Self {
-        let (key, uid) = (of.key.clone(), of.meta.uid.clone());
-        Self::Patch { key, uid, revision: None, patch, part: Some(Subresource::Status) }
+    /// Like [`Action::merge`], for the status.
+    pub fn merge_status(object: &Object, patch: Value) -> Self {
+        let (key, uid) = (object.key.clone(), object.meta.uid.clone());
+        Self::Patch { key, uid, revision: None, patch, subresource: Some(Subresource::Status) }
     }
 
-    /// Deletes the object, and what it owns after it.
+    /// Deletes the object, and its dependents in the background.
     pub fn delete(object: &Object) -> Self {
         let (key, uid, propagation) = (object.key.clone(), object.meta.uid.clone(), Some(Propagation::Background));
         Self::Delete { key, uid, revision: None, grace: None, propagation }
     }
 
-    /// The same, refused unless the object is as it was seen.
-    pub fn delete_seen(seen: &Object) -> Self {
-        let (key, uid, propagation) = (seen.key.clone(), seen.meta.uid.clone(), Some(Propagation::Background));
-        Self::Delete { key, uid, revision: Some(seen.revision), grace: None, propagation }
+    /// Like [`Action::delete`], but fails unless the object is still at the observed revision.
+    pub fn delete_if_unchanged(observed: &Object) -> Self {
+        let (key, uid, propagation) = (observed.key.clone(), observed.meta.uid.clone(), Some(Propagation::Background));
+        Self::Delete { key, uid, revision: Some(observed.revision), grace: None, propagation }
     }
 
-    /// A word for logs and for the failure that a later plan sees.
+    /// The action's verb, for logs and for the failure that a later plan sees.
     pub fn verb(&self) -> &'static str {
         match self {
             Self::Create { .. } => "create",
@@ -176,38 +162,40 @@ impl Action {
             Self::Patch { .. } => "patch",
             Self::Delete { .. } => "delete",
             Self::Event(_) => "record",
-            Self::Ask { .. } => "ask",
+            Self::Query { .. } => "ask",
             Self::Bind { .. } => "bind",
             Self::AssignPodCidr { .. } => "assign",
         }
     }
 
-    /// The key that it writes, or speaks of.
+    /// The key of the object that the action writes or concerns.
     pub fn key(&self) -> &Key {
         match self {
             Self::Create { key, .. }
             | Self::Update { key, .. }
             | Self::Patch { key, .. }
             | Self::Delete { key, .. }
-            | Self::Ask { about: key, .. }
+            | Self::Query { about: key, .. }
             | Self::Bind { pod: key, .. }
             | Self::AssignPodCidr { node: key, .. } => key,
-            Self::Event(note) => &note.regarding.key,
+            Self::Event(event) => &event.regarding.key,
         }
     }
 }
 
-fn suffix(part: &Option<Subresource>) -> String {
-    part.map(|part| format!("/{}", part.path())).unwrap_or_default()
+fn suffix(subresource: &Option<Subresource>) -> String {
+    subresource.map(|subresource| format!("/{}", subresource.path())).unwrap_or_default()
 }
 
-/// One line, for golden texts and logs.
+/// One line, for golden tests and logs.
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Create { key, .. } => write!(f, "create {key}"),
-            Self::Update { key, revision, part, .. } => write!(f, "update {key}{} @{revision}", suffix(part)),
-            Self::Patch { key, patch, part, .. } => write!(f, "patch {key}{} {patch}", suffix(part)),
+            Self::Update { key, revision, subresource, .. } => {
+                write!(f, "update {key}{} @{revision}", suffix(subresource))
+            }
+            Self::Patch { key, patch, subresource, .. } => write!(f, "patch {key}{} {patch}", suffix(subresource)),
             Self::Delete { key, grace, propagation, .. } => {
                 write!(f, "delete {key}")?;
                 if let Some(grace) = grace {
@@ -218,10 +206,10 @@ impl fmt::Display for Action {
                     None => Ok(()),
                 }
             }
-            Self::Event(note) => {
-                write!(f, "event {} {} {}: {}", note.regarding.key, note.kind.as_str(), note.reason, note.message)
+            Self::Event(event) => {
+                write!(f, "event {} {} {}: {}", event.regarding.key, event.kind.as_str(), event.reason, event.message)
             }
-            Self::Ask { about, question } => write!(f, "ask about {about} {question}"),
+            Self::Query { about, request } => write!(f, "ask about {about} {request}"),
             Self::Bind { pod, node, .. } => write!(f, "bind {pod} to {node}"),
             Self::AssignPodCidr { node, cidrs, .. } => write!(f, "assign {node} {}", cidrs.join(",")),
         }

@@ -1,4 +1,4 @@
-//! Which API groups are served by extension API servers, whose objects are not in the store.
+//! API aggregation: detects API groups served by extension API servers, whose objects are not in the store.
 
 use raftsman_api::value::At;
 use raftsman_state::{Object, Resource, View};

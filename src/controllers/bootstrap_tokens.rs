@@ -1,4 +1,5 @@
-//! Bootstrap tokens: those that have ended are deleted, and the others sign what a new host is to believe.
+//! The bootstrap token controllers: `token-cleaner` deletes expired tokens, and `bootstrap-signer` signs `cluster-info`
+//! so that joining hosts can trust it.
 
 use crate::objects::{CONFIG_MAPS, SECRETS};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
@@ -12,26 +13,26 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where everybody may read how the cluster is reached.
-const PUBLIC: (&str, &str) = ("kube-public", "cluster-info");
+/// Namespace and name of the public ConfigMap that says how to reach the cluster.
+const CLUSTER_INFO: (&str, &str) = ("kube-public", "cluster-info");
 /// The entry that is signed.
-const SIGNED: &str = "kubeconfig";
-/// How the names of signatures begin; the token's id follows.
-const SIGNATURE: &str = "jws-kubeconfig-";
+const KUBECONFIG_KEY: &str = "kubeconfig";
+/// The prefix of signature keys, followed by the token's ID.
+const SIGNATURE_PREFIX: &str = "jws-kubeconfig-";
 
 fn is_token(key: &Key) -> bool {
     key.resource == *SECRETS && key.namespace() == NAMESPACE && key.name().starts_with(&secret_name(""))
 }
 
-fn read(object: &Object) -> Option<BootstrapToken> {
-    BootstrapToken::read(&serde_json::from_slice(&object.json).ok()?)
+fn parse_token(object: &Object) -> Option<BootstrapToken> {
+    BootstrapToken::from_secret(&serde_json::from_slice(&object.json).ok()?)
 }
 
 fn tokens(view: &View) -> impl Iterator<Item = &Arc<Object>> {
     view.list(&SECRETS, Some(NAMESPACE)).filter(|object| is_token(&object.key))
 }
 
-/// Deletes tokens that have ended.
+/// Deletes expired tokens.
 pub struct TokenCleaner;
 
 impl Controller for TokenCleaner {
@@ -39,22 +40,22 @@ impl Controller for TokenCleaner {
         "token-cleaner"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         if is_token(change.key()) && !change.deleted { vec![change.key().clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         tokens(view).map(|object| object.key.clone()).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some(object) = view.get(key).filter(|object| !object.meta.deleting) else { return plan };
-        let Some(token) = read(object) else { return plan };
+        let Some(token) = parse_token(object) else { return plan };
         if token.is_expired(now.time) {
-            plan.push(Action::delete_seen(object));
-        } else if let Some(end) = token.expiration {
-            plan.requeue(Duration::try_from(end.duration_since(now.time)).unwrap_or_default());
+            plan.push(Action::delete_if_unchanged(object));
+        } else if let Some(expiration) = token.expiration {
+            plan.requeue(Duration::try_from(expiration.duration_since(now.time)).unwrap_or_default());
         }
         plan
     }
@@ -63,7 +64,7 @@ impl Controller for TokenCleaner {
 /// Signs the ConfigMap `cluster-info`, if there is one.
 pub struct BootstrapSigner;
 
-/// A signature without what is signed (RFC 7515, appendix F).
+/// A detached JWS (RFC 7515, appendix F).
 fn sign(content: &str, token: &BootstrapToken) -> String {
     let header = URL_SAFE_NO_PAD.encode(json!({ "alg": "HS256", "kid": token.id }).to_string());
     let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(content));
@@ -76,14 +77,14 @@ impl Controller for BootstrapSigner {
         "bootstrap-signer"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
-        let public = key.resource == *CONFIG_MAPS && (key.namespace(), key.name()) == PUBLIC;
-        if public || is_token(key) { self.all(view) } else { Vec::new() }
+        let is_cluster_info = key.resource == *CONFIG_MAPS && (key.namespace(), key.name()) == CLUSTER_INFO;
+        if is_cluster_info || is_token(key) { self.all_keys(view) } else { Vec::new() }
     }
 
-    fn all(&self, _view: &View) -> Vec<WorkKey> {
-        vec![Key::new(&CONFIG_MAPS, PUBLIC.0, PUBLIC.1)]
+    fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
+        vec![Key::new(&CONFIG_MAPS, CLUSTER_INFO.0, CLUSTER_INFO.1)]
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
@@ -91,12 +92,12 @@ impl Controller for BootstrapSigner {
         let Some(object) = view.get(key) else { return plan };
         let map: Value = serde_json::from_slice(&object.json).unwrap_or_default();
         let data = map.at("data");
-        let Some(content) = data.get(SIGNED).and_then(Value::as_str) else { return plan };
-        // What is there and should not be is taken out.
-        let held = data.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with(SIGNATURE));
-        let mut changes: Map<String, Value> = held.map(|(name, _)| (name.clone(), Value::Null)).collect();
-        for token in tokens(view).filter_map(|object| read(object)).filter(|token| token.signs) {
-            changes.insert(format!("{SIGNATURE}{}", token.id), sign(content, &token).into());
+        let Some(content) = data.get(KUBECONFIG_KEY).and_then(Value::as_str) else { return plan };
+        // Remove stale signatures; the loop below puts the valid ones back.
+        let existing = data.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with(SIGNATURE_PREFIX));
+        let mut changes: Map<String, Value> = existing.map(|(name, _)| (name.clone(), Value::Null)).collect();
+        for token in tokens(view).filter_map(|object| parse_token(object)).filter(|token| token.allows_signing) {
+            changes.insert(format!("{SIGNATURE_PREFIX}{}", token.id), sign(content, &token).into());
         }
         changes.retain(|name, wanted| data.get(name).unwrap_or(&Value::Null) != wanted);
         if !changes.is_empty() {
@@ -119,44 +120,44 @@ mod tests {
         }
         json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": { "name": secret_name(id), "namespace": NAMESPACE },
-            "type": raftsman_api::bootstrap_token::TYPE, "data": data,
+            "type": raftsman_api::bootstrap_token::SECRET_TYPE, "data": data,
         })
     }
 
     #[test]
-    fn a_token_is_deleted_when_it_ends() {
+    fn expired_token_is_deleted() {
         let mut cluster = Cluster::default();
         let forever = cluster.put(token("foreve", &[]));
-        let ending = cluster.put(token("ending", &[("expiration", "2026-01-02T03:14:05Z")]));
+        let expiring = cluster.put(token("ending", &[("expiration", "2026-01-02T03:14:05Z")]));
         cluster.settle(&[&TokenCleaner]);
         assert_eq!(cluster.names(&SECRETS).len(), 2);
-        assert_eq!(cluster.step(&TokenCleaner, &ending.key).requeue_after, Some(Duration::from_secs(600)));
+        assert_eq!(cluster.step(&TokenCleaner, &expiring.key).requeue_after, Some(Duration::from_secs(600)));
         assert_eq!(cluster.step(&TokenCleaner, &forever.key).requeue_after, None);
-        cluster.pass(600);
+        cluster.advance(600);
         cluster.settle(&[&TokenCleaner]);
         assert_eq!(cluster.names(&SECRETS), [secret_name("foreve")]);
     }
 
     #[test]
-    fn what_new_hosts_are_to_believe_is_signed_by_their_tokens() {
+    fn cluster_info_is_signed_by_signing_tokens() {
         let mut cluster = Cluster::default();
         let signs = [("usage-bootstrap-signing", "true")];
         cluster.put(token("silent", &[]));
         let signing = cluster.put(token("abcdef", &signs));
         let map = json!({
-            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": PUBLIC.1, "namespace": PUBLIC.0 },
-            "data": { SIGNED: "content", "jws-kubeconfig-old111": "x", "other": "y" },
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": CLUSTER_INFO.1, "namespace": CLUSTER_INFO.0 },
+            "data": { KUBECONFIG_KEY: "content", "jws-kubeconfig-old111": "x", "other": "y" },
         });
         let map = cluster.put(map);
         cluster.settle(&[&BootstrapSigner]);
-        // Made by another program from the same content, id and secret.
+        // Computed independently from the same content, ID and secret.
         let signature = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..psz1NayrXM3IaFzKZGsb5n_mBl7MjtlsZ1xE8MRmF_4";
         assert_eq!(
             cluster.json(&map.key)["data"],
-            json!({ SIGNED: "content", "jws-kubeconfig-abcdef": signature, "other": "y" })
+            json!({ KUBECONFIG_KEY: "content", "jws-kubeconfig-abcdef": signature, "other": "y" })
         );
         cluster.remove(&signing.key);
         cluster.settle(&[&BootstrapSigner]);
-        assert_eq!(cluster.json(&map.key)["data"], json!({ SIGNED: "content", "other": "y" }));
+        assert_eq!(cluster.json(&map.key)["data"], json!({ KUBECONFIG_KEY: "content", "other": "y" }));
     }
 }

@@ -1,4 +1,5 @@
-//! ClusterRoles that are put together of others by their labels: `view`, `edit`, `admin`, and people's own.
+//! ClusterRole aggregation: combines the rules of roles selected by label, for `view`, `edit`, `admin` and user-defined
+//! roles.
 
 use crate::objects::{CLUSTER_ROLES, decode};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
@@ -7,11 +8,11 @@ use raftsman_api::selector::Selector;
 use raftsman_state::{Change, View};
 use serde_json::json;
 
-/// Writes the rules of such roles.
+/// Writes the rules of aggregated ClusterRoles.
 pub struct ClusterRoleAggregation;
 
-/// One key for all of them: each may be made of any other.
-fn together() -> WorkKey {
+/// A single work key for all roles, since any role may aggregate any other.
+fn singleton_key() -> WorkKey {
     Key::new(&CLUSTER_ROLES, "", "")
 }
 
@@ -20,12 +21,12 @@ impl Controller for ClusterRoleAggregation {
         "clusterrole-aggregation-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        if change.key().resource == *CLUSTER_ROLES { vec![together()] } else { Vec::new() }
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+        if change.key().resource == *CLUSTER_ROLES { vec![singleton_key()] } else { Vec::new() }
     }
 
-    fn all(&self, _view: &View) -> Vec<WorkKey> {
-        vec![together()]
+    fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
+        vec![singleton_key()]
     }
 
     fn plan(&self, view: &View, _key: &WorkKey, _now: &Now) -> Plan {
@@ -64,7 +65,7 @@ mod tests {
     use serde_json::Value;
 
     #[test]
-    fn a_role_has_the_rules_of_those_that_it_selects_and_of_whom_they_select() {
+    fn aggregation_is_transitive() {
         let mut cluster = Cluster::default();
         let selects = |label: &str| json!({ "clusterRoleSelectors": [{ "matchLabels": { label: "true" } }] });
         let mut role = |name: &str, label: &str, more: Value| {

@@ -1,25 +1,26 @@
-//! The seam at which a controller is added: one file, and one line in [`crate::all`].
+//! The `Controller` trait. A new controller needs one file, and one line in [`crate::all_keys`].
 
 use crate::{Now, Plan, WorkKey};
 use raftsman_state::{Change, View};
 
 /// A reconciler as a pure function of a [`View`].
 pub trait Controller: Send + Sync + 'static {
-    /// Its name, as logs and Events give it (`replicaset-controller`).
+    /// The name used in logs and Events (`replicaset-controller`).
     fn name(&self) -> &'static str;
 
-    /// Who decides where pods run, and whether nodes live: it hears of changes without waiting for what others make of them.
+    /// Whether this controller sees changes without waiting for other controllers to process them. For scheduling and
+    /// node liveness.
     fn is_urgent(&self) -> bool {
         false
     }
 
-    /// The keys that a change concerns. Looks things up through indices: the cost follows what is concerned, not the
-    /// size of the cluster.
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey>;
+    /// The keys to reconcile after a change. Must use indexes, so that the cost depends on the affected objects and not
+    /// on the cluster's size.
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey>;
 
-    /// Every key: what a new leader looks at once, and again when it lost track of changes.
-    fn all(&self, view: &View) -> Vec<WorkKey>;
+    /// All keys, for a full resync: when a leader starts, and after it has missed changes.
+    fn all_keys(&self, view: &View) -> Vec<WorkKey>;
 
-    /// What to do about a key.
+    /// Plans the actions that reconcile one key.
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan;
 }

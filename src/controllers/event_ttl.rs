@@ -1,4 +1,4 @@
-//! Events are kept for an hour.
+//! Event TTL controller: deletes Events an hour after they were last seen.
 
 use crate::objects::{self, EVENTS};
 use crate::{Action, Controller, Now, Plan, WorkKey};
@@ -13,7 +13,6 @@ pub struct EventTtl {
     pub ttl: Duration,
 }
 
-/// When it was last seen.
 fn last_seen(event: &Event) -> Option<Timestamp> {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.as_ref()).map(|time| time.0);
     let last = event.last_timestamp.as_ref().map(|time| time.0);
@@ -27,12 +26,12 @@ impl Controller for EventTtl {
         "event-ttl-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let event = change.key().resource == *EVENTS && !change.deleted;
         if event { vec![change.key().clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &EVENTS)
     }
 
@@ -63,16 +62,16 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn kept_for_its_time_after_it_was_last_seen() {
+    fn event_expires_ttl_after_last_seen() {
         let mut cluster = Cluster::default();
         let event = cluster.put(json!({
             "apiVersion": "v1", "kind": "Event", "metadata": {"name": "e", "namespace": "x"},
             "involvedObject": {}, "lastTimestamp": "2026-01-02T03:14:05Z",
         }));
         let ttl = EventTtl { ttl: Duration::from_secs(3600) };
-        cluster.pass(3600);
+        cluster.advance(3600);
         assert_eq!(cluster.step(&ttl, &event.key).requeue_after, Some(Duration::from_secs(600)));
-        cluster.pass(600);
+        cluster.advance(600);
         cluster.step(&ttl, &event.key);
         assert!(cluster.names(&EVENTS).is_empty());
     }

@@ -1,4 +1,4 @@
-//! The narrow doors through which the runner touches the world.
+//! The runner's dependencies: the action executor, the source of Views and the clock.
 
 use crate::{Action, Failure};
 use async_trait::async_trait;
@@ -7,49 +7,45 @@ use raftsman_state::View;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Why an action was not carried out.
+/// Why an action failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExecuteError {
-    /// A revision, a uid or a reservation had moved on: plan again.
+    /// A revision, UID or reservation precondition failed: plan again.
     #[error("conflict: {0}")]
     Conflict(String),
     /// The name is taken: plan again.
     #[error("already exists: {0}")]
     AlreadyExists(String),
-    /// What was to be changed is gone: there is nothing left to do.
+    /// The target is gone: there is nothing left to do.
     #[error("not found: {0}")]
     NotFound(String),
-    /// The API refused it (validation, admission, quota).
+    /// The API rejected the action (validation, admission, quota).
     #[error("{0}")]
-    Refused(String),
-    /// It could not be tried or its outcome is unknown (no longer leader, no quorum).
+    Rejected(String),
+    /// The action could not be attempted or its outcome is unknown (lost leadership, no quorum).
     #[error("unavailable: {0}")]
     Unavailable(String),
 }
 
 impl ExecuteError {
-    /// What a later plan may tell the user; lost races are nobody's concern.
+    /// The failure that a later plan may report to the user. Lost races are not reported.
     pub fn failure(&self, action: &Action) -> Option<Failure> {
         match self {
-            Self::Refused(message) => Some(Failure { verb: action.verb(), message: message.clone() }),
+            Self::Rejected(message) => Some(Failure { verb: action.verb(), message: message.clone() }),
             _ => None,
         }
     }
 }
 
-/// Carries out actions through the API's write path, fenced by the leader's term.
+/// Executes actions through the API's write path, fenced by the leader's term.
 #[async_trait]
 pub trait Executor: Send + Sync + 'static {
-    /// Carries out one action as the controller's own identity and returns once the write can be seen in
-    /// [`Views::view`].
-    ///
-    /// # Errors
-    /// See [`ExecuteError`].
+    /// Executes one action under the controller's identity and returns once the write is visible in
+    /// [`ViewSource::view`].
     async fn execute(&self, controller: &str, action: &Action) -> Result<(), ExecuteError>;
 }
 
-/// Where Views come from.
-pub trait Views: Send + Sync + 'static {
+pub trait ViewSource: Send + Sync + 'static {
     /// The newest View.
     fn view(&self) -> View;
 
@@ -59,17 +55,17 @@ pub trait Views: Send + Sync + 'static {
 
 /// Time and randomness for the runner.
 pub trait Clock: Send + Sync + 'static {
-    /// The calendar's time.
+    /// Wall-clock time.
     fn time(&self) -> Timestamp;
 
-    /// Time since this leadership began; never jumps. The same clock as the heartbeats'.
+    /// Monotonic time since this leadership began. Heartbeats use the same clock.
     fn mono(&self) -> Duration;
 
     /// Fresh random bits.
     fn seed(&self) -> u64;
 }
 
-/// The machine's clock, counting from when it was made.
+/// The system clock. Monotonic time counts from its creation.
 #[derive(Debug, Clone, Copy)]
 pub struct SystemClock {
     origin: Instant,

@@ -1,123 +1,131 @@
-//! When an identity may be given away: the one rule that stands between a lost node and two pods of one name.
+//! Fencing on the leader: decides when the name of a pod on a lost node may be reused, so that two pods never share one
+//! identity.
 //!
-//! A pod of a StatefulSet is unique by its name, and its name is free when its object is gone. Its own node removes the
-//! object when it has ended; a node that is not heard of says nothing, and its pods may well run on. This rule says when
-//! somebody else may remove the object; what makes it safe is in [`raftsman_api::fencing`].
+//! A StatefulSet pod is unique by name, and the name is free once the object is deleted. Normally the node deletes the
+//! object after the pod has stopped; an unreachable node cannot, and its pods may still be running. This module decides
+//! when the leader may delete the object instead. The safety argument is in [`raftsman_api::fencing`].
 
 use crate::{Key, Now, objects};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
-use raftsman_api::fencing::{FencingRule, Mobility, is_admitted, witness_sets};
+use raftsman_api::fencing::{FencingPolicy, Mobility, has_grant, witness_sets};
 use raftsman_state::{Resource, View};
 use std::time::Duration;
 
-/// Taint by which an administrator says that a node is down and its pods have ended (KEP-2268).
+/// Taint with which an administrator asserts that a node is down and its pods have stopped (KEP-2268).
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// What a node has promised: to stop its fenced pods when nobody has acknowledged its renewals for so long.
+/// A node's fencing lease: the node stops its fenced pods when no renewal has been acknowledged for `deadline`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Promise {
+pub struct FencingLease {
     /// When the last acknowledged renewal was sent, at the latest; on the leadership's clock ([`Now::mono`]).
     pub renewed: Duration,
-    /// The node's pods are stopped so long after that.
+    /// The node stops its pods this long after `renewed`.
     pub deadline: Duration,
-    /// What is added for clocks that run at different speeds and for the stopping itself.
+    /// Allowance for clock drift and for the time that stopping takes.
     pub margin: Duration,
-    /// Witnesses may have extended it: they have not confirmed its end.
+    /// Witnesses may have extended the lease: they have not confirmed its expiry.
     pub may_be_vouched: bool,
 }
 
-impl Promise {
+impl FencingLease {
     /// When the leader's wait ends.
-    pub fn wait_ends(&self) -> Duration {
+    pub fn release_time(&self) -> Duration {
         self.renewed.saturating_add(self.deadline).saturating_add(self.margin)
     }
 
-    /// The same promise, given what the witnesses of the pod's `node` have confirmed ([`crate::Heartbeats::silence_confirmed`]).
-    /// A pod without a word cannot start, whoever vouches.
+    /// The lease, adjusted for what the witnesses of the pod's `node` have confirmed
+    /// ([`crate::Heartbeats::silence_confirmed`]). A pod without a grant cannot start, whichever witness vouches.
     #[must_use]
-    pub fn witnessed(self, pod: &Pod, node: Option<&Node>, confirmed: Option<Duration>) -> Self {
-        let has_witnesses = is_admitted(pod) && node.is_some_and(|node| !witness_sets(node).is_empty());
-        Self { may_be_vouched: has_witnesses && confirmed.is_none_or(|at| at < self.wait_ends()), ..self }
+    pub fn with_witnesses(self, pod: &Pod, node: Option<&Node>, confirmed: Option<Duration>) -> Self {
+        let has_witnesses = has_grant(pod) && node.is_some_and(|node| !witness_sets(node).is_empty());
+        Self { may_be_vouched: has_witnesses && confirmed.is_none_or(|at| at < self.release_time()), ..self }
     }
 }
 
-/// The verdict on one pod.
+/// When the object of a terminating pod may be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
-    /// It has ended or will never run: its object may be removed.
+pub enum ReleaseDecision {
+    /// The pod has stopped or will never run.
     Now,
-    /// It is known to have ended after this long, if nothing is heard of its node until then.
+    /// The pod is known to have stopped after this long, unless its node sends a heartbeat first.
     After(Duration),
     /// The leader's wait ended this long ago, but the node's witnesses have not confirmed its silence.
     Unconfirmed(Duration),
-    /// Nobody knows: it stays as it is until its node, or an administrator, says something.
+    /// The pod's state is unknown: it stays until its node or an administrator acts.
     Never,
 }
 
-/// Whether the name of a pod that is being deleted may be given to another one. `node` is the pod's node as the cluster
-/// has it, `None` if it was removed from it; `promise` is what that node has promised, if it fences at all.
-pub fn may_give_away(pod: &Pod, node: Option<&Node>, now: &Now, promise: Option<&Promise>) -> Verdict {
+/// Decides when the name of a terminating pod may be reused. `node` is `None` if the Node was deleted; `lease` is
+/// `None` if the node does not fence the pod.
+pub fn release_decision(pod: &Pod, node: Option<&Node>, now: &Now, lease: Option<&FencingLease>) -> ReleaseDecision {
     if crate::pods::node_name(pod).is_none() {
-        return Verdict::Now;
+        return ReleaseDecision::Now;
     }
-    if node.is_some_and(is_declared_off) {
-        return Verdict::Now;
+    if node.is_some_and(is_out_of_service) {
+        return ReleaseDecision::Now;
     }
-    match (promise, node) {
-        // A node that lives goes on giving signs: its own word comes first.
-        (Some(promise), _) => {
-            let over = promise.wait_ends();
-            match over.saturating_sub(now.mono) {
-                Duration::ZERO if promise.may_be_vouched => Verdict::Unconfirmed(now.mono.saturating_sub(over)),
-                Duration::ZERO => Verdict::Now,
-                left => Verdict::After(left),
+    match (lease, node) {
+        // A live node keeps renewing its lease, so it deletes the pod itself first.
+        (Some(lease), _) => {
+            let release_time = lease.release_time();
+            match release_time.saturating_sub(now.mono) {
+                Duration::ZERO if lease.may_be_vouched => {
+                    ReleaseDecision::Unconfirmed(now.mono.saturating_sub(release_time))
+                }
+                Duration::ZERO => ReleaseDecision::Now,
+                left => ReleaseDecision::After(left),
             }
         }
-        // Removing a node from the cluster says that it is no more.
-        (None, None) => Verdict::Now,
-        (None, Some(_)) => Verdict::Never,
+        // Deleting a Node asserts that the machine is gone.
+        (None, None) => ReleaseDecision::Now,
+        (None, Some(_)) => ReleaseDecision::Never,
     }
 }
 
-/// What a pod's node has promised of it, given what was heard of the node last; `None` if the pod is not fenced there. No
-/// promise is believed to be shorter than `least`.
-pub fn promise(pod: &Pod, node: Option<&Node>, last_seen: Option<Duration>, least: Duration) -> Option<Promise> {
-    let rule = match node {
-        Some(node) => declared_rule(node, least),
-        // Nobody says any more what its agent does: to wait is never wrong.
-        None => FencingRule { freeze: true, deadline: least },
+/// The fencing lease that covers a pod, given its node's last heartbeat; `None` if the pod is not fenced there. The
+/// deadline is at least `min_deadline`.
+pub fn lease(
+    pod: &Pod,
+    node: Option<&Node>,
+    last_seen: Option<Duration>,
+    min_deadline: Duration,
+) -> Option<FencingLease> {
+    let policy = match node {
+        Some(node) => declared_policy(node, min_deadline),
+        // The agent's policy is no longer known; waiting is always safe.
+        None => FencingPolicy { freeze: true, deadline: min_deadline },
     };
-    // A node starts no fenced pod without a leader's word. One that runs without was not fenced when it was started.
-    let unborn = pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
-    (rule.fences(pod) && (is_admitted(pod) || unborn)).then(|| Promise {
-        // A new leader knows of no renewal before its own beginning.
+    // A node starts no fenced pod without a grant from the leader, so a pod that runs without one was started unfenced.
+    let unstarted = pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
+    (policy.fences(pod) && (has_grant(pod) || unstarted)).then(|| FencingLease {
+        // A new leader knows of no renewal from before its leadership.
         renewed: last_seen.unwrap_or(Duration::ZERO),
-        deadline: rule.deadline,
-        margin: rule.give_away_after().saturating_sub(rule.deadline),
+        deadline: policy.deadline,
+        margin: policy.release_delay().saturating_sub(policy.deadline),
         may_be_vouched: false,
     })
 }
 
-/// The rule that a Node declares for its agent, with a deadline of at least `least`.
-pub fn declared_rule(node: &Node, least: Duration) -> FencingRule {
+/// The policy that a Node declares for its agent, with a deadline of at least `min_deadline`.
+pub fn declared_policy(node: &Node, min_deadline: Duration) -> FencingPolicy {
     let annotations = node.metadata.annotations.as_ref();
-    FencingRule::declared(least, |name| annotations.and_then(|all| all.get(name)).map(String::as_str))
+    FencingPolicy::from_annotations(min_deadline, |name| annotations.and_then(|all| all.get(name)).map(String::as_str))
 }
 
 /// Whether the pod can move. Unless it is known to, its node may run it unfenced.
 pub(crate) fn mobility(pod: &Pod, view: &View) -> Mobility {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let of_claim = |name: &str| {
+    let claim_mobility = |name: &str| {
         let claim = Key::new(&Resource::from("persistentvolumeclaims"), namespace, name);
         let (_, claim) = objects::get::<PersistentVolumeClaim>(view, &claim)?;
         let volume = Key::new(&Resource::from("persistentvolumes"), "", claim.spec.as_ref()?.volume_name.as_deref()?);
-        objects::get::<PersistentVolume>(view, &volume).map(|(_, volume)| Mobility::of_volume(&volume))
+        objects::get::<PersistentVolume>(view, &volume).map(|(_, volume)| Mobility::for_volume(&volume))
     };
-    Mobility::of_pod(pod, of_claim)
+    Mobility::for_pod(pod, claim_mobility)
 }
 
 /// Whether the node is not ready and an administrator has asserted that its machine is off.
-pub(crate) fn is_declared_off(node: &Node) -> bool {
+pub(crate) fn is_out_of_service(node: &Node) -> bool {
     let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
     !is_ready(node) && taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
 }
@@ -143,29 +151,34 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_given_away_only_when_its_pod_is_known_to_have_ended() {
+    fn name_is_released_only_when_the_pod_is_known_to_have_stopped() {
         let secs = Duration::from_secs;
-        let placed: Pod = serde_json::from_value(json!({"spec": {"containers": [], "nodeName": "n1"}})).unwrap();
-        let unplaced: Pod = serde_json::from_value(json!({"spec": {"containers": []}})).unwrap();
+        let scheduled: Pod = serde_json::from_value(json!({"spec": {"containers": [], "nodeName": "n1"}})).unwrap();
+        let unscheduled: Pod = serde_json::from_value(json!({"spec": {"containers": []}})).unwrap();
         let out = json!([{"key": OUT_OF_SERVICE, "effect": "NoExecute"}]);
         let (alive, lost) = (node("True", json!([])), node("Unknown", json!([])));
         let (alive_out, lost_out) = (node("True", out.clone()), node("Unknown", out));
-        let promise = Promise { renewed: secs(100), deadline: secs(30), margin: secs(5), may_be_vouched: false };
-        let at =
-            |mono| Now { time: "2026-01-02T03:04:05Z".parse().unwrap(), mono, seed: 0, failure: None, wrote: None };
-        for (what, pod, node, mono, promise, expected) in [
-            ("never placed", &unplaced, None, 0, None, Verdict::Now),
-            ("its node was removed", &placed, None, 0, None, Verdict::Now),
-            ("its node was removed and promised", &placed, None, 120, Some(&promise), Verdict::After(secs(15))),
-            ("its node lives", &placed, Some(&alive), 101, Some(&promise), Verdict::After(secs(34))),
-            ("its node lives and promised nothing", &placed, Some(&alive), 1000, None, Verdict::Never),
-            ("a taint does not end a living node", &placed, Some(&alive_out), 1000, None, Verdict::Never),
-            ("its node is lost", &placed, Some(&lost), 1000, None, Verdict::Never),
-            ("an administrator vouches", &placed, Some(&lost_out), 0, None, Verdict::Now),
-            ("before the deadline", &placed, Some(&lost), 130, Some(&promise), Verdict::After(secs(5))),
-            ("at the deadline", &placed, Some(&lost), 135, Some(&promise), Verdict::Now),
+        let lease = FencingLease { renewed: secs(100), deadline: secs(30), margin: secs(5), may_be_vouched: false };
+        let at = |mono| Now {
+            time: "2026-01-02T03:04:05Z".parse().unwrap(),
+            mono,
+            seed: 0,
+            failure: None,
+            since_last_write: None,
+        };
+        for (case, pod, node, mono, lease, expected) in [
+            ("never scheduled", &unscheduled, None, 0, None, ReleaseDecision::Now),
+            ("node deleted", &scheduled, None, 0, None, ReleaseDecision::Now),
+            ("node deleted, with a lease", &scheduled, None, 120, Some(&lease), ReleaseDecision::After(secs(15))),
+            ("live node with a lease", &scheduled, Some(&alive), 101, Some(&lease), ReleaseDecision::After(secs(34))),
+            ("live node without a lease", &scheduled, Some(&alive), 1000, None, ReleaseDecision::Never),
+            ("out-of-service taint on a live node", &scheduled, Some(&alive_out), 1000, None, ReleaseDecision::Never),
+            ("its node is lost", &scheduled, Some(&lost), 1000, None, ReleaseDecision::Never),
+            ("out-of-service taint on a lost node", &scheduled, Some(&lost_out), 0, None, ReleaseDecision::Now),
+            ("before the deadline", &scheduled, Some(&lost), 130, Some(&lease), ReleaseDecision::After(secs(5))),
+            ("at the deadline", &scheduled, Some(&lost), 135, Some(&lease), ReleaseDecision::Now),
         ] {
-            assert_eq!(may_give_away(pod, node, &at(secs(mono)), promise), expected, "{what}");
+            assert_eq!(release_decision(pod, node, &at(secs(mono)), lease), expected, "{case}");
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Assigns each node its fencing witnesses ([`raftsman_api::fencing::WitnessSet`]).
 //!
-//! Witnesses are ready nodes, taken from the other zones in turn so that a lost zone takes few of its own nodes' witnesses
-//! along. Within a zone they are the successors on a hash ring, so a node that comes or goes changes only a few sets.
+//! Witnesses are ready nodes, picked round-robin from the other zones so that the nodes of a lost zone lose few
+//! witnesses. Within a zone they are the successors on a hash ring, so adding or removing a node changes only a few
+//! sets.
 
 use crate::fencing::is_ready;
 use crate::objects::{self, NODES};
@@ -19,16 +20,16 @@ use std::time::Duration;
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// Bounds a node's traffic during an outage, whatever the size of the cluster.
 const MAX_WITNESSES: usize = 6;
-/// Only a node heard this recently gets a new set: for a dead one, it would be one more quorum that has to confirm.
-const RECENTLY_HEARD: Duration = Duration::from_secs(2);
+/// Only a node with a heartbeat this recent gets a new set: for a dead one, it would be one more quorum that has to
+/// confirm.
+const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(2);
 
-/// The controller.
 pub struct FencingWitnesses {
     /// Heartbeats under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
 }
 
-/// The one key: every set depends on all nodes.
+/// The only work key: every set depends on all nodes.
 fn all_nodes() -> WorkKey {
     Key::new(&NODES, "", "")
 }
@@ -66,10 +67,10 @@ impl<'a> Rings<'a> {
         let (before, after) = self.0.split_at(self.0.partition_point(|(other, _)| *other <= zone));
         let foreign = after.iter().chain(before).filter(|(other, _)| *other != zone).take(MAX_WITNESSES);
         let foreign: Vec<Vec<Witness>> = foreign.map(|(_, ring)| successors(ring)).collect();
-        let in_turn =
+        let round_robin =
             (0..MAX_WITNESSES).flat_map(|rank| foreign.iter().filter_map(move |ring| ring.get(rank).cloned()));
         let local = before.last().filter(|(other, _)| *other == zone).map(|(_, ring)| successors(ring));
-        let mut chosen: Vec<Witness> = in_turn.chain(local.into_iter().flatten()).take(MAX_WITNESSES).collect();
+        let mut chosen: Vec<Witness> = round_robin.chain(local.into_iter().flatten()).take(MAX_WITNESSES).collect();
         chosen.sort();
         chosen
     }
@@ -86,12 +87,12 @@ impl Controller for FencingWitnesses {
         "fencing-witness-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let listed = |object: &Object| {
             objects::decode::<Node>(object).map(|node| (witness_sets(&node), witnesses_in_use(&node)))
         };
         let resource = &change.key().resource;
-        let matters = if *resource == *NODES {
+        let is_relevant = if *resource == *NODES {
             let new = &change.object;
             match change.previous.as_ref().filter(|_| !change.deleted) {
                 Some(old) => candidate(old) != candidate(new) || listed(old) != listed(new),
@@ -100,10 +101,10 @@ impl Controller for FencingWitnesses {
         } else {
             resource.as_str() == CLUSTER
         };
-        if matters { vec![all_nodes()] } else { Vec::new() }
+        if is_relevant { vec![all_nodes()] } else { Vec::new() }
     }
 
-    fn all(&self, _view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
         vec![all_nodes()]
     }
 
@@ -119,17 +120,18 @@ impl Controller for FencingWitnesses {
             let listed = witness_sets(&node);
             let wanted = candidate(object).map(|(zone, own)| rings.choose(&own.name, zone));
             let last_seen = self.heartbeats.last_seen(object.key.name());
-            let heard = last_seen.is_some_and(|at| now.mono.saturating_sub(at) < RECENTLY_HEARD);
-            if !heard && wanted.as_ref().is_some_and(|wanted| listed.last().is_none_or(|set| set.members != *wanted)) {
-                plan.requeue(RECENTLY_HEARD / 2);
+            let is_alive = last_seen.is_some_and(|at| now.mono.saturating_sub(at) < MAX_HEARTBEAT_AGE);
+            if !is_alive && wanted.as_ref().is_some_and(|wanted| listed.last().is_none_or(|set| set.members != *wanted))
+            {
+                plan.requeue(MAX_HEARTBEAT_AGE / 2);
             }
-            let next = next_witness_sets(&listed, in_use, wanted.as_deref().filter(|_| heard), view.revision());
+            let next = next_witness_sets(&listed, in_use, wanted.as_deref().filter(|_| is_alive), view.revision());
             if next != listed {
                 let annotations = json!({ WITNESSES_ANNOTATION: json!(next).to_string() });
                 plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
             }
         }
-        plan.within_bounds()
+        plan.limit_burst()
     }
 }
 
@@ -148,14 +150,15 @@ mod tests {
 
     fn sets(cluster: &Cluster, name: &str) -> Vec<String> {
         let node: Node = serde_json::from_value(cluster.json(&key(name))).unwrap();
-        let names = |members: &[Witness]| members.iter().map(|one| one.name.as_str()).collect::<Vec<_>>().join(" ");
+        let names =
+            |members: &[Witness]| members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(" ");
         witness_sets(&node).iter().map(|set| names(&set.members)).collect()
     }
 
     #[test]
-    fn sets_need_new_masters_and_new_agents_and_change_only_for_living_nodes() {
-        let (mut cluster, beats) = (Cluster::default(), Arc::new(HeartbeatTable::default()));
-        let controller = FencingWitnesses { heartbeats: beats.clone() };
+    fn sets_need_upgraded_masters_and_agents_and_change_only_for_live_nodes() {
+        let (mut cluster, heartbeats) = (Cluster::default(), Arc::new(HeartbeatTable::default()));
+        let controller = FencingWitnesses { heartbeats: heartbeats.clone() };
         for name in ["n1", "n2", "n3", "old"] {
             let annotations = if name == "old" { json!({}) } else { json!({ WITNESSES_IN_USE_ANNOTATION: "0" }) };
             cluster.put(json!({
@@ -166,7 +169,7 @@ mod tests {
                     "daemonEndpoints": { "kubeletEndpoint": { "Port": 6445 } },
                 },
             }));
-            beats.beat(name, cluster.mono);
+            heartbeats.record(name, cluster.mono);
         }
         cluster.step(&controller, &all_nodes());
         assert!(sets(&cluster, "n1").is_empty(), "an old master may still lead");
@@ -178,12 +181,12 @@ mod tests {
         assert_eq!(sets(&cluster, "n1"), ["n2 n3"]);
         assert!(sets(&cluster, "old").is_empty());
 
-        cluster.pass(5);
-        beats.beat("n1", cluster.mono);
+        cluster.advance(5);
+        heartbeats.record("n1", cluster.mono);
         cluster.edit(&key("n3"), |node| node["status"]["conditions"][0]["status"] = "Unknown".into());
         assert!(cluster.step(&controller, &all_nodes()).requeue_after.is_some());
         assert_eq!(sets(&cluster, "n1"), ["n2 n3", "n2"]);
-        assert_eq!(sets(&cluster, "n2"), ["n1 n3"], "it is silent itself");
+        assert_eq!(sets(&cluster, "n2"), ["n1 n3"], "n2 sends no heartbeats");
         let node: Node = serde_json::from_value(cluster.json(&key("n1"))).unwrap();
         let newest = witness_sets(&node).pop().unwrap().id.to_string();
         cluster.edit(&key("n1"), |node| node["metadata"]["annotations"][WITNESSES_IN_USE_ANNOTATION] = newest.into());
@@ -201,7 +204,7 @@ mod tests {
         for n in 0..300 {
             let chosen = before.choose(&n.to_string(), zone(n));
             for other in ["a", "b", "c"] {
-                let count = chosen.iter().filter(|one| zone(one.name.parse().unwrap()) == other).count();
+                let count = chosen.iter().filter(|member| zone(member.name.parse().unwrap()) == other).count();
                 assert_eq!(count, if other == zone(n) { 0 } else { 3 }, "node {n}, zone {other}");
             }
             changed += usize::from(chosen != after.choose(&n.to_string(), zone(n)));

@@ -1,9 +1,9 @@
-//! API priority and fairness: the priority levels and flow schemas that every cluster has, and whether a schema's level is
-//! there.
+//! API Priority and Fairness configuration: maintains the bootstrap PriorityLevelConfigurations and FlowSchemas, and
+//! the `Dangling` condition of FlowSchemas.
 
 use crate::objects::{FLOW_SCHEMAS, PRIORITY_LEVELS};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
-use raftsman_api::flow_control::{AUTO_UPDATE, CATCH_ALL, EXEMPT, FirstObject, first_objects};
+use raftsman_api::flow_control::{AUTO_UPDATE_ANNOTATION, BootstrapObject, CATCH_ALL, EXEMPT, bootstrap_objects};
 use raftsman_api::time;
 use raftsman_api::value::{At, copy, set};
 use raftsman_state::{Change, Object, Resource, View};
@@ -12,22 +12,21 @@ use serde_json::{Value, json};
 /// The condition of flow schemas whose priority level does not exist.
 const DANGLING: &str = "Dangling";
 
-/// So many are made in one plan.
-const AT_ONCE: usize = 16;
+/// Limits the objects created in one plan.
+const MAX_CREATES_PER_PLAN: usize = 16;
 
-/// Keeps them.
 pub struct FlowControl {
-    first: Vec<FirstObject>,
+    bootstrap: Vec<BootstrapObject>,
 }
 
 impl Default for FlowControl {
     fn default() -> Self {
-        Self { first: first_objects() }
+        Self { bootstrap: bootstrap_objects() }
     }
 }
 
-/// One key for all of them: they are few, and speak of each other.
-fn together() -> WorkKey {
+/// One work key for all objects: they are few and refer to each other.
+fn singleton_key() -> WorkKey {
     Key::new(&FLOW_SCHEMAS, "", "")
 }
 
@@ -35,52 +34,52 @@ fn json(object: &Object) -> Value {
     serde_json::from_slice(&object.json).unwrap_or_default()
 }
 
-/// What the annotation says, if it says anything.
-fn is_kept(object: &Value) -> Option<bool> {
+/// The value of the auto-update annotation, if it is present and valid.
+fn auto_update_annotation(object: &Value) -> Option<bool> {
     let annotations = object.map("metadata.annotations")?;
-    // As Go reads a boolean.
-    match annotations.get(AUTO_UPDATE)?.as_str()? {
+    // As Go's `strconv.ParseBool`.
+    match annotations.get(AUTO_UPDATE_ANNOTATION)?.as_str()? {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
         _ => None,
     }
 }
 
-/// The object as it is to be; nothing if it is. What an administrator has changed stays, but for what Kubernetes fixes.
-fn revised(first: &FirstObject, object: &Value) -> Option<Value> {
-    let said = is_kept(object);
-    // Without a word, an object that is as it was made is nobody's.
-    let kept = first.fixed || said.unwrap_or_else(|| object.int("metadata.generation") == Some(1));
+/// The desired object; `None` if it is up to date. An administrator's changes are kept, except in mandatory objects.
+fn updated_object(bootstrap: &BootstrapObject, object: &Value) -> Option<Value> {
+    let annotation = auto_update_annotation(object);
+    // Without the annotation, an object that was never modified is updated automatically.
+    let auto_update = bootstrap.mandatory || annotation.unwrap_or_else(|| object.int("metadata.generation") == Some(1));
     let mut wanted = object.clone();
-    if kept {
-        wanted["spec"] = first.object["spec"].clone();
-        if first.name == EXEMPT {
+    if auto_update {
+        wanted["spec"] = bootstrap.object["spec"].clone();
+        if bootstrap.name == EXEMPT {
             copy(&mut wanted, object, "spec.exempt");
         }
     }
-    if said != Some(kept) {
+    if annotation != Some(auto_update) {
         if !wanted["metadata"]["annotations"].is_object() {
             set(&mut wanted, "metadata.annotations", json!({}));
         }
-        wanted["metadata"]["annotations"][AUTO_UPDATE] = kept.to_string().into();
+        wanted["metadata"]["annotations"][AUTO_UPDATE_ANNOTATION] = auto_update.to_string().into();
     }
     (wanted != *object).then_some(wanted)
 }
 
-/// The conditions of a schema with what is to be said of its level; nothing if they say it.
+/// A FlowSchema's conditions with `Dangling` updated; `None` if nothing changes.
 fn conditions(view: &View, schema: &Value, now: &Now) -> Option<Value> {
     let level = schema.text("spec.priorityLevelConfiguration.name");
-    // Without these two there would be no order at all: masters go on as if they were there.
-    let there = matches!(level, EXEMPT | CATCH_ALL) || view.get(&Key::new(&PRIORITY_LEVELS, "", level)).is_some();
-    let names = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?}");
-    let (status, reason, message) = if there {
-        ("False", "Found", format!("{names} and it exists"))
+    // These two levels are essential: masters behave as if they always existed.
+    let exists = matches!(level, EXEMPT | CATCH_ALL) || view.get(&Key::new(&PRIORITY_LEVELS, "", level)).is_some();
+    let prefix = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?}");
+    let (status, reason, message) = if exists {
+        ("False", "Found", format!("{prefix} and it exists"))
     } else {
-        ("True", "NotFound", format!("{names} but there is no such object"))
+        ("True", "NotFound", format!("{prefix} but there is no such object"))
     };
     let condition = json!({
         "type": DANGLING, "status": status, "reason": reason, "message": message,
-        "lastTransitionTime": time::seconds(now.time),
+        "lastTransitionTime": time::format_seconds(now.time),
     });
     Some(crate::conditions::with(schema, [condition])).filter(|all| all != schema.at("status.conditions"))
 }
@@ -90,42 +89,44 @@ impl Controller for FlowControl {
         "flow-control-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
-        if *resource == *FLOW_SCHEMAS || *resource == *PRIORITY_LEVELS { vec![together()] } else { Vec::new() }
+        if *resource == *FLOW_SCHEMAS || *resource == *PRIORITY_LEVELS { vec![singleton_key()] } else { Vec::new() }
     }
 
-    fn all(&self, _view: &View) -> Vec<WorkKey> {
-        vec![together()]
+    fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
+        vec![singleton_key()]
     }
 
     fn plan(&self, view: &View, _key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        // In their order: no schema is to miss its level for a moment.
+        // Create in order, so that no FlowSchema is dangling even briefly.
         let mut missing = Vec::new();
-        for first in &self.first {
-            let key = Key::new(&Resource::from(first.resource), "", first.name);
+        for bootstrap in &self.bootstrap {
+            let key = Key::new(&Resource::from(bootstrap.resource), "", bootstrap.name);
             match view.get(&key) {
-                None => missing.push(Action::Create { key, object: first.object.clone() }),
+                None => missing.push(Action::Create { key, object: bootstrap.object.clone() }),
                 Some(found) if found.meta.deleting => {}
                 Some(found) => {
-                    if let Some(object) = revised(first, &json(found)) {
-                        plan.push(Action::Update { key, revision: found.revision, object, part: None });
+                    if let Some(object) = updated_object(bootstrap, &json(found)) {
+                        plan.push(Action::Update { key, revision: found.revision, object, subresource: None });
                     }
                 }
             }
         }
         let complete = missing.is_empty();
-        // What is made now has the rest planned.
-        missing.truncate(AT_ONCE);
+        // These creations trigger another plan for the rest.
+        missing.truncate(MAX_CREATES_PER_PLAN);
         plan.chain(missing);
         for resource in [&*FLOW_SCHEMAS, &*PRIORITY_LEVELS] {
             for found in view.list(resource, None) {
                 let object = json(found);
-                let known = |first: &FirstObject| first.resource == resource.as_str() && first.name == found.key.name();
-                if is_kept(&object) == Some(true) && !self.first.iter().any(known) {
+                let known = |bootstrap: &BootstrapObject| {
+                    bootstrap.resource == resource.as_str() && bootstrap.name == found.key.name()
+                };
+                if auto_update_annotation(&object) == Some(true) && !self.bootstrap.iter().any(known) {
                     // An earlier release suggested it.
-                    plan.push(Action::delete_seen(found));
+                    plan.push(Action::delete_if_unchanged(found));
                 } else if complete && *resource == *FLOW_SCHEMAS {
                     let conditions = conditions(view, &object, now);
                     let patch = conditions.map(|all| json!({ "status": { "conditions": all } }));
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_gets_them_and_they_are_kept_unless_somebody_changed_them() {
+    fn bootstrap_objects_are_created_and_auto_updated_unless_customized() {
         let controller = FlowControl::default();
         let mut cluster = Cluster::default();
         cluster.settle(&[&controller]);
@@ -157,9 +158,9 @@ mod tests {
         assert_eq!(cluster.view().list(&PRIORITY_LEVELS, None).count(), 8);
         assert_eq!(dangling(&cluster, "global-default"), "False Found");
 
-        let mut change = |name: &str, kept: &str, shares: i32| {
+        let mut change = |name: &str, auto_update: &str, shares: i32| {
             cluster.edit(&level(name), |object| {
-                object["metadata"]["annotations"][AUTO_UPDATE] = kept.into();
+                object["metadata"]["annotations"][AUTO_UPDATE_ANNOTATION] = auto_update.into();
                 object["spec"]["limited"]["nominalConcurrencyShares"] = shares.into();
             });
         };
@@ -168,14 +169,15 @@ mod tests {
         change("catch-all", "false", 31);
         change("workload-low", "unclear", 31);
         cluster.remove(&level("global-default"));
-        let mut own = cluster.json(&level("system"));
-        own["metadata"] = json!({ "name": "of-old", "annotations": { AUTO_UPDATE: "true" } });
-        cluster.put(own);
+        let mut obsolete = cluster.json(&level("system"));
+        obsolete["metadata"] = json!({ "name": "of-old", "annotations": { AUTO_UPDATE_ANNOTATION: "true" } });
+        cluster.put(obsolete);
         cluster.settle(&[&controller]);
         let shares = |name: &str| {
             let object = cluster.json(&level(name));
-            let kept = is_kept(&object).map(|kept| kept.to_string()).unwrap_or_default();
-            (object.int("spec.limited.nominalConcurrencyShares").unwrap_or(0), kept)
+            let auto_update =
+                auto_update_annotation(&object).map(|auto_update| auto_update.to_string()).unwrap_or_default();
+            (object.int("spec.limited.nominalConcurrencyShares").unwrap_or(0), auto_update)
         };
         assert_eq!(shares("system"), (31, "false".to_owned()));
         assert_eq!(shares("node-high"), (40, "true".to_owned()));
@@ -186,19 +188,19 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_says_whether_its_level_is_there() {
+    fn dangling_condition_tracks_the_priority_level() {
         let controller = FlowControl::default();
         let mut cluster = Cluster::default();
         cluster.settle(&[&controller]);
-        let of = |kind: &str, name: &str, spec: Value| {
+        let object = |kind: &str, name: &str, spec: Value| {
             json!({
                 "apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": kind, "metadata": { "name": name }, "spec": spec,
             })
         };
-        cluster.put(of("FlowSchema", "s", json!({ "priorityLevelConfiguration": { "name": "l" } })));
+        cluster.put(object("FlowSchema", "s", json!({ "priorityLevelConfiguration": { "name": "l" } })));
         cluster.settle(&[&controller]);
         assert_eq!(dangling(&cluster, "s"), "True NotFound");
-        cluster.put(of("PriorityLevelConfiguration", "l", json!({ "type": "Limited" })));
+        cluster.put(object("PriorityLevelConfiguration", "l", json!({ "type": "Limited" })));
         cluster.settle(&[&controller]);
         assert_eq!(dangling(&cluster, "s"), "False Found");
     }

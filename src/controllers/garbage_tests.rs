@@ -43,23 +43,23 @@ fn delete_owner(cluster: &mut Cluster, propagation: Propagation) {
 }
 
 #[test]
-fn background_takes_all_descendants() {
+fn background_deletion_removes_all_descendants() {
     let mut cluster = family();
-    cluster.settle(&[&Garbage]);
-    assert_eq!(names(&cluster).len(), 4, "nothing goes while its owner is there");
+    cluster.settle(&[&GarbageCollector]);
+    assert_eq!(names(&cluster).len(), 4, "nothing is deleted while its owner exists");
     delete_owner(&mut cluster, Propagation::Background);
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(names(&cluster), ["stranger"]);
 }
 
-/// Works off what changes after `cursor` ask for, in an order that follows from `random`, until nothing is asked for.
-/// Gives the names in the order in which they went.
+/// Processes the keys affected by changes after `cursor`, in an order seeded by `random`, until the queue is empty.
+/// Returns the names in order of deletion.
 fn drive(cluster: &mut Cluster, mut cursor: u64, mut random: u64) -> Vec<String> {
     let (mut queue, mut gone) = (Vec::<Key>::new(), Vec::new());
     loop {
         let view = cluster.view();
         for change in view.changes_after(&objects::CONFIG_MAPS, cursor).unwrap() {
-            queue.extend(Garbage.wants(change, &view));
+            queue.extend(GarbageCollector.affected_keys(change, &view));
             gone.extend(change.deleted.then(|| change.key().name().to_owned()));
         }
         cursor = view.revision();
@@ -68,12 +68,12 @@ fn drive(cluster: &mut Cluster, mut cursor: u64, mut random: u64) -> Vec<String>
         }
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let key = queue.swap_remove(usize::try_from(random >> 33).unwrap() % queue.len());
-        cluster.step(&Garbage, &key);
+        cluster.step(&GarbageCollector, &key);
     }
 }
 
 #[test]
-fn foreground_goes_from_the_leaves() {
+fn foreground_deletion_starts_at_the_leaves() {
     for random in 0..20 {
         let mut cluster = family();
         let cursor = cluster.state.revision();
@@ -83,10 +83,10 @@ fn foreground_goes_from_the_leaves() {
 }
 
 #[test]
-fn orphans_live_on_without_the_reference() {
+fn orphans_survive_without_the_reference() {
     let mut cluster = family();
     delete_owner(&mut cluster, Propagation::Orphan);
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(names(&cluster), ["child", "grandchild", "stranger"]);
     assert!(meta::owners(&cluster.json(&key("child"))).is_empty());
 }
@@ -96,13 +96,13 @@ fn one_living_owner_is_enough() {
     let mut cluster = family();
     cluster.put(object("shared", &[("owner", "uid-owner", true), ("stranger", "uid-stranger", true)]));
     delete_owner(&mut cluster, Propagation::Background);
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(names(&cluster), ["shared", "stranger"]);
     assert_eq!(meta::owners(&cluster.json(&key("shared"))).len(), 1);
 }
 
 #[test]
-fn what_another_kind_owns_is_left_alone_and_another_namespace_owns_nothing() {
+fn unknown_owner_kind_is_ignored_and_cross_namespace_owner_is_absent() {
     let mut cluster = Cluster::default();
     let mut foreign = object("foreign", &[("o", "uid-unknown", false)]);
     foreign["metadata"]["ownerReferences"][0]["kind"] = "Gadget".into();
@@ -111,7 +111,7 @@ fn what_another_kind_owns_is_left_alone_and_another_namespace_owns_nothing() {
     other["metadata"]["namespace"] = "y".into();
     cluster.put(other);
     cluster.put(object("across", &[("other", "uid-other", false)]));
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(names(&cluster), ["foreign", "other"]);
 }
 
@@ -121,18 +121,18 @@ fn reasons(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_namespaced_owner_of_what_has_no_namespace_is_told_of_and_nothing_goes() {
+fn namespaced_owner_of_cluster_scoped_object_only_records_an_event() {
     let mut cluster = Cluster::default();
     let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "gone", "uid": "uid-gone"});
     let metadata = json!({"name": "pv", "uid": "uid-pv", "ownerReferences": [owner]});
     cluster.put(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata}));
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(cluster.names(&objects::VOLUMES), ["pv"]);
     assert_eq!(reasons(&cluster), ["OwnerRefInvalidNamespace"]);
 }
 
 #[test]
-fn circles_do_not_wait_for_themselves() {
+fn ownership_cycles_do_not_deadlock() {
     for (length, order) in (1..5_usize).flat_map(|length| (0..20).map(move |order| (length, order))) {
         let mut cluster = Cluster::default();
         let name = |at: usize| if at == 0 { "owner".to_owned() } else { format!("c{at}") };
@@ -144,17 +144,17 @@ fn circles_do_not_wait_for_themselves() {
         let cursor = cluster.state.revision();
         delete_owner(&mut cluster, Propagation::Foreground);
         drive(&mut cluster, cursor, order);
-        assert_eq!(names(&cluster), [""; 0], "a circle of {length}, order {order}");
+        assert_eq!(names(&cluster), [""; 0], "a cycle of {length}, order {order}");
     }
 }
 
 #[test]
-fn what_a_dependents_own_deletion_asked_for_is_kept() {
+fn dependents_finalizers_select_its_propagation_policy() {
     let mut cluster = family();
     let child = key("child");
     cluster.edit(&child, |child| child["metadata"]["finalizers"] = json!(["orphan"]));
     delete_owner(&mut cluster, Propagation::Background);
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(names(&cluster), ["grandchild", "stranger"]);
     let mut cluster = family();
     cluster.edit(&child, |child| child["metadata"]["finalizers"] = json!(["foregroundDeletion"]));
@@ -168,7 +168,7 @@ fn a_dependent_that_got_another_owner_meanwhile_stays() {
     let mut cluster = family();
     delete_owner(&mut cluster, Propagation::Background);
     let now = cluster.now();
-    let plan = Garbage.plan(&cluster.view(), &key("child"), &now);
+    let plan = GarbageCollector.plan(&cluster.view(), &key("child"), &now);
     cluster.put(object("child", &[("stranger", "uid-stranger", true)]));
     let delete = plan.actions().next().unwrap().clone();
     assert!(matches!(cluster.execute(&delete), Err(crate::ExecuteError::Conflict(_))));
@@ -176,14 +176,14 @@ fn a_dependent_that_got_another_owner_meanwhile_stays() {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
-    /// Driven by changes alone, in any order of work, what is left is what has a living owner or never had one.
+    /// Driven by changes alone, in any order, exactly the objects that have a live owner or never had one remain.
     #[test]
-    fn what_is_left_is_what_is_owned(
+    fn only_owned_and_ownerless_objects_remain(
         edges in prop::collection::vec((0..12_usize, 0..12_usize), 0..20), deleted in prop::collection::vec(0..12_usize, 0..6),
         order in any::<u64>(),
     ) {
         let mut cluster = Cluster::default();
-        // Owners are older than what they own: no cycles.
+        // Owners are older than their dependents, so there are no cycles.
         let owners = |at: usize| -> Vec<usize> {
             let mut owners: Vec<_> = edges.iter().filter(|(a, b)| (*a).max(*b) == at && a != b).map(|(a, b)| (*a).min(*b)).collect();
             owners.sort_unstable();
@@ -213,7 +213,7 @@ proptest! {
     }
 }
 
-fn widget_definition() -> Value {
+fn widget_crd() -> Value {
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": "widgets.example.com", "finalizers": ["customresourcecleanup.apiextensions.k8s.io"]},
@@ -230,16 +230,16 @@ fn owned_by_widget(name: &str, api_version: &str) -> Value {
 }
 
 #[test]
-fn an_owner_on_an_extension_api_server_is_not_taken_for_gone() {
+fn owner_on_an_extension_api_server_is_not_treated_as_deleted() {
     let mut cluster = Cluster::default();
-    cluster.put(widget_definition());
+    cluster.put(widget_crd());
     cluster.put(json!({
         "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v2.example.com"},
         "spec": {"group": "example.com", "version": "v2", "service": {"namespace": "y", "name": "api"}},
     }));
     cluster.put(owned_by_widget("of-crd", "example.com/v1"));
     cluster.put(owned_by_widget("of-extension", "example.com/v2"));
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(names(&cluster), ["of-extension"]);
 }
 
@@ -249,28 +249,28 @@ fn a_cluster_scoped_object_is_kept_when_its_reference_misnames_a_namespaced_owne
     let owner = json!({"apiVersion": "core/v1", "kind": "ConfigMap", "name": "owner", "uid": "uid-owner"});
     let metadata = json!({"name": "pv", "ownerReferences": [owner]});
     cluster.put(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata}));
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert_eq!(cluster.names(&objects::VOLUMES), ["pv"]);
 }
 
 #[test]
 fn a_crd_stays_until_the_dependents_of_its_objects_are_collected() {
-    use crate::definitions::Definitions;
+    use crate::crd::CrdController;
     for collector_works in [true, false] {
         let mut cluster = Cluster::default();
-        let crd = cluster.put(widget_definition()).key.clone();
+        let crd = cluster.put(widget_crd()).key.clone();
         let metadata = json!({"name": "w", "namespace": "x", "uid": "uid-w"});
         cluster.put(json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata}));
         cluster.put(owned_by_widget("dependent", "example.com/v1"));
         cluster.delete(cluster.json(&crd), None, None);
-        cluster.settle(&[&Definitions]);
+        cluster.settle(&[&CrdController]);
         if collector_works {
-            cluster.settle(&[&Garbage]);
+            cluster.settle(&[&GarbageCollector]);
             assert_eq!(names(&cluster), [""; 0]);
         } else {
-            cluster.pass(300);
+            cluster.advance(300);
         }
-        cluster.settle(&[&Definitions]);
+        cluster.settle(&[&CrdController]);
         assert!(cluster.view().get(&crd).is_none());
     }
 }

@@ -1,65 +1,66 @@
-//! Signs of life of nodes, in the leader's memory.
+//! Node heartbeats, kept in the leader's memory.
 
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-/// When nodes were last heard of, on the clock of [`crate::Now::mono`] (zero: this leadership's beginning).
+/// Heartbeat times on the clock of [`crate::Now::mono`], where zero is the start of this leadership.
 pub trait Heartbeats: Send + Sync + 'static {
-    /// The last sign of life; `None` if there was none under this leadership.
+    /// The node's last heartbeat; `None` if there was none under this leadership.
     fn last_seen(&self, node: &str) -> Option<Duration>;
 
-    /// Since when nodes are heard of without a pause of all. Before that the leader may have been cut off itself: silence
-    /// says nothing.
-    fn hears_since(&self) -> Duration;
+    /// Since when heartbeats have arrived without a cluster-wide gap. Before that the leader itself may have been
+    /// partitioned, so missing heartbeats prove nothing.
+    fn receiving_since(&self) -> Duration;
 
     /// The latest moment before which the node's witnesses have confirmed a full fencing wait without a vouch.
     fn silence_confirmed(&self, node: &str) -> Option<Duration>;
 
-    /// For how long this master's process had run when the leadership began; `None` if that is not known.
+    /// The uptime of this master's process when the leadership began; `None` if unknown.
     fn uptime_before(&self) -> Option<Duration>;
 }
 
-/// Nodes give a sign every second. When none of them has for so long, it is most likely the leader that heard nothing.
-const PAUSE: Duration = Duration::from_secs(2);
+/// Nodes send a heartbeat every second. If none arrives for this long, most likely the leader was cut off.
+const RECEPTION_GAP_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// The usual implementation: a table that whoever receives heartbeats writes.
+/// [`Heartbeats`] backed by a table that the heartbeat receiver writes.
 #[derive(Debug, Default)]
 pub struct HeartbeatTable {
-    heard: RwLock<Heard>,
+    state: RwLock<TableState>,
     uptime_before: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
-struct Heard {
-    of: HashMap<String, Duration>,
+struct TableState {
+    last_seen: HashMap<String, Duration>,
     confirmed: HashMap<String, Duration>,
-    last: Duration,
-    since: Duration,
+    latest: Duration,
+    receiving_since: Duration,
 }
 
 impl HeartbeatTable {
     /// An empty table for a leadership that begins when the master's process has run for `uptime`.
     pub fn after_uptime(uptime: Duration) -> Self {
-        Self { heard: RwLock::default(), uptime_before: Some(uptime) }
+        Self { state: RwLock::default(), uptime_before: Some(uptime) }
     }
 
     /// Records that the node's witnesses, asked at `asked_at`, confirmed its silence.
     pub fn confirm_silence(&self, node: &str, asked_at: Duration) {
-        self.heard.write().unwrap_or_else(PoisonError::into_inner).confirmed.insert(node.to_owned(), asked_at);
+        self.state.write().unwrap_or_else(PoisonError::into_inner).confirmed.insert(node.to_owned(), asked_at);
     }
 
-    /// A node gave a sign of life at this time on the leader's clock. Any message of the node counts, its report too.
-    pub fn beat(&self, node: &str, at: Duration) {
-        let mut heard = self.heard.write().unwrap_or_else(PoisonError::into_inner);
-        if at.saturating_sub(heard.last) >= PAUSE {
-            heard.since = at;
+    /// Records a heartbeat at `at` on the leader's clock. Any message from the node counts, including its status
+    /// report.
+    pub fn record(&self, node: &str, at: Duration) {
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        if at.saturating_sub(state.latest) >= RECEPTION_GAP_THRESHOLD {
+            state.receiving_since = at;
         }
-        heard.last = at.max(heard.last);
-        match heard.of.get_mut(node) {
-            Some(last) => *last = at.max(*last),
+        state.latest = at.max(state.latest);
+        match state.last_seen.get_mut(node) {
+            Some(latest) => *latest = at.max(*latest),
             None => {
-                heard.of.insert(node.to_owned(), at);
+                state.last_seen.insert(node.to_owned(), at);
             }
         }
     }
@@ -67,15 +68,15 @@ impl HeartbeatTable {
 
 impl Heartbeats for HeartbeatTable {
     fn last_seen(&self, node: &str) -> Option<Duration> {
-        self.heard.read().unwrap_or_else(PoisonError::into_inner).of.get(node).copied()
+        self.state.read().unwrap_or_else(PoisonError::into_inner).last_seen.get(node).copied()
     }
 
-    fn hears_since(&self) -> Duration {
-        self.heard.read().unwrap_or_else(PoisonError::into_inner).since
+    fn receiving_since(&self) -> Duration {
+        self.state.read().unwrap_or_else(PoisonError::into_inner).receiving_since
     }
 
     fn silence_confirmed(&self, node: &str) -> Option<Duration> {
-        self.heard.read().unwrap_or_else(PoisonError::into_inner).confirmed.get(node).copied()
+        self.state.read().unwrap_or_else(PoisonError::into_inner).confirmed.get(node).copied()
     }
 
     fn uptime_before(&self) -> Option<Duration> {

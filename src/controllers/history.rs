@@ -1,4 +1,4 @@
-//! The templates that an owner has had (`apps/v1 ControllerRevision`), and which of them is the newest.
+//! ControllerRevision history: the pod templates that an owner has had, as in upstream's `controller/history`.
 
 use crate::objects::{self, CONTROLLER_REVISIONS};
 use crate::subject::Subject;
@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A stored revision.
 pub(crate) struct Revision {
     pub object: Arc<Object>,
     typed: Arc<ControllerRevision>,
@@ -28,7 +27,6 @@ impl Revision {
         self.typed.data.as_ref().map(|data| &data.0)
     }
 
-    /// The pod template that it holds.
     pub fn template(&self) -> Option<PodTemplateSpec> {
         let mut template = self.data()?.get("spec")?.get("template")?.clone();
         template.as_object_mut()?.remove("$patch");
@@ -36,9 +34,9 @@ impl Revision {
     }
 }
 
-/// What an owner's next revision is made of.
-pub(crate) struct Source<'a> {
-    pub subject: &'a Subject,
+/// The inputs for an owner's next revision.
+pub(crate) struct RevisionSource<'a> {
+    pub owner: &'a Subject,
     pub template: &'a PodTemplateSpec,
     pub annotations: Option<&'a BTreeMap<String, String>>,
     /// `status.collisionCount`.
@@ -47,9 +45,9 @@ pub(crate) struct Source<'a> {
     pub label: &'static str,
 }
 
-impl Source<'_> {
-    /// What a revision keeps of its owner: a strategic merge patch that replaces the template, which `kubectl rollout undo` sends as
-    /// it is.
+impl RevisionSource<'_> {
+    /// The revision's data: a strategic merge patch that replaces the template, which `kubectl rollout undo` sends
+    /// unchanged.
     fn data(&self) -> Option<Value> {
         let mut template = serde_json::to_value(self.template).ok()?;
         template.as_object_mut()?.insert("$patch".to_owned(), "replace".into());
@@ -57,34 +55,40 @@ impl Source<'_> {
     }
 }
 
-/// The owner's revisions, oldest first, and the adoptions to carry out.
-pub(crate) fn claim(view: &View, subject: &Subject, selector: &Selector) -> (Vec<Revision>, Vec<Action>) {
-    let (mut own, mut changes) = (Vec::new(), Vec::new());
-    for object in ownership::controlled(view, &subject.object, &CONTROLLER_REVISIONS) {
-        own.extend(objects::decode(object).map(|typed| Revision { object: object.clone(), typed }));
+/// The owner's revisions, oldest first, and the patches that adopt orphans.
+pub(crate) fn claim(view: &View, owner: &Subject, selector: &Selector) -> (Vec<Revision>, Vec<Action>) {
+    let (mut owned, mut changes) = (Vec::new(), Vec::new());
+    for object in ownership::controlled(view, &owner.object, &CONTROLLER_REVISIONS) {
+        owned.extend(objects::decode(object).map(|typed| Revision { object: object.clone(), typed }));
     }
-    own.sort_by(|a, b| (a.typed.revision, a.name()).cmp(&(b.typed.revision, b.name())));
-    if !subject.is_deleting() {
-        let orphans = view.list(&CONTROLLER_REVISIONS, Some(subject.namespace()));
+    owned.sort_by(|a, b| (a.typed.revision, a.name()).cmp(&(b.typed.revision, b.name())));
+    if !owner.is_deleting() {
+        let orphans = view.list(&CONTROLLER_REVISIONS, Some(owner.namespace()));
         let orphans = orphans.filter(|object| object.meta.controller().is_none() && !object.meta.deleting);
         for object in orphans.filter(|object| selector::matches(selector, object)) {
             let typed = objects::decode::<ControllerRevision>(object);
-            changes.extend(typed.and_then(|typed| ownership::adopt(object, &typed.metadata, subject.reference())));
+            changes.extend(typed.and_then(|typed| ownership::adopt(object, &typed.metadata, owner.reference())));
         }
     }
-    (own, changes)
+    (owned, changes)
 }
 
-/// Which revision holds the owner's template. `None`: one is being made or moved, and the plan that follows sees it.
-pub(crate) fn newest(view: &View, source: &Source<'_>, all: &[Revision], plan: &mut Plan) -> Option<usize> {
+/// The index of the revision that holds the owner's template. `None`: `plan` creates or renumbers it, and the next plan
+/// finds it.
+pub(crate) fn ensure_latest(
+    view: &View,
+    source: &RevisionSource<'_>,
+    all: &[Revision],
+    plan: &mut Plan,
+) -> Option<usize> {
     let data = source.data()?;
     let highest = all.last().map_or(0, |last| last.typed.revision);
     let Some(found) = all.iter().rposition(|revision| revision.data() == Some(&data)) else {
-        plan.chain(make(view, source, data, highest.saturating_add(1)).into_iter().collect());
+        plan.chain(create_revision(view, source, data, highest.saturating_add(1)).into_iter().collect());
         return None;
     };
     if found + 1 < all.len() {
-        // An older template is wanted again: it becomes the newest.
+        // Rollback: the older revision gets the highest number.
         let patch = json!({ "revision": highest.saturating_add(1) });
         plan.push(Action::patch(&all[found].object, patch));
         return None;
@@ -92,38 +96,38 @@ pub(crate) fn newest(view: &View, source: &Source<'_>, all: &[Revision], plan: &
     Some(found)
 }
 
-fn make(view: &View, source: &Source<'_>, data: Value, number: i64) -> Option<Action> {
-    let subject = source.subject;
-    if subject.is_deleting() {
+fn create_revision(view: &View, source: &RevisionSource<'_>, data: Value, number: i64) -> Option<Action> {
+    let owner = source.owner;
+    if owner.is_deleting() {
         return None;
     }
     let collisions = source.collisions.filter(|count| *count > 0);
     let hash = names::template_hash(&data, collisions.map(i64::from));
-    let key = Key::new(&CONTROLLER_REVISIONS, subject.namespace(), &format!("{}-{hash}", subject.name()));
+    let key = Key::new(&CONTROLLER_REVISIONS, owner.namespace(), &format!("{}-{hash}", owner.name()));
     if view.get(&key).is_some() {
-        // Another template has this hash, or somebody else this name.
+        // Hash collision, or an unrelated object has this name.
         let patch = json!({ "status": { "collisionCount": collisions.unwrap_or(0).saturating_add(1) } });
-        return Some(Action::patch_status(&subject.object, patch));
+        return Some(Action::patch_status(&owner.object, patch));
     }
-    let mut made = ControllerRevision { revision: number, data: Some(RawExtension(data)), ..Default::default() };
+    let mut revision = ControllerRevision { revision: number, data: Some(RawExtension(data)), ..Default::default() };
     let metadata = source.template.metadata.as_ref();
     let mut labels = metadata.and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     labels.insert(source.label.to_owned(), hash);
-    made.metadata.name = Some(key.name().to_owned());
-    made.metadata.namespace = Some(key.namespace().to_owned());
-    made.metadata.labels = Some(labels);
-    made.metadata.annotations = source.annotations.cloned();
-    made.metadata.owner_references = Some(vec![subject.reference()]);
-    Some(Action::Create { key, object: serde_json::to_value(&made).ok()? })
+    revision.metadata.name = Some(key.name().to_owned());
+    revision.metadata.namespace = Some(key.namespace().to_owned());
+    revision.metadata.labels = Some(labels);
+    revision.metadata.annotations = source.annotations.cloned();
+    revision.metadata.owner_references = Some(vec![owner.reference()]);
+    Some(Action::Create { key, object: serde_json::to_value(&revision).ok()? })
 }
 
-/// Deletes revisions that nobody needs any more, beyond `revisionHistoryLimit`, oldest first.
+/// Deletes unused revisions beyond `revisionHistoryLimit`, oldest first.
 pub(crate) fn truncate(all: &[Revision], limit: Option<i32>, is_needed: impl Fn(&Revision) -> bool) -> Vec<Action> {
-    let dead: Vec<&Revision> = all.iter().filter(|revision| !is_needed(revision)).collect();
+    let unused: Vec<&Revision> = all.iter().filter(|revision| !is_needed(revision)).collect();
     let limit = usize::try_from(limit.unwrap_or(10)).unwrap_or(0);
-    let excess = dead.iter().take(dead.len().saturating_sub(limit));
+    let excess = unused.iter().take(unused.len().saturating_sub(limit));
     excess
         .filter(|revision| !revision.object.meta.deleting)
-        .map(|revision| Action::delete_seen(&revision.object))
+        .map(|revision| Action::delete_if_unchanged(&revision.object))
         .collect()
 }

@@ -1,4 +1,5 @@
-//! Warns about Ingresses whose IngressClass does not exist. No ingress controller does: each ignores what is not of its class.
+//! Warns about Ingresses whose IngressClass does not exist. Ingress controllers do not: each ignores Ingresses of other
+//! classes.
 
 use crate::{Controller, Key, Now, Plan, WorkKey, objects};
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
@@ -9,26 +10,26 @@ static INGRESSES: LazyLock<Resource> = LazyLock::new(|| Resource::from("networki
 static CLASSES: LazyLock<Resource> = LazyLock::new(|| Resource::from("networking.k8s.io/ingressclasses"));
 /// The predecessor of `spec.ingressClassName`.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
-const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
+const IS_DEFAULT_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 
-/// The controller. It writes only Events.
-pub struct IngressClasses;
+/// Writes only Events.
+pub struct IngressClassController;
 
-impl Controller for IngressClasses {
+impl Controller for IngressClassController {
     fn name(&self) -> &'static str {
         "ingress-class-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         match change.deleted {
             false if key.resource == *INGRESSES => vec![key.clone()],
-            true if key.resource == *CLASSES => self.all(view),
+            true if key.resource == *CLASSES => self.all_keys(view),
             _ => Vec::new(),
         }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &INGRESSES)
     }
 
@@ -56,24 +57,30 @@ impl Controller for IngressClasses {
 
 fn problem(view: &View, ingress: &Ingress) -> Option<String> {
     if let Some(class) = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref()) {
-        return is_missing(view, class);
+        return missing_class_message(view, class);
     }
-    // Some controllers go by the annotation, or take Ingresses without a class, and need no IngressClass. They set an address.
+    // Some controllers use the annotation or accept Ingresses without a class, and need no IngressClass. They set an
+    // address.
     let addresses = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
     if addresses.is_some_and(|addresses| !addresses.is_empty()) {
         return None;
     }
     if let Some(class) = ingress.metadata.annotations.as_ref().and_then(|all| all.get(CLASS_ANNOTATION)) {
-        return is_missing(view, class);
+        return missing_class_message(view, class);
     }
     let mut classes = view.list(&CLASSES, None).filter_map(|class| objects::decode::<IngressClass>(class));
     let has_default = classes.any(|class| {
-        class.metadata.annotations.as_ref().and_then(|all| all.get(IS_DEFAULT)).is_some_and(|value| value == "true")
+        class
+            .metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(IS_DEFAULT_ANNOTATION))
+            .is_some_and(|value| value == "true")
     });
     (!has_default).then(|| "This Ingress names no class, and no IngressClass is the default".to_owned())
 }
 
-fn is_missing(view: &View, class: &str) -> Option<String> {
+fn missing_class_message(view: &View, class: &str) -> Option<String> {
     view.get(&Key::new(&CLASSES, "", class)).is_none().then(|| format!("IngressClass {class:?} does not exist"))
 }
 
@@ -89,8 +96,8 @@ mod tests {
         let ingress =
             json!({ "apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec });
         let key = cluster.put(ingress).key.clone();
-        assert_eq!(IngressClasses.all(&cluster.view()), std::slice::from_ref(&key));
-        let plan = IngressClasses.plan(&cluster.view(), &key, &cluster.now());
+        assert_eq!(IngressClassController.all_keys(&cluster.view()), std::slice::from_ref(&key));
+        let plan = IngressClassController.plan(&cluster.view(), &key, &cluster.now());
         if plan.is_empty() { String::new() } else { plan.to_string() }
     }
 
@@ -98,7 +105,7 @@ mod tests {
     fn an_ingress_without_an_existing_class_gets_a_warning() {
         let (mut cluster, none) = (Cluster::default(), || json!({}));
         assert!(warning(&mut cluster, none(), none()).contains("no IngressClass is the default"));
-        let metadata = json!({ "name": "ours", "annotations": { IS_DEFAULT: "true" } });
+        let metadata = json!({ "name": "ours", "annotations": { IS_DEFAULT_ANNOTATION: "true" } });
         cluster.put(json!({ "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": metadata }));
         assert_eq!(warning(&mut cluster, none(), none()), "");
         assert_eq!(warning(&mut cluster, none(), json!({ "ingressClassName": "ours" })), "");

@@ -1,16 +1,15 @@
-//! `ttlSecondsAfterFinished` (KEP-592): jobs that are over are deleted after a while.
+//! TTL-after-finished controller (KEP-592): deletes Jobs `ttlSecondsAfterFinished` after they finish.
 
-use crate::job::{finished_at, finished_job};
+use crate::job::{finished_at, finished_condition};
 use crate::objects::{self, JOBS};
 use crate::{Action, Controller, Now, Plan, Propagation, WorkKey, cron_job};
 use k8s_openapi::api::batch::v1::Job;
 use raftsman_state::{Change, View};
 use std::time::Duration;
 
-/// How soon a job is looked at again of which its CronJob has yet to take note.
-const RECORDED: Duration = Duration::from_secs(1);
+/// How often to recheck an expired Job that its CronJob has not recorded yet.
+const CRON_JOB_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Deletes them.
 pub struct JobTtl;
 
 impl Controller for JobTtl {
@@ -18,12 +17,12 @@ impl Controller for JobTtl {
         "ttl-after-finished-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let job = change.key().resource == *JOBS && !change.deleted && !change.object.meta.deleting;
         if job { vec![change.key().clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &JOBS)
     }
 
@@ -33,17 +32,17 @@ impl Controller for JobTtl {
             return plan;
         };
         let ttl = job.spec.as_ref().and_then(|spec| spec.ttl_seconds_after_finished);
-        let (Some(ttl), Some(ended)) = (ttl, finished_job(&job).and_then(finished_at)) else {
+        let (Some(ttl), Some(finished)) = (ttl, finished_condition(&job).and_then(finished_at)) else {
             return plan;
         };
-        let left = Duration::from_secs(u64::try_from(ttl).unwrap_or(0)).saturating_sub(now.since(ended));
+        let left = Duration::from_secs(u64::try_from(ttl).unwrap_or(0)).saturating_sub(now.since(finished));
         if left.is_zero() && cron_job::is_unrecorded(view, &object, &job) {
-            plan.requeue(RECORDED);
+            plan.requeue(CRON_JOB_RECHECK_INTERVAL);
         } else if left.is_zero() {
             plan.push(Action::Delete {
                 key: key.clone(),
                 uid: object.meta.uid.clone(),
-                // What was seen is what is deleted: the time may have been changed since.
+                // Require the observed revision: the TTL may have changed since.
                 revision: Some(object.revision),
                 grace: None,
                 propagation: Some(Propagation::Foreground),
@@ -63,7 +62,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_job_goes_when_its_time_is_over_and_not_before() {
+    fn job_is_deleted_when_its_ttl_expires() {
         let mut cluster = Cluster::default();
         let key = cluster
             .put(json!({
@@ -72,14 +71,15 @@ mod tests {
             }))
             .key
             .clone();
-        assert_eq!(cluster.step(&JobTtl, &key), Plan::none(), "it runs");
+        assert_eq!(cluster.step(&JobTtl, &key), Plan::none(), "the Job is still running");
         cluster.edit(&key, |job| {
-            let ended = json!([{"type": "Complete", "status": "True", "lastTransitionTime": "2026-01-02T03:04:05Z"}]);
-            set(job, "status.conditions", ended);
+            let finished =
+                json!([{"type": "Complete", "status": "True", "lastTransitionTime": "2026-01-02T03:04:05Z"}]);
+            set(job, "status.conditions", finished);
         });
-        cluster.pass(29);
+        cluster.advance(29);
         assert_eq!(cluster.step(&JobTtl, &key).requeue_after, Some(Duration::from_secs(1)));
-        cluster.pass(1);
+        cluster.advance(1);
         let plan = cluster.step(&JobTtl, &key);
         assert_eq!(plan.to_string(), "delete batch/jobs x/j Foreground\n");
     }

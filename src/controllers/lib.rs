@@ -1,20 +1,21 @@
-//! Controllers: what makes the cluster become what its objects say.
+//! The built-in controllers, as in kube-controller-manager: they reconcile the cluster with its objects.
 //!
-//! What lives here: one file or folder a controller, each a pure [`Controller::plan`] over a `View`; plans and actions as
-//! plain data; the [`Runner`] that executes plans on the leader. What must not: I/O of any kind (the runner works through
-//! [`Executor`], [`Views`] and [`Clock`]), clocks or randomness in planners, and the scheduler, which has its own room.
+//! Each controller is one file or directory, with a pure [`Controller::plan`] over a `View`. Plans and actions are
+//! plain data, and the [`Runner`] executes them on the leader. This crate does no I/O (the runner works through
+//! [`Executor`], [`ViewSource`] and [`Clock`]), and planners use no clocks or randomness. The scheduler is a separate
+//! crate.
 
 mod action;
 mod aggregation;
 mod autoscaler;
+mod bootstrap_objects;
 mod bootstrap_tokens;
 mod cluster_roles;
 mod controller;
+mod crd;
 mod cron_job;
 mod daemon_set;
-mod definitions;
 mod deployment;
-mod devices;
 mod disruption;
 mod endpoints;
 mod event_ttl;
@@ -22,16 +23,14 @@ mod events;
 mod executor;
 pub mod fencing;
 mod fencing_witnesses;
-mod first_objects;
 mod flow_control;
-mod garbage;
-mod hands;
+mod garbage_collector;
 mod heartbeats;
 mod history;
 mod ingress_class;
+mod int_or_percent;
 mod job;
 mod job_ttl;
-mod lane;
 mod load_balancer;
 mod namespace;
 mod node_ipam;
@@ -39,47 +38,50 @@ mod node_leases;
 mod node_lifecycle;
 pub mod objects;
 mod ownership;
-pub mod panics;
+pub mod panic_guard;
 mod patch;
+mod permissions;
 mod plan;
+mod plan_executor;
+mod pod_counts;
 mod pod_gc;
 pub mod pods;
-mod policy_types;
+mod policy_type_checking;
 mod queue;
 mod replicas;
+mod resource_claim;
 mod resource_quota;
-mod rights;
 mod root_ca;
 mod runner;
 mod scale;
-mod selected;
 mod selector;
+mod selector_index;
 mod service_accounts;
 mod service_cidrs;
 mod settings;
-mod share;
 mod simulation;
 mod stateful_set;
 mod subject;
 mod taint_eviction;
-mod tally;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod token_secrets;
 mod volumes;
+mod worker;
 
 use raftsman_api::conditions;
 
-pub use action::{Action, EventType, Note, ObjectRef};
+pub use action::{Action, EventSpec, EventType, ObjectRef};
 pub use autoscaler::{
-    ContainerUse, MetricAnswers, MetricQuery, MetricsApi, PodUse, Readings, UsageTable, Usages, autoscaled,
+    AdapterMetrics, ContainerUsage, MetricQuery, MetricResponses, MetricsApi, PodUsage, UsageSource, UsageTable,
+    autoscaled_pods,
 };
 pub use controller::Controller;
-pub use events::{Correlator as EventCorrelator, Scribe, Source as EventSource, record as record_event};
-pub use executor::{Clock, ExecuteError, Executor, SystemClock, Views};
+pub use events::{EventCorrelator, EventRecorder, EventSource, record as record_event};
+pub use executor::{Clock, ExecuteError, Executor, SystemClock, ViewSource};
 pub use heartbeats::{HeartbeatTable, Heartbeats};
 pub use ownership::controller_of;
-pub use patch::{between as patch_between, difference as patch_difference, status as patch_status};
+pub use patch::{between as patch_between, diff as patch_difference, status as patch_status};
 pub use plan::{Failure, Now, Plan};
 pub use raftsman_api::propagation::Propagation;
 pub use raftsman_state::Key;
@@ -87,7 +89,7 @@ pub use runner::{Limits, Runner};
 pub use settings::{Settings, all};
 pub use taint_eviction::tolerates;
 pub use token_secrets::SignToken;
-pub use volumes::volumes_that_fit;
+pub use volumes::matching_volumes;
 
-/// What a queue holds: mostly the key of the object to reconcile.
+/// A work queue item, usually the key of the object to reconcile.
 pub type WorkKey = Key;

@@ -1,8 +1,8 @@
-//! `v1 Namespace`: empties a namespace that is being deleted, then lets it go.
+//! Namespace controller: deletes the content of a terminating namespace, then finalizes it.
 
 use crate::objects::{self, NAMESPACES, PODS};
 use crate::plan::BURST;
-use crate::{Action, Controller, Failure, Key, Now, Plan, WorkKey, aggregation, conditions, definitions, patch};
+use crate::{Action, Controller, Failure, Key, Now, Plan, WorkKey, aggregation, conditions, crd, patch};
 use k8s_openapi::api::core::v1::{Namespace, NamespaceCondition, NamespaceStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::kind::Subresource;
@@ -16,26 +16,25 @@ use std::time::Duration;
 
 /// The finalizer in `spec.finalizers` that this controller removes.
 const FINALIZER: &str = "kubernetes";
-/// How often a namespace that does not empty is looked at, besides on every change in it.
-const AGAIN: Duration = Duration::from_secs(15);
+/// How often a namespace with remaining content is rechecked, in addition to changes in it.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The controller of namespaces.
-pub struct Namespaces;
+pub struct NamespaceController;
 
-impl Controller for Namespaces {
+impl Controller for NamespaceController {
     fn name(&self) -> &'static str {
         "namespace-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *NAMESPACES {
             // Its own status writes must not wake this controller: that would defeat the back-off after a failure.
             let spec = |object: &Object| objects::decode::<Namespace>(object).map(|namespace| namespace.spec.clone());
-            let is_known = |was: &Arc<Object>| was.meta.deleting && spec(was) == spec(&change.object);
-            let wanted =
-                change.object.meta.deleting && !change.deleted && !change.previous.as_ref().is_some_and(is_known);
-            return if wanted { vec![key.clone()] } else { Vec::new() };
+            let is_unchanged = |old: &Arc<Object>| old.meta.deleting && spec(old) == spec(&change.object);
+            let needs_sync =
+                change.object.meta.deleting && !change.deleted && !change.previous.as_ref().is_some_and(is_unchanged);
+            return if needs_sync { vec![key.clone()] } else { Vec::new() };
         }
         let gone = change.deleted && !key.namespace().is_empty();
         let namespace = gone.then(|| view.get(&Key::new(&NAMESPACES, "", key.namespace()))).flatten();
@@ -46,7 +45,7 @@ impl Controller for Namespaces {
             .collect()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let all = view.list(&NAMESPACES, None).filter(|namespace| namespace.meta.deleting);
         all.map(|namespace| namespace.key.clone()).collect()
     }
@@ -58,72 +57,73 @@ impl Controller for Namespaces {
         if !object.meta.deleting {
             return Plan::none();
         }
-        let content = Content::of(view, key.name());
+        let content = Content::collect(view, key.name());
         let failure = now.failure.as_deref().filter(|failure| matches!(failure.verb, "delete" | "ask"));
         let status = content.status(namespace.status.clone().unwrap_or_default(), failure, Time(now.time));
-        let report = patch::status(&namespace.status, &status).map(|patch| Action::merge_status(&object, patch));
+        let status_patch = patch::status(&namespace.status, &status).map(|patch| Action::merge_status(&object, patch));
         let mut plan = Plan::none();
-        if content.held.is_empty() {
+        if content.objects.is_empty() {
             let Some(finalization) = finalize(&object) else { return plan };
             let purge = purge_aggregated(view, &object);
-            match report.filter(|_| failure.is_some()) {
-                // The report moves the revision that finalization compares, so that is left to the next plan.
-                Some(report) => {
-                    plan.chain([report].into_iter().chain(purge).collect());
+            match status_patch.filter(|_| failure.is_some()) {
+                // The status patch changes the revision that finalization requires, so the next plan finalizes.
+                Some(status_patch) => {
+                    plan.chain([status_patch].into_iter().chain(purge).collect());
                     plan.requeue(Duration::ZERO);
                 }
                 None => plan.chain(purge.into_iter().chain([finalization]).collect()),
             }
             return plan;
         }
-        // Pods first: while one of them runs, what protects it and what it uses stays (KEP-5080).
+        // Ordered deletion (KEP-5080): pods go first, so that what they use and what protects them outlives them.
         let is_pod = |object: &&Arc<Object>| object.key.resource == *PODS;
-        let has_pods = content.held.iter().any(|object| is_pod(&object));
-        let next = content.held.iter().filter(|object| !has_pods || is_pod(object));
+        let has_pods = content.objects.iter().any(|object| is_pod(&object));
+        let next = content.objects.iter().filter(|object| !has_pods || is_pod(object));
         for object in next.filter(|object| !object.meta.deleting).take(BURST) {
             plan.push(Action::delete(object));
         }
         if !has_pods {
             plan.chain(purge_aggregated(view, &object).into_iter().collect());
         }
-        plan.chain(report.into_iter().collect());
-        plan.requeue(AGAIN);
+        plan.chain(status_patch.into_iter().collect());
+        plan.requeue(RECHECK_INTERVAL);
         plan
     }
 }
 
 /// Has the executor delete the namespace's objects on extension API servers. The action fails while any remain.
 fn purge_aggregated(view: &View, namespace: &Object) -> Option<Action> {
-    let question = json!({ "uid": &*namespace.meta.uid });
-    aggregation::is_in_use(view).then(|| Action::Ask { about: namespace.key.clone(), question })
+    let request = json!({ "uid": &*namespace.meta.uid });
+    aggregation::is_in_use(view).then(|| Action::Query { about: namespace.key.clone(), request })
 }
 
-/// What a namespace holds.
+/// The objects remaining in a namespace.
 struct Content {
-    held: Vec<Arc<Object>>,
+    objects: Vec<Arc<Object>>,
 }
 
 impl Content {
-    /// Everything with a uid: reservations go with their owners. Events last, so that what happens on the way is told.
-    fn of(view: &View, namespace: &str) -> Self {
-        let mut held: Vec<Arc<Object>> = view
+    /// Collects every object with a UID; reservations are deleted with their owners. Events come last, so that they
+    /// cover the deletion itself.
+    fn collect(view: &View, namespace: &str) -> Self {
+        let mut objects: Vec<Arc<Object>> = view
             .tables()
             .flat_map(|(resource, table)| {
                 // No client can remove the finalizers of a kind that is not served, so those are not waited for.
-                let served = LazyCell::new(move || definitions::is_served(view, resource));
+                let served = LazyCell::new(move || crd::is_served(view, resource));
                 table.list(Some(namespace), None).filter(move |object| !object.meta.deleting || *served)
             })
             .filter(|object| !object.meta.uid.is_empty())
             .cloned()
             .collect();
-        held.sort_by_key(|object| object.key.resource == *objects::EVENTS);
-        Self { held }
+        objects.sort_by_key(|object| object.key.resource == *objects::EVENTS);
+        Self { objects }
     }
 
     fn status(&self, old: NamespaceStatus, failure: Option<&Failure>, now: Time) -> NamespaceStatus {
         let mut resources: BTreeMap<String, usize> = BTreeMap::new();
         let mut finalizers: BTreeMap<String, usize> = BTreeMap::new();
-        for object in &self.held {
+        for object in &self.objects {
             let (group, plural) = (object.key.resource.group(), object.key.resource.plural());
             let dot = if group.is_empty() { "" } else { "." };
             *resources.entry(format!("{plural}{dot}{group}")).or_default() += 1;
@@ -136,8 +136,8 @@ impl Content {
         }
         let mut status = old;
         status.phase = Some("Terminating".to_owned());
-        // What upstream finds out by asking the API is known here.
-        for (kind, reason, well) in [
+        // Upstream's discovery steps cannot fail here: the View knows all resources.
+        for (kind, reason, ok_message) in [
             ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
             (
                 "NamespaceDeletionGroupVersionParsingFailure",
@@ -145,7 +145,7 @@ impl Content {
                 "All legacy kube types successfully parsed",
             ),
         ] {
-            set_condition(&mut status, kind, ("", reason), None, well, &now);
+            set_condition(&mut status, kind, ("", reason), None, ok_message, &now);
         }
         set_condition(
             &mut status,
@@ -155,10 +155,10 @@ impl Content {
             "All content successfully deleted, may be waiting on finalization",
             &now,
         );
-        let counted = |all: &BTreeMap<String, usize>, what: fn(&str, &usize) -> String| {
-            all.iter().map(|(name, count)| what(name, count)).collect::<Vec<_>>().join(", ")
+        let describe = |all: &BTreeMap<String, usize>, format: fn(&str, &usize) -> String| {
+            all.iter().map(|(name, count)| format(name, count)).collect::<Vec<_>>().join(", ")
         };
-        let remaining = counted(&resources, |name, count| format!("{name} has {count} resource instances"));
+        let remaining = describe(&resources, |name, count| format!("{name} has {count} resource instances"));
         set_condition(
             &mut status,
             "NamespaceContentRemaining",
@@ -167,7 +167,7 @@ impl Content {
             "All content successfully removed",
             &now,
         );
-        let waiting = counted(&finalizers, |name, count| format!("{name} in {count} resource instances"));
+        let waiting = describe(&finalizers, |name, count| format!("{name} in {count} resource instances"));
         set_condition(
             &mut status,
             "NamespaceFinalizersRemaining",
@@ -185,12 +185,12 @@ fn set_condition(
     kind: &str,
     reasons: (&str, &str),
     problem: Option<String>,
-    well: &str,
+    ok_message: &str,
     now: &Time,
 ) {
     let value = if problem.is_some() { "True" } else { "False" };
     let reason = if problem.is_some() { reasons.0 } else { reasons.1 };
-    let message = problem.unwrap_or_else(|| well.to_owned());
+    let message = problem.unwrap_or_else(|| ok_message.to_owned());
     let condition = NamespaceCondition {
         type_: kind.to_owned(),
         status: value.to_owned(),
@@ -201,7 +201,7 @@ fn set_condition(
     conditions::set(&mut status.conditions, condition);
 }
 
-/// Removes our finalizer; the last one takes the namespace with it.
+/// Removes this controller's finalizer. Removing the last finalizer deletes the namespace.
 fn finalize(object: &Object) -> Option<Action> {
     let mut json = serde_json::from_slice::<Value>(&object.json).ok()?;
     let finalizers: Vec<Value> =
@@ -210,8 +210,8 @@ fn finalize(object: &Object) -> Option<Action> {
         return None;
     }
     set(&mut json, "spec.finalizers", finalizers);
-    let part = Some(Subresource::Finalize);
-    Some(Action::Update { key: object.key.clone(), revision: object.revision, object: json, part })
+    let subresource = Some(Subresource::Finalize);
+    Some(Action::Update { key: object.key.clone(), revision: object.revision, object: json, subresource })
 }
 
 #[cfg(test)]
@@ -235,13 +235,13 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_goes_when_it_is_empty_and_not_before() {
+    fn namespace_is_deleted_only_when_empty() {
         let (mut cluster, key) = cluster();
-        cluster.settle(&[&Namespaces]);
-        assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["a", "b", "other"], "it is not being deleted");
+        cluster.settle(&[&NamespaceController]);
+        assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["a", "b", "other"], "the namespace is not terminating");
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
-        cluster.settle(&[&Namespaces]);
+        cluster.settle(&[&NamespaceController]);
         assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["b", "other"]);
         let namespace = cluster.json(&key);
         let message = |kind| raftsman_api::meta::condition(&namespace, kind).map(|found| found.text("message"));
@@ -268,13 +268,15 @@ mod tests {
                 ("NamespaceFinalizersRemaining", "True"),
             ]
         );
-        cluster.edit(&Key::new(&objects::CONFIG_MAPS, "x", "b"), |held| set(held, "metadata.finalizers", json!([])));
-        cluster.settle(&[&Namespaces]);
+        cluster.edit(&Key::new(&objects::CONFIG_MAPS, "x", "b"), |config_map| {
+            set(config_map, "metadata.finalizers", json!([]))
+        });
+        cluster.settle(&[&NamespaceController]);
         assert!(cluster.names(&NAMESPACES).is_empty());
     }
 
     #[test]
-    fn pods_go_before_everything_else() {
+    fn pods_are_deleted_first() {
         let (mut cluster, key) = cluster();
         let pod = cluster.put(json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "x"},
@@ -282,40 +284,40 @@ mod tests {
         }));
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
-        cluster.settle(&[&Namespaces]);
+        cluster.settle(&[&NamespaceController]);
         assert!(cluster.view().get(&pod.key).is_some_and(|pod| pod.meta.deleting));
-        assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["a", "b", "other"], "it may use them to its end");
+        assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["a", "b", "other"], "the pod may use them until it is gone");
         cluster.remove(&pod.key);
-        cluster.settle(&[&Namespaces]);
+        cluster.settle(&[&NamespaceController]);
         assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["b", "other"]);
     }
 
     #[test]
-    fn what_could_not_be_deleted_is_told() {
+    fn deletion_failure_is_reported_in_a_condition() {
         let (mut cluster, key) = cluster();
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
         let failure = Failure { verb: "delete", message: "a webhook said no".to_owned() };
         let now = Now { failure: Some(Arc::new(failure)), ..cluster.now() };
-        let plan = Namespaces.plan(&cluster.view(), &key, &now).to_string();
+        let plan = NamespaceController.plan(&cluster.view(), &key, &now).to_string();
         assert!(plan.contains("ContentDeletionFailed") && plan.contains("a webhook said no"), "{plan}");
     }
 
     #[test]
-    fn whatever_leaves_a_dying_namespace_wakes_it() {
+    fn deletion_in_a_terminating_namespace_queues_it() {
         let (mut cluster, key) = cluster();
-        let held = Key::new(&objects::CONFIG_MAPS, "x", "a");
-        let wants = |cluster: &Cluster| {
+        let config_map = Key::new(&objects::CONFIG_MAPS, "x", "a");
+        let affected = |cluster: &Cluster| {
             let view = cluster.view();
             let changes: Vec<_> = view.changes_after(&objects::CONFIG_MAPS, 0).into_iter().flatten().collect();
-            changes.last().map(|change| Namespaces.wants(change, &view))
+            changes.last().map(|change| NamespaceController.affected_keys(change, &view))
         };
-        cluster.remove(&held);
-        assert_eq!(wants(&cluster), Some(Vec::new()));
+        cluster.remove(&config_map);
+        assert_eq!(affected(&cluster), Some(Vec::new()));
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
         cluster.remove(&Key::new(&objects::CONFIG_MAPS, "x", "b"));
-        assert_eq!(wants(&cluster), Some(vec![key]));
+        assert_eq!(affected(&cluster), Some(vec![key]));
     }
 
     /// An empty namespace that is being deleted.
@@ -338,20 +340,20 @@ mod tests {
         let verbs = |plan: &Plan| -> Vec<Vec<&'static str>> {
             plan.all_chains().map(|chain| chain.iter().map(Action::verb).collect()).collect()
         };
-        // The test cluster refuses every `Ask`.
-        assert_eq!(verbs(&cluster.step(&Namespaces, &key)), [["ask", "update"]]);
+        // The test cluster rejects every `Query`.
+        assert_eq!(verbs(&cluster.step(&NamespaceController, &key)), [["ask", "update"]]);
         let failure = Failure { verb: "ask", message: "APIService v1.example.com is down".to_owned() };
         let now = Now { failure: Some(Arc::new(failure)), ..cluster.now() };
-        let plan = Namespaces.plan(&cluster.view(), &key, &now);
+        let plan = NamespaceController.plan(&cluster.view(), &key, &now);
         assert_eq!(verbs(&plan), [["patch", "ask"]]);
         assert!(plan.to_string().contains("v1.example.com is down"), "{plan}");
         let cursor = cluster.view().revision();
         assert_eq!(cluster.execute(&plan.chains[0][0]), Ok(()));
         let view = cluster.view();
         let changes = view.changes_after(&NAMESPACES, cursor).into_iter().flatten();
-        let woken: Vec<usize> = changes.map(|change| Namespaces.wants(change, &view).len()).collect();
-        assert_eq!(woken, [0], "the report does not cut the back-off short");
-        assert_eq!(verbs(&Namespaces.plan(&view, &key, &now)), [["ask", "update"]]);
+        let woken: Vec<usize> = changes.map(|change| NamespaceController.affected_keys(change, &view).len()).collect();
+        assert_eq!(woken, [0], "the status patch must not cut the backoff short");
+        assert_eq!(verbs(&NamespaceController.plan(&view, &key, &now)), [["ask", "update"]]);
     }
 
     #[test]
@@ -364,7 +366,7 @@ mod tests {
             }));
             let metadata = json!({"name": "t", "namespace": "x", "finalizers": ["example.com/cleanup"]});
             cluster.put(json!({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": metadata}));
-            cluster.settle(&[&Namespaces]);
+            cluster.settle(&[&NamespaceController]);
             assert_eq!(cluster.view().get(&key).is_some(), served);
         }
     }

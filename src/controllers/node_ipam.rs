@@ -1,4 +1,4 @@
-//! Gives every node its part of the pods' address range.
+//! Node IPAM controller: allocates each node its pod CIDRs from the cluster CIDRs.
 
 use crate::objects::{self, NODES};
 use crate::simulation::is_simulated;
@@ -9,17 +9,15 @@ use raftsman_state::{Change, Object, View};
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Hands out `spec.podCIDRs`.
+/// Assigns `spec.podCIDRs`.
 pub struct NodeIpam {
-    /// One, or one of each family.
-    ranges: Vec<Range>,
+    /// One CIDR, or one per IP family.
+    ranges: Vec<ClusterCidr>,
 }
 
-/// A range of all pods.
-struct Range {
-    /// The whole.
+struct ClusterCidr {
     cluster: IpNet,
-    /// Prefix length of one node's part.
+    /// Prefix length of a node's subnet.
     prefix: u8,
 }
 
@@ -29,7 +27,7 @@ fn all_nodes() -> WorkKey {
 }
 
 /// Pods of simulated nodes have no addresses.
-fn is_without(object: &Object, node: &Node) -> bool {
+fn needs_cidr(object: &Object, node: &Node) -> bool {
     !is_simulated(object) && node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref()).unwrap_or("").is_empty()
 }
 
@@ -38,16 +36,16 @@ impl Controller for NodeIpam {
         "node-ipam-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let key = change.key();
-        // A range that comes free may be what another node waits for.
-        let concerns = key.resource == *NODES
+        // Deleting a node frees a CIDR that another node may be waiting for.
+        let is_relevant = key.resource == *NODES
             && (change.deleted
-                || objects::decode::<Node>(&change.object).is_some_and(|node| is_without(&change.object, &node)));
-        if concerns { vec![all_nodes()] } else { Vec::new() }
+                || objects::decode::<Node>(&change.object).is_some_and(|node| needs_cidr(&change.object, &node)));
+        if is_relevant { vec![all_nodes()] } else { Vec::new() }
     }
 
-    fn all(&self, _view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
         vec![all_nodes()]
     }
 
@@ -55,9 +53,9 @@ impl Controller for NodeIpam {
         let mut plan = Plan::none();
         let nodes: Vec<_> =
             view.list(&NODES, None).filter_map(|object| Some((object, objects::decode::<Node>(object)?))).collect();
-        let without: Vec<_> =
-            nodes.iter().filter(|(object, node)| is_without(object, node) && !object.meta.deleting).collect();
-        if without.is_empty() {
+        let pending: Vec<_> =
+            nodes.iter().filter(|(object, node)| needs_cidr(object, node) && !object.meta.deleting).collect();
+        if pending.is_empty() {
             return plan;
         }
         let taken: HashSet<IpNet> = nodes
@@ -66,16 +64,18 @@ impl Controller for NodeIpam {
             .flat_map(|spec| spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten()))
             .filter_map(|cidr| cidr.parse().ok())
             .collect();
-        let mut free: Vec<_> = self.ranges.iter().map(|range| (range, range.free(&taken))).collect();
-        for (object, _) in without {
-            // A part of every range, or none of any.
-            let parts: Result<Vec<String>, &Range> =
-                free.iter_mut().map(|(range, free)| free.next().map(|part| part.to_string()).ok_or(*range)).collect();
-            match parts {
+        let mut free: Vec<_> = self.ranges.iter().map(|range| (range, range.free_subnets(&taken))).collect();
+        for (object, _) in pending {
+            // A node gets a subnet of every cluster CIDR, or none.
+            let subnets: Result<Vec<String>, &ClusterCidr> = free
+                .iter_mut()
+                .map(|(range, free)| free.next().map(|subnet| subnet.to_string()).ok_or(*range))
+                .collect();
+            match subnets {
                 Ok(cidrs) => {
                     plan.push(Action::AssignPodCidr { node: object.key.clone(), uid: object.meta.uid.clone(), cidrs })
                 }
-                Err(Range { cluster, prefix }) => {
+                Err(ClusterCidr { cluster, prefix }) => {
                     let message = format!(
                         "Node {} status is now: CIDRNotAvailable: no /{prefix} is left in {cluster}; make the cluster's pod range \
                          larger",
@@ -90,46 +90,54 @@ impl Controller for NodeIpam {
 }
 
 impl NodeIpam {
-    /// Of these ranges, each with the prefix length of one node's part.
+    /// Takes each cluster CIDR with the prefix length of a node's subnet.
     pub fn new(ranges: &[(IpNet, u8)]) -> Self {
-        Self { ranges: ranges.iter().map(|(cluster, prefix)| Range { cluster: *cluster, prefix: *prefix }).collect() }
+        Self {
+            ranges: ranges.iter().map(|(cluster, prefix)| ClusterCidr { cluster: *cluster, prefix: *prefix }).collect(),
+        }
     }
 }
 
-impl Range {
-    /// The parts of the whole range that overlap none of these, in order. People may have chosen ranges of other sizes; a part
-    /// is looked at for each taken one at most, however many lie in it.
-    fn free(&self, taken: &HashSet<IpNet>) -> impl Iterator<Item = IpNet> {
-        let odd: Vec<&IpNet> = taken.iter().filter(|range| range.prefix_len() != self.prefix).collect();
+impl ClusterCidr {
+    /// The subnets that overlap nothing in `taken`, in order. Manually assigned CIDRs may have other sizes; a wider one
+    /// is skipped in one step, however many subnets it contains.
+    fn free_subnets(&self, taken: &HashSet<IpNet>) -> impl Iterator<Item = IpNet> {
+        let other_sizes: Vec<&IpNet> = taken.iter().filter(|range| range.prefix_len() != self.prefix).collect();
         let fits = self.prefix >= self.cluster.prefix_len();
-        let (mut next, last) = (fits.then(|| number(self.cluster.network())), number(self.cluster.broadcast()));
+        let (mut next, last) = (fits.then(|| to_u128(self.cluster.network())), to_u128(self.cluster.broadcast()));
         std::iter::from_fn(move || {
             loop {
-                let begin = next.filter(|begin| *begin <= last)?;
-                let part = IpNet::new(address(begin, self.cluster.network()), self.prefix).ok()?;
-                let around =
-                    odd.iter().filter(|range| range.contains(&part)).map(|range| number(range.broadcast())).max();
-                next = around.unwrap_or_else(|| number(part.broadcast())).checked_add(1);
-                if around.is_none() && !taken.contains(&part) && !odd.iter().any(|range| part.contains(*range)) {
-                    return Some(part);
+                let start = next.filter(|start| *start <= last)?;
+                let subnet = IpNet::new(from_u128(start, self.cluster.network()), self.prefix).ok()?;
+                let covering_end = other_sizes
+                    .iter()
+                    .filter(|range| range.contains(&subnet))
+                    .map(|range| to_u128(range.broadcast()))
+                    .max();
+                next = covering_end.unwrap_or_else(|| to_u128(subnet.broadcast())).checked_add(1);
+                if covering_end.is_none()
+                    && !taken.contains(&subnet)
+                    && !other_sizes.iter().any(|range| subnet.contains(*range))
+                {
+                    return Some(subnet);
                 }
             }
         })
     }
 }
 
-fn number(address: IpAddr) -> u128 {
+fn to_u128(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => u32::from(address).into(),
         IpAddr::V6(address) => address.into(),
     }
 }
 
-/// The address of this number, of the same family as another one.
-fn address(number: u128, like: IpAddr) -> IpAddr {
-    match (like, u32::try_from(number)) {
-        (IpAddr::V4(_), Ok(number)) => Ipv4Addr::from(number).into(),
-        _ => Ipv6Addr::from(number).into(),
+/// Converts a number to an address of the same IP family as `family`.
+fn from_u128(to_u128: u128, family: IpAddr) -> IpAddr {
+    match (family, u32::try_from(to_u128)) {
+        (IpAddr::V4(_), Ok(to_u128)) => Ipv4Addr::from(to_u128).into(),
+        _ => Ipv6Addr::from(to_u128).into(),
     }
 }
 
@@ -146,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wider_range_that_somebody_chose_is_left_alone() {
+    fn manually_assigned_cidrs_of_other_sizes_are_skipped() {
         let mut cluster = Cluster::default();
         let ipam = NodeIpam::new(&[("10.244.0.0/22".parse().unwrap(), 24)]);
         cluster.put(node("a", Some("10.244.0.0/23")));
@@ -157,16 +165,16 @@ mod tests {
     }
 
     #[test]
-    fn a_range_as_large_as_the_whole_one_is_seen_in_one_step() {
+    fn huge_taken_cidr_is_skipped_in_one_step() {
         let mut cluster = Cluster::default();
         let ipam = NodeIpam::new(&[("fd00::/16".parse().unwrap(), 112)]);
         cluster.put(node("a", Some("fd00::/17")));
         cluster.put(node("b", None));
         let now = cluster.now();
-        let given = |cluster: &Cluster| ipam.plan(&cluster.view(), &all_nodes(), &now).to_string();
-        assert_eq!(given(&cluster), "assign nodes b fd00:8000::/112\n");
+        let assigned = |cluster: &Cluster| ipam.plan(&cluster.view(), &all_nodes(), &now).to_string();
+        assert_eq!(assigned(&cluster), "assign nodes b fd00:8000::/112\n");
         cluster.put(node("c", Some("fd00::/16")));
-        assert!(given(&cluster).contains("CIDRNotAvailable"));
+        assert!(assigned(&cluster).contains("CIDRNotAvailable"));
     }
 
     #[test]
@@ -177,14 +185,17 @@ mod tests {
             cluster.put(node(name, None));
         }
         cluster.step(&ipam, &all_nodes());
-        let given = |name: &str| cluster.json(&Key::new(&NODES, "", name))["spec"].clone();
-        assert_eq!(given("b"), json!({"podCIDR": "10.244.1.0/24", "podCIDRs": ["10.244.1.0/24", "fd00:0:0:1::/64"]}));
+        let assigned = |name: &str| cluster.json(&Key::new(&NODES, "", name))["spec"].clone();
+        assert_eq!(
+            assigned("b"),
+            json!({"podCIDR": "10.244.1.0/24", "podCIDRs": ["10.244.1.0/24", "fd00:0:0:1::/64"]})
+        );
         let text = ipam.plan(&cluster.view(), &all_nodes(), &cluster.now()).to_string();
         assert!(text.contains("event nodes c Warning CIDRNotAvailable") && !text.contains("assign"), "{text}");
     }
 
     #[test]
-    fn every_node_its_own_and_a_freed_one_again() {
+    fn cidrs_are_unique_and_reused_when_freed() {
         let mut cluster = Cluster::default();
         let ipam = NodeIpam::new(&[("10.244.0.0/22".parse().unwrap(), 24)]);
         for (name, cidr) in [("a", None), ("b", Some("10.244.1.0/24")), ("c", None), ("d", None), ("e", None)] {
@@ -198,7 +209,7 @@ mod tests {
         cluster.step(&ipam, &all_nodes());
         cluster.remove(&Key::new(&NODES, "", "c"));
         cluster.step(&ipam, &all_nodes());
-        let given = cluster.json(&Key::new(&NODES, "", "e"));
-        assert_eq!(given["spec"]["podCIDR"], "10.244.2.0/24");
+        let assigned = cluster.json(&Key::new(&NODES, "", "e"));
+        assert_eq!(assigned["spec"]["podCIDR"], "10.244.2.0/24");
     }
 }

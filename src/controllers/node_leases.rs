@@ -1,7 +1,7 @@
-//! Keeps `kube-node-lease`: what the leader heard of nodes, for whoever reads Leases (`kubectl describe node`).
+//! Mirrors node heartbeats into the Leases in `kube-node-lease`, for clients such as `kubectl describe node`.
 //!
-//! Signs of life themselves end in the leader's memory; these objects only tell a new leader whether it had a
-//! predecessor a moment ago.
+//! Heartbeats themselves stay in the leader's memory. A new leader uses these Leases only to tell whether it had a
+//! recent predecessor.
 
 use crate::objects::{self, LEASES, NODES};
 use crate::simulation::is_simulated;
@@ -14,16 +14,15 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where nodes' Leases are.
 pub(crate) const NAMESPACE: &str = "kube-node-lease";
-/// Between two renewals, as the kubelet renews.
-const EVERY: Duration = Duration::from_secs(10);
-/// `spec.leaseDurationSeconds`, as the kubelet says.
+/// Matches the kubelet's renew interval.
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+/// `spec.leaseDurationSeconds`, as the kubelet sets it.
 const DURATION_SECONDS: i32 = 40;
 
-/// Renews the Lease of every node that gives signs of life.
+/// Renews the Lease of every node that sends heartbeats.
 pub struct NodeLeases {
-    /// Signs of life under this leadership.
+    /// Heartbeats under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
 }
 
@@ -32,12 +31,12 @@ impl Controller for NodeLeases {
         "node-lease-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let new = change.key().resource == *NODES && !change.deleted && change.previous.is_none();
         if new { vec![change.key().clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &NODES)
     }
 
@@ -45,12 +44,12 @@ impl Controller for NodeLeases {
         let mut plan = Plan::none();
         let node = objects::get::<Node>(view, key).filter(|(node, _)| !is_simulated(node));
         let Some((node, _)) = node else { return plan };
-        plan.requeue(EVERY);
-        let silent = |last| now.mono.saturating_sub(last);
-        let Some(silent) = self.heartbeats.last_seen(key.name()).map(silent).filter(|silent| *silent < EVERY) else {
+        plan.requeue(RENEW_INTERVAL);
+        let age = |last| now.mono.saturating_sub(last);
+        let Some(age) = self.heartbeats.last_seen(key.name()).map(age).filter(|age| *age < RENEW_INTERVAL) else {
             return plan;
         };
-        let renewed = time::micros(now.time - jiff::SignedDuration::try_from(silent).unwrap_or_default());
+        let renewed = time::format_micros(now.time - jiff::SignedDuration::try_from(age).unwrap_or_default());
         let lease = Key::new(&LEASES, NAMESPACE, key.name());
         plan.push(match objects::get::<Lease>(view, &lease) {
             Some((object, _)) => Action::merge(&object, json!({ "spec": { "renewTime": renewed } })),
@@ -79,9 +78,9 @@ mod tests {
     use crate::testing::Cluster;
 
     #[test]
-    fn a_node_that_lives_is_renewed_and_a_silent_one_is_not() {
-        let beats = Arc::new(HeartbeatTable::default());
-        let leases = NodeLeases { heartbeats: beats.clone() };
+    fn lease_is_renewed_only_while_the_node_sends_heartbeats() {
+        let heartbeats = Arc::new(HeartbeatTable::default());
+        let leases = NodeLeases { heartbeats: heartbeats.clone() };
         let mut cluster = Cluster::default();
         let node = cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n1" } }));
         let renewed = |cluster: &Cluster| {
@@ -89,18 +88,18 @@ mod tests {
             lease["spec"]["renewTime"].as_str().unwrap().to_owned()
         };
         cluster.step(&leases, &node.key);
-        assert!(cluster.names(&LEASES).is_empty(), "nobody has heard of it");
-        beats.beat("n1", cluster.mono);
+        assert!(cluster.names(&LEASES).is_empty(), "no heartbeat yet");
+        heartbeats.record("n1", cluster.mono);
         cluster.step(&leases, &node.key);
         let first = renewed(&cluster);
-        cluster.pass(8);
-        beats.beat("n1", cluster.mono);
-        cluster.pass(2);
+        cluster.advance(8);
+        heartbeats.record("n1", cluster.mono);
+        cluster.advance(2);
         let plan = cluster.step(&leases, &node.key);
-        assert_eq!(plan.requeue_after, Some(EVERY));
+        assert_eq!(plan.requeue_after, Some(RENEW_INTERVAL));
         let second = renewed(&cluster);
-        assert_eq!(time::elapsed(&first, &second), Some(8), "the time is that of the sign of life");
-        cluster.pass(20);
+        assert_eq!(time::elapsed(&first, &second), Some(8), "renewTime is the time of the heartbeat");
+        cluster.advance(20);
         cluster.step(&leases, &node.key);
         assert_eq!(renewed(&cluster), second, "a silent node is not renewed");
     }

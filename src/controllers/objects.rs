@@ -1,8 +1,8 @@
-//! Small things that every planner needs: resources by name, decoding, references.
+//! Helpers shared by all planners: resource names, decoding and owner references.
 
-use crate::{Action, Key, Note, ObjectRef};
+use crate::{Action, EventSpec, Key, ObjectRef};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use raftsman_api::kind::read;
+use raftsman_api::kind::decoded;
 use raftsman_state::{Object, Resource, View};
 use serde::de::DeserializeOwned;
 use std::sync::{Arc, LazyLock};
@@ -95,9 +95,9 @@ pub const POD_NODE: &str = "pod-node";
 /// Index of pods without a controller, by namespace.
 pub const POD_ORPHAN: &str = "pod-orphan";
 
-/// The typed form; an object that does not decode is logged and left alone.
+/// Decodes an object; logs a warning and returns `None` on failure.
 pub fn decode<T: DeserializeOwned + Send + Sync + 'static>(object: &Object) -> Option<Arc<T>> {
-    object.typed(read).inspect_err(|error| tracing::warn!(key = %object.key, %error, "object does not decode")).ok()
+    object.typed(decoded).inspect_err(|error| tracing::warn!(key = %object.key, %error, "failed to decode object")).ok()
 }
 
 /// The typed object at a key.
@@ -112,7 +112,7 @@ pub fn keys(view: &View, resource: &Resource) -> Vec<Key> {
 }
 
 /// A reference to the controller of a new object.
-pub fn controlled_by(api_version: &str, kind: &str, name: &str, uid: &str) -> OwnerReference {
+pub fn controller_reference(api_version: &str, kind: &str, name: &str, uid: &str) -> OwnerReference {
     OwnerReference {
         api_version: api_version.to_owned(),
         kind: kind.to_owned(),
@@ -132,16 +132,16 @@ pub fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
 pub fn event(
     regarding: &Object,
     (api_version, kind): (&'static str, &'static str),
-    good: bool,
+    is_normal: bool,
     reason: &'static str,
     message: String,
 ) -> Action {
     let regarding = ObjectRef { key: regarding.key.clone(), api_version, kind, uid: regarding.meta.uid.clone() };
-    let kind = if good { crate::EventType::Normal } else { crate::EventType::Warning };
-    Action::Event(Note { regarding, kind, reason: reason.into(), message })
+    let kind = if is_normal { crate::EventType::Normal } else { crate::EventType::Warning };
+    Action::Event(EventSpec { regarding, kind, reason: reason.into(), message })
 }
 
-/// FNV-1a over texts, 64 bits.
+/// 64-bit FNV-1a of the strings, each terminated by a zero byte.
 pub fn hash(texts: &[&str]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for text in texts {

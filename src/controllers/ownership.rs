@@ -1,4 +1,4 @@
-//! Whose objects are whose: who controls what, and the one way in which a controller adopts and releases.
+//! Owner references: finding dependents and controllers, adoption and release (upstream's `ControllerRefManager`).
 
 use crate::objects::{self, POD_ORPHAN, PODS};
 use crate::subject::Subject;
@@ -10,12 +10,13 @@ use raftsman_state::{Change, Meta, Object, Resource, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// A pod with the object that holds it.
+/// A stored pod and its decoded form.
 pub type PodObject = (Arc<Object>, Arc<Pod>);
 
-/// The patch that replaces the owners of an object. Owners are a list that others write too, so it compares the revision.
+/// A patch that replaces an object's owner references. Others write this list too, so the patch requires the current
+/// revision.
 pub fn set_owners(object: &Object, owners: &[OwnerReference]) -> Option<Action> {
-    Some(Action::patch(object, json!({ "metadata": { "ownerReferences": listed(owners)? } })))
+    Some(Action::patch(object, json!({ "metadata": { "ownerReferences": owners_value(owners)? } })))
 }
 
 /// The patch that adds the owner.
@@ -25,15 +26,15 @@ pub fn adopt(object: &Object, metadata: &ObjectMeta, owner: OwnerReference) -> O
     set_owners(object, &owners)
 }
 
-/// The patch that takes the owner with this uid away.
+/// A patch that removes the owner with this UID.
 pub fn release(object: &Object, metadata: &ObjectMeta, uid: &str) -> Option<Action> {
     let owners: Vec<OwnerReference> =
         metadata.owner_references.iter().flatten().filter(|owner| owner.uid != uid).cloned().collect();
     set_owners(object, &owners)
 }
 
-/// Owners as a patch carries them: none is null.
-pub fn listed(owners: &[OwnerReference]) -> Option<Value> {
+/// Owner references as a merge patch value: an empty list becomes null.
+pub fn owners_value(owners: &[OwnerReference]) -> Option<Value> {
     if owners.is_empty() { Some(Value::Null) } else { serde_json::to_value(owners).ok() }
 }
 
@@ -54,8 +55,8 @@ pub fn controlled<'a>(
     owner: &'a Object,
     resource: &'a Resource,
 ) -> impl Iterator<Item = &'a Arc<Object>> {
-    let own = dependents(view, owner).filter(move |object| object.key.resource == *resource);
-    own.filter(move |object| object.meta.controller().is_some_and(|by| by.uid == owner.meta.uid))
+    let owned = dependents(view, owner).filter(move |object| object.key.resource == *resource);
+    owned.filter(move |object| object.meta.controller().is_some_and(|reference| reference.uid == owner.meta.uid))
 }
 
 /// The controller that `meta` of an object in `namespace` names, if it exists and the reference is valid.
@@ -63,55 +64,56 @@ pub fn controller_of<'a>(view: &'a View, namespace: &str, meta: &Meta) -> Option
     view.by_uid(&meta.controller()?.uid).filter(|owner| can_own(owner, namespace))
 }
 
-/// The pods that an owner controls, and the adoptions and releases to carry out before anything follows from them. `fits` is what
-/// its selector does not say of its pods; `adopts` says which of those it takes over that nobody controls.
+/// The pods that an owner controls, and the adoptions and releases to execute before acting on them. `is_member` is a
+/// condition in addition to the selector; `can_adopt` filters the orphans.
 pub fn claim_pods(
     view: &View,
     owner: &Subject,
     selector: &Selector,
-    fits: impl Fn(&Object) -> bool,
-    adopts: impl Fn(&Pod) -> bool,
+    is_member: impl Fn(&Object) -> bool,
+    can_adopt: impl Fn(&Pod) -> bool,
 ) -> (Vec<PodObject>, Vec<Action>) {
-    let (mut own, mut changes) = (Vec::new(), Vec::new());
-    let fits = |object: &Object| selector::matches(selector, object) && fits(object);
+    let (mut owned, mut changes) = (Vec::new(), Vec::new());
+    let is_member = |object: &Object| selector::matches(selector, object) && is_member(object);
     for object in controlled(view, &owner.object, &PODS) {
         let Some(pod) = objects::decode::<Pod>(object) else {
             continue;
         };
-        if fits(object) {
-            own.push((object.clone(), pod));
+        if is_member(object) {
+            owned.push((object.clone(), pod));
         } else if !owner.is_deleting() {
             changes.extend(release(object, &pod.metadata, owner.uid()));
         }
     }
     if !owner.is_deleting() {
         let orphans = view.by_index(POD_ORPHAN, owner.namespace());
-        for object in orphans.filter(|object| !object.meta.deleting && fits(object)) {
-            let pod = objects::decode::<Pod>(object).filter(|pod| adopts(pod));
+        for object in orphans.filter(|object| !object.meta.deleting && is_member(object)) {
+            let pod = objects::decode::<Pod>(object).filter(|pod| can_adopt(pod));
             changes.extend(pod.and_then(|pod| adopt(object, &pod.metadata, owner.reference())));
         }
     }
-    (own, changes)
+    (owned, changes)
 }
 
-/// The owners of a resource that a change of a dependent concerns: who controls it or did, and who may adopt it.
-pub fn concerned(
+/// The owners of type `resource` that a dependent's change affects: its current and former controller, and potential
+/// adopters.
+pub fn affected_owners(
     change: &Change,
     view: &View,
     resource: &Resource,
     selects: impl Fn(&Arc<Object>, &Object) -> bool,
 ) -> Vec<WorkKey> {
     let mut keys: Vec<WorkKey> = Vec::new();
-    // Who would have adopted an object has done so, unless it is another one now.
-    let is_same = change.previous.as_ref().is_some_and(|was| {
-        was.meta.labels == change.object.meta.labels && was.meta.owners == change.object.meta.owners
+    // Potential adopters have already seen the object, unless its labels or owners changed.
+    let is_unchanged = change.previous.as_ref().is_some_and(|old| {
+        old.meta.labels == change.object.meta.labels && old.meta.owners == change.object.meta.owners
     });
     for object in change.previous.iter().chain([&change.object]) {
         if object.meta.controller().is_some() {
             let owner = controller_of(view, object.key.namespace(), &object.meta);
             let owner = owner.filter(|owner| owner.key.resource == *resource);
             keys.extend(owner.map(|owner| owner.key.clone()));
-        } else if !change.deleted && !is_same {
+        } else if !change.deleted && !is_unchanged {
             let all = view.list(resource, Some(object.key.namespace()));
             keys.extend(all.filter(|owner| selects(owner, object)).map(|owner| owner.key.clone()));
         }

@@ -1,12 +1,12 @@
 //! An owner reference from another namespace must have no effect on the owner.
 
-use crate::cron_job::CronJobs;
-use crate::daemon_set::DaemonSets;
-use crate::deployment::Deployments;
-use crate::garbage::Garbage;
-use crate::job::{Jobs, TRACKING};
-use crate::replicas::Replicas;
-use crate::stateful_set::StatefulSets;
+use crate::cron_job::CronJobController;
+use crate::daemon_set::DaemonSetController;
+use crate::deployment::DeploymentController;
+use crate::garbage_collector::GarbageCollector;
+use crate::job::{JobController, TRACKING_FINALIZER};
+use crate::replicas::ReplicasController;
+use crate::stateful_set::StatefulSetController;
 use crate::testing::Cluster;
 use crate::{Controller, Propagation};
 use raftsman_api::meta;
@@ -33,7 +33,7 @@ fn foreign(mut object: Value, owner: &Object) -> Value {
     object["metadata"] = json!({
         "name": "web-0", "namespace": "other", "labels": {"app": "web"}, "ownerReferences": [reference],
         "annotations": {"batch.kubernetes.io/cronjob-scheduled-timestamp": "2026-01-01T00:00:00Z"},
-        "finalizers": [TRACKING],
+        "finalizers": [TRACKING_FINALIZER],
     });
     object
 }
@@ -48,13 +48,13 @@ fn pod() -> Value {
 fn no_controller_counts_a_dependent_of_another_namespace() {
     let revision = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 9, "data": {}});
     let cases: [(&dyn Controller, Value, Value); 7] = [
-        (&Replicas::replica_sets(), workload("apps/v1", "ReplicaSet"), pod()),
-        (&StatefulSets, workload("apps/v1", "StatefulSet"), pod()),
-        (&StatefulSets, workload("apps/v1", "StatefulSet"), revision),
-        (&DaemonSets, workload("apps/v1", "DaemonSet"), pod()),
-        (&Jobs, workload("batch/v1", "Job"), pod()),
-        (&Deployments, workload("apps/v1", "Deployment"), workload("apps/v1", "ReplicaSet")),
-        (&CronJobs, workload("batch/v1", "CronJob"), workload("batch/v1", "Job")),
+        (&ReplicasController::replica_sets(), workload("apps/v1", "ReplicaSet"), pod()),
+        (&StatefulSetController, workload("apps/v1", "StatefulSet"), pod()),
+        (&StatefulSetController, workload("apps/v1", "StatefulSet"), revision),
+        (&DaemonSetController, workload("apps/v1", "DaemonSet"), pod()),
+        (&JobController, workload("batch/v1", "Job"), pod()),
+        (&DeploymentController, workload("apps/v1", "Deployment"), workload("apps/v1", "ReplicaSet")),
+        (&CronJobController, workload("batch/v1", "CronJob"), workload("batch/v1", "Job")),
     ];
     let mut affected = Vec::new();
     for (controller, owner, dependent) in cases {
@@ -78,7 +78,7 @@ fn a_pod_that_names_a_job_of_another_namespace_loses_its_tracking_finalizer() {
     let mut cluster = Cluster::default();
     let job = cluster.put(workload("batch/v1", "Job"));
     let pod = cluster.put(foreign(pod(), &job));
-    cluster.settle(&[&Jobs]);
+    cluster.settle(&[&JobController]);
     assert_eq!(meta::finalizers(&cluster.json(&pod.key)), [""; 0]);
 }
 
@@ -88,6 +88,6 @@ fn a_dependent_of_another_namespace_does_not_block_foreground_deletion() {
     let owner = cluster.put(workload("apps/v1", "ReplicaSet"));
     cluster.put(foreign(pod(), &owner));
     cluster.delete(cluster.json(&owner.key), None, Some(Propagation::Foreground));
-    cluster.settle(&[&Garbage]);
+    cluster.settle(&[&GarbageCollector]);
     assert!(cluster.view().get(&owner.key).is_none());
 }

@@ -1,16 +1,16 @@
-//! Merge patches (RFC 7396) as the difference of two values.
+//! Computes JSON merge patches (RFC 7396) from two values.
 
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-/// The merge patch that makes `new` of `old`; `None` if they are equal. Lists are replaced as a whole.
-pub fn difference(old: &Value, new: &Value) -> Option<Value> {
+/// The merge patch that turns `old` into `new`; `None` if they are equal. Lists are replaced as a whole.
+pub fn diff(old: &Value, new: &Value) -> Option<Value> {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
             let mut patch = Map::new();
             for (key, value) in new {
                 let changed = match old.get(key) {
-                    Some(before) => difference(before, value),
+                    Some(before) => diff(before, value),
                     None => Some(value.clone()),
                 };
                 patch.extend(changed.map(|changed| (key.clone(), changed)));
@@ -27,13 +27,13 @@ pub fn difference(old: &Value, new: &Value) -> Option<Value> {
 
 /// The merge patch between two typed values. They come from the same type, so both or neither can be written as JSON.
 pub fn between<T: Serialize>(old: &T, new: &T) -> Option<Value> {
-    difference(&serde_json::to_value(old).ok()?, &serde_json::to_value(new).ok()?)
+    diff(&serde_json::to_value(old).ok()?, &serde_json::to_value(new).ok()?)
 }
 
-/// The patch of `/status` that makes `new` of `old`, wrapped for sending.
+/// The merge patch that turns status `old` into `new`, wrapped in a `status` field.
 pub fn status<T: Serialize>(old: &Option<T>, new: &T) -> Option<Value> {
     let old = old.as_ref().map_or(Ok(Value::Object(Map::new())), serde_json::to_value).ok()?;
-    let patch = difference(&old, &serde_json::to_value(new).ok()?)?;
+    let patch = diff(&old, &serde_json::to_value(new).ok()?)?;
     Some(Value::Object(Map::from_iter([("status".to_owned(), patch)])))
 }
 
@@ -46,7 +46,7 @@ mod tests {
     fn removed_fields_are_null_and_equal_ones_absent() {
         let (old, new) =
             (json!({"a": 1, "b": {"c": 1, "d": [1]}, "e": 2}), json!({"a": 1, "b": {"c": 2, "d": [1]}, "f": 3}));
-        assert_eq!(difference(&old, &new), Some(json!({"b": {"c": 2}, "e": null, "f": 3})));
-        assert_eq!(difference(&old, &old), None);
+        assert_eq!(diff(&old, &new), Some(json!({"b": {"c": 2}, "e": null, "f": 3})));
+        assert_eq!(diff(&old, &old), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Plans, and the moment at which they are made.
+//! [`Plan`], the output of a controller, and [`Now`], its inputs other than the View.
 
 use crate::objects::NAMESPACES;
 use crate::{Action, Key};
@@ -8,42 +8,42 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Objects that one plan makes or deletes at most: what else is to be done comes with the plan that follows.
+/// Most objects that one plan creates or deletes; the next plan handles the rest.
 pub(crate) const BURST: usize = 500;
 
-/// Why the last plan for a key could not be carried out.
+/// Why the last plan for a key failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// The action's verb: `create`, `delete`, …
     pub verb: &'static str,
-    /// What the API said.
+    /// The API's error message.
     pub message: String,
 }
 
 /// Time and randomness, passed in: planners have none of their own.
 #[derive(Debug, Clone)]
 pub struct Now {
-    /// The calendar's time, for what is written into objects.
+    /// Wall-clock time, for timestamps in objects.
     pub time: Timestamp,
-    /// Time since this leadership began, on a clock that never jumps; heartbeats are measured on it.
+    /// Monotonic time since this leadership began; heartbeats use the same clock.
     pub mono: Duration,
     /// Random bits for generated names.
     pub seed: u64,
-    /// What the last plan for this key met, if it failed for good reason (not by a lost race).
+    /// The error of the last plan for this key, if the API rejected it. Lost races do not count.
     pub failure: Option<Arc<Failure>>,
-    /// How long ago the last plan for this key was carried out that wrote something, if that is not long.
-    pub wrote: Option<Duration>,
+    /// Time since the last plan for this key that wrote something, if that was recent.
+    pub since_last_write: Option<Duration>,
 }
 
-/// Numbers on their way to where they are to be are told so often at most.
-pub(crate) const COUNTING: Duration = Duration::from_millis(500);
+/// Minimum interval between status updates while the counts are still converging.
+pub(crate) const STATUS_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Now {
-    /// How long numbers may stay untold that change with every pod; zero when they are to be told now. Where they are to be, they
-    /// are told at once.
-    pub(crate) fn may_wait(&self, there: bool) -> Duration {
-        let ago = self.wrote.filter(|_| !there);
-        ago.map_or(Duration::ZERO, |ago| COUNTING.saturating_sub(ago))
+    /// How long to defer a status update whose counts change with every pod. Zero means now, as always once they have
+    /// `converged`.
+    pub(crate) fn status_delay(&self, converged: bool) -> Duration {
+        let ago = self.since_last_write.filter(|_| !converged);
+        ago.map_or(Duration::ZERO, |ago| STATUS_UPDATE_INTERVAL.saturating_sub(ago))
     }
 
     /// Time since `then`; zero if `then` lies ahead.
@@ -51,8 +51,8 @@ impl Now {
         Duration::try_from(self.time.duration_since(then)).unwrap_or(Duration::ZERO)
     }
 
-    /// A generated name: `prefix` and five letters that follow from the seed and `salt`.
-    pub fn name(&self, prefix: &str, salt: u64) -> String {
+    /// A name as from `generateName`: `prefix` and five characters derived from the seed and `salt`.
+    pub fn generate_name(&self, prefix: &str, salt: u64) -> String {
         let mut state = self.seed ^ salt.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         raftsman_api::names::generate(prefix, move || {
             // splitmix64: neighbouring salts give unrelated letters.
@@ -65,15 +65,15 @@ impl Now {
     }
 }
 
-/// What to do about one key, and when to ask again.
+/// The actions for one key, and when to requeue it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Plan {
-    /// Chains run side by side; a chain's actions run in order, and the first that fails ends its chain.
+    /// Chains run concurrently. A chain's actions run in order, and the first failure ends the chain.
     pub chains: Vec<Vec<Action>>,
-    /// Chains that are refused alike if one is (creates under a quota): one first, then twice as many each time, until one
-    /// fails. They run beside the others.
-    pub gradual: Vec<Vec<Action>>,
-    /// Ask again after this long, should nothing change before.
+    /// Chains that tend to be rejected together (creates under a quota). They run in batches of 1, 2, 4, … until one
+    /// fails, concurrently with `chains`.
+    pub slow_start: Vec<Vec<Action>>,
+    /// Requeue after this delay, unless a change queues the key earlier.
     pub requeue_after: Option<Duration>,
 }
 
@@ -83,7 +83,7 @@ impl Plan {
         Self::default()
     }
 
-    /// Begins a chain of its own.
+    /// Adds an action as a chain of its own.
     pub fn push(&mut self, action: Action) {
         self.chains.push(vec![action]);
     }
@@ -95,21 +95,20 @@ impl Plan {
         }
     }
 
-    /// Adds a chain to those that are begun little by little.
-    pub fn gradually(&mut self, actions: Vec<Action>) {
+    /// Adds a slow-start chain, unless it is empty.
+    pub fn push_slow_start(&mut self, actions: Vec<Action>) {
         if !actions.is_empty() {
-            self.gradual.push(actions);
+            self.slow_start.push(actions);
         }
     }
 
-    /// Ask again after `delay`, or earlier if that was asked for already.
+    /// Requeues after `delay`, unless an earlier requeue is already set.
     pub fn requeue(&mut self, delay: Duration) {
         self.requeue_after = Some(self.requeue_after.map_or(delay, |earlier| earlier.min(delay)));
     }
 
-    /// All chains.
     pub fn all_chains(&self) -> impl DoubleEndedIterator<Item = &Vec<Action>> {
-        self.chains.iter().chain(&self.gradual)
+        self.chains.iter().chain(&self.slow_start)
     }
 
     /// All actions, chain by chain.
@@ -117,14 +116,13 @@ impl Plan {
         self.all_chains().flatten()
     }
 
-    /// No action at all.
     pub fn is_empty(&self) -> bool {
         self.all_chains().all(Vec::is_empty)
     }
 
-    /// The plan without what is beyond [`BURST`] chains; another one follows at once if there was more.
+    /// Truncates the plan to [`BURST`] chains, and requeues immediately if any were dropped.
     #[must_use]
-    pub(crate) fn within_bounds(mut self) -> Self {
+    pub(crate) fn limit_burst(mut self) -> Self {
         if self.chains.len() > BURST {
             self.chains.truncate(BURST);
             self.requeue(Duration::ZERO);
@@ -132,30 +130,31 @@ impl Plan {
         self
     }
 
-    /// The plan without what the API would refuse because its namespace is being deleted: that is nobody's failure.
+    /// Drops the chains that create objects in a terminating namespace: the API would reject them, and that is not a
+    /// failure.
     #[must_use]
-    pub(crate) fn possible(mut self, view: &View) -> Self {
-        let ends = |action: &Action| {
+    pub(crate) fn skip_terminating_namespaces(mut self, view: &View) -> Self {
+        let creates_in_terminating = |action: &Action| {
             let Action::Create { key, .. } = action else { return false };
             view.get(&Key::new(&NAMESPACES, "", key.namespace())).is_some_and(|namespace| namespace.meta.deleting)
         };
-        for chains in [&mut self.chains, &mut self.gradual] {
-            chains.retain(|chain| !chain.iter().any(ends));
+        for chains in [&mut self.chains, &mut self.slow_start] {
+            chains.retain(|chain| !chain.iter().any(creates_in_terminating));
         }
         self
     }
 
-    /// Takes over another plan's actions and wishes.
-    pub fn join(&mut self, other: Plan) {
+    /// Adds another plan's chains and requeue delay.
+    pub fn merge(&mut self, other: Plan) {
         self.chains.extend(other.chains);
-        self.gradual.extend(other.gradual);
+        self.slow_start.extend(other.slow_start);
         if let Some(delay) = other.requeue_after {
             self.requeue(delay);
         }
     }
 }
 
-/// One action a line, then when to ask again.
+/// One action per line, then the requeue delay.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for action in self.actions() {

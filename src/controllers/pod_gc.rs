@@ -1,9 +1,10 @@
-//! Pods that nobody will end: on nodes that are gone, never given to a node, or ended long ago.
+//! Pod garbage collector (upstream's `podgc`): force-deletes pods on deleted or fenced nodes, unscheduled terminating
+//! pods, and excess terminated pods.
 //!
-//! A pod whose deletion was asked for is removed only where [`fencing::may_give_away`] says that it has ended: its name is
+//! A terminating pod is deleted only when [`fencing::release_decision`] says that it has stopped, because its name is
 //! free from then on.
 
-use crate::fencing::{self, Verdict};
+use crate::fencing::{self, ReleaseDecision};
 use crate::objects::{self, LEASES, NODES, POD_NODE, PODS};
 use crate::plan::BURST;
 use crate::{Action, Controller, Heartbeats, Key, Now, Plan, WorkKey, node_leases, pods};
@@ -14,29 +15,27 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A node without an object that was heard of so recently is about to register again (upstream `quarantineTime`).
-const QUARANTINE: Duration = Duration::from_secs(40);
-/// How soon a pod is looked at again while its node's witnesses are being asked.
-const CONFIRMATION_RECHECK: Duration = Duration::from_millis(200);
-/// Witnesses that have not confirmed after this long are reported in an Event, and waited for at this interval.
-const CONFIRMATION_OVERDUE: Duration = Duration::from_secs(3);
-/// How often a deleted pod is looked at again whose claims do not show yet whether it can move.
-const UNBOUND_CLAIM_RECHECK: Duration = Duration::from_secs(10);
-/// How often ended pods are counted.
-const COUNT_EVERY: Duration = Duration::from_secs(20);
+/// A deleted node with a heartbeat this recent may register again (upstream's `quarantineTime`).
+const QUARANTINE_PERIOD: Duration = Duration::from_secs(40);
+/// How often a pod is rechecked while its node's witnesses are being queried.
+const CONFIRMATION_RECHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// Witnesses that have not confirmed after this long are reported in an Event, then rechecked at this interval.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a terminating pod is rechecked while its claims do not yet show whether it can move.
+const UNBOUND_CLAIM_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+const TERMINATED_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Deletes such pods for good.
 pub struct PodGc {
-    /// Ended pods beyond this many are deleted, oldest first; 0 keeps all.
+    /// Terminated pods beyond this many are deleted, oldest first; 0 keeps all.
     pub terminated_threshold: usize,
-    /// Signs of life of nodes under this leadership.
+    /// Node heartbeats under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
-    /// No node's promise is believed to hold for less.
+    /// The minimum fencing deadline assumed for any node.
     pub fencing_deadline: Duration,
 }
 
-/// The key under which ended pods are counted: no pod's.
-fn counting() -> WorkKey {
+/// The work key for counting terminated pods; it names no pod.
+fn terminated_pods_key() -> WorkKey {
     Key::new(&PODS, "", "")
 }
 
@@ -50,12 +49,12 @@ impl Controller for PodGc {
         "pod-garbage-collector"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *NODES && change.deleted {
             return view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone()).collect();
         }
-        if key.resource == *NODES && is_out_of_service(&change.object) {
+        if key.resource == *NODES && has_out_of_service_taint(&change.object) {
             let pods = view.by_index(POD_NODE, key.name()).filter(|pod| pod.meta.deleting);
             return pods.map(|pod| pod.key.clone()).collect();
         }
@@ -66,17 +65,17 @@ impl Controller for PodGc {
         Vec::new()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let pods = view.list(&PODS, None).filter(|pod| pod.meta.deleting || node_is_gone(view, pod));
-        pods.map(|pod| pod.key.clone()).chain([counting()]).collect()
+        pods.map(|pod| pod.key.clone()).chain([terminated_pods_key()]).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        if *key == counting() {
-            let ended = self.ended(view);
-            ended.iter().take(BURST).for_each(|pod| plan.push(delete(pod, None)));
-            plan.requeue(if ended.len() > BURST { Duration::ZERO } else { COUNT_EVERY });
+        if *key == terminated_pods_key() {
+            let terminated = self.is_terminated(view);
+            terminated.iter().take(BURST).for_each(|pod| plan.push(delete(pod, None)));
+            plan.requeue(if terminated.len() > BURST { Duration::ZERO } else { TERMINATED_CHECK_INTERVAL });
             return plan;
         }
         let Some((object, pod)) = objects::get::<Pod>(view, key) else {
@@ -88,126 +87,131 @@ impl Controller for PodGc {
         if !lost && !object.meta.deleting {
             return plan;
         }
-        // Read after the view: a word that the node was given in between has changed the pod's revision.
-        let seen = pods::node_name(&pod).and_then(|node| self.heartbeats.last_seen(node));
-        // The out-of-service taint holds whether or not the node was heard of since a restore.
-        let declared_off = node.as_deref().is_some_and(fencing::is_declared_off);
-        let bygone = !declared_off && seen.is_none() && pods::node_name(&pod).is_some_and(|node| is_bygone(view, node));
+        // Read after the View: a grant issued to the node in between has changed the pod's revision.
+        let last_seen = pods::node_name(&pod).and_then(|node| self.heartbeats.last_seen(node));
+        // The out-of-service taint applies whether or not the node has sent a heartbeat since a restore.
+        let out_of_service = node.as_deref().is_some_and(fencing::is_out_of_service);
+        let stale = !out_of_service
+            && last_seen.is_none()
+            && pods::node_name(&pod).is_some_and(|node| is_unseen_since_restore(view, node));
         let mobility = fencing::mobility(&pod, view);
         let movable = lost || mobility == Mobility::Movable;
-        if bygone && !lost && (!movable || fencing_is_up_to_its_node(&pod, node.as_deref(), self.fencing_deadline)) {
+        if stale && !lost && (!movable || has_unfenced_identity(&pod, node.as_deref(), self.fencing_deadline)) {
             let node = pods::node_name(&pod).unwrap_or_default();
-            let told = format!(
-                "Node {node} was not heard of since this cluster was restored, and may still run this pod: delete the node if it is no more"
+            let message = format!(
+                "Node {node} has sent no heartbeat since the cluster was restored and may still be running this pod; delete the Node if the machine is gone"
             );
-            plan.push(objects::event(&object, ("v1", "Pod"), false, "NodeNotReady", told));
+            plan.push(objects::event(&object, ("v1", "Pod"), false, "NodeNotReady", message));
             return plan;
         }
         let registered = node.clone();
-        let (lost, node) = if bygone { (true, None) } else { (lost, node) };
-        let left = if lost { quarantine(&pod, seen, now) } else { Duration::ZERO };
+        let (lost, node) = if stale { (true, None) } else { (lost, node) };
+        let left = if lost { remaining_quarantine(&pod, last_seen, now) } else { Duration::ZERO };
         if !left.is_zero() {
             plan.requeue(left);
             return plan;
         }
         let confirmed = pods::node_name(&pod).and_then(|node| self.heartbeats.silence_confirmed(node));
-        let promise = fencing::promise(&pod, node.as_deref(), seen, self.fencing_deadline)
+        let lease = fencing::lease(&pod, node.as_deref(), last_seen, self.fencing_deadline)
             .filter(|_| movable)
-            .map(|promise| promise.witnessed(&pod, registered.as_deref(), confirmed));
-        match fencing::may_give_away(&pod, node.as_deref(), now, promise.as_ref()) {
-            Verdict::Now => {
-                let mut chain = end(&object, &pod, lost, promise.is_some(), now);
-                let given_away = promise.is_some() && matches!(chain.last(), Some(Action::Delete { .. }));
-                if let Some(name) = pods::node_name(&pod).filter(|_| given_away) {
-                    let silent = now.mono.saturating_sub(seen.unwrap_or_default()).as_secs();
-                    let text = format!(
-                        "Node {name} was silent for {silent} s: it has frozen this pod or will not start it, and another one may take its place"
+            .map(|lease| lease.with_witnesses(&pod, registered.as_deref(), confirmed));
+        match fencing::release_decision(&pod, node.as_deref(), now, lease.as_ref()) {
+            ReleaseDecision::Now => {
+                let mut chain = force_delete(&object, &pod, lost, lease.is_some(), now);
+                let released = lease.is_some() && matches!(chain.last(), Some(Action::Delete { .. }));
+                if let Some(name) = pods::node_name(&pod).filter(|_| released) {
+                    let silent = now.mono.saturating_sub(last_seen.unwrap_or_default()).as_secs();
+                    let message = format!(
+                        "Node {name} sent no heartbeat for {silent} s: it has frozen this pod or will not start it, so the pod can be replaced"
                     );
-                    chain.push(objects::event(&object, ("v1", "Pod"), true, "GivenAway", text));
+                    chain.push(objects::event(&object, ("v1", "Pod"), true, "GivenAway", message));
                 }
                 plan.chain(chain);
             }
-            Verdict::After(left) => plan.requeue(left),
-            Verdict::Unconfirmed(overdue) if overdue < CONFIRMATION_OVERDUE => plan.requeue(CONFIRMATION_RECHECK),
-            Verdict::Unconfirmed(_) => {
-                let name = pods::node_name(&pod).unwrap_or_default();
-                let text = format!(
-                    "Node {name} is silent, but too few of its witnesses confirm that it has stopped this pod. If the machine is off, run `kubectl delete node {name}`"
-                );
-                plan.push(objects::event(&object, ("v1", "Pod"), false, "FencingUnconfirmed", text));
-                plan.requeue(CONFIRMATION_OVERDUE);
+            ReleaseDecision::After(left) => plan.requeue(left),
+            ReleaseDecision::Unconfirmed(overdue) if overdue < CONFIRMATION_TIMEOUT => {
+                plan.requeue(CONFIRMATION_RECHECK_INTERVAL)
             }
-            Verdict::Never if mobility == Mobility::Unknown => plan.requeue(UNBOUND_CLAIM_RECHECK),
-            Verdict::Never => {}
+            ReleaseDecision::Unconfirmed(_) => {
+                let name = pods::node_name(&pod).unwrap_or_default();
+                let message = format!(
+                    "Node {name} is unresponsive, but too few of its witnesses confirm that it has stopped this pod. If the machine is off, run `kubectl delete node {name}`"
+                );
+                plan.push(objects::event(&object, ("v1", "Pod"), false, "FencingUnconfirmed", message));
+                plan.requeue(CONFIRMATION_TIMEOUT);
+            }
+            ReleaseDecision::Never if mobility == Mobility::Unknown => plan.requeue(UNBOUND_CLAIM_RECHECK_INTERVAL),
+            ReleaseDecision::Never => {}
         }
         plan
     }
 }
 
-/// The cluster was restored from a backup (or recovered), and this node has not been heard of since: its object came with the data.
-fn is_bygone(view: &View, node: &str) -> bool {
+/// Whether the node's Lease is older than the last restore or recovery of the cluster.
+fn is_unseen_since_restore(view: &View, node: &str) -> bool {
     let lease = view.get(&Key::new(&LEASES, node_leases::NAMESPACE, node));
-    lease.is_some_and(|lease| lease.revision <= view.began())
+    lease.is_some_and(|lease| lease.revision <= view.epoch_start_revision())
 }
 
-/// The pod has an identity, and only its node can say that it has ended.
-fn fencing_is_up_to_its_node(pod: &Pod, node: Option<&Node>, deadline: Duration) -> bool {
-    has_identity(pod) && fencing::promise(pod, node, None, deadline).is_none()
+/// Whether the pod has an identity but no fencing lease, so that only its node can confirm that it has stopped.
+fn has_unfenced_identity(pod: &Pod, node: Option<&Node>, deadline: Duration) -> bool {
+    has_identity(pod) && fencing::lease(pod, node, None, deadline).is_none()
 }
 
-fn is_out_of_service(node: &Object) -> bool {
+fn has_out_of_service_taint(node: &Object) -> bool {
     let node = objects::decode::<Node>(node);
     let taints = node.as_ref().and_then(|node| node.spec.as_ref()?.taints.as_deref()).unwrap_or_default();
     taints.iter().any(|taint| taint.key == fencing::OUT_OF_SERVICE)
 }
 
-/// How long a pod's node, which the cluster does not have, may still turn up: it does so by itself if it lives.
-fn quarantine(pod: &Pod, seen: Option<Duration>, now: &Now) -> Duration {
-    let silent = now.mono.saturating_sub(seen.unwrap_or_default());
-    let age = pod.metadata.creation_timestamp.as_ref().map_or(QUARANTINE, |created| now.since(created.0));
-    QUARANTINE.saturating_sub(silent.min(age))
+/// How much longer to wait for a pod's missing node; a live node registers again by itself.
+fn remaining_quarantine(pod: &Pod, last_seen: Option<Duration>, now: &Now) -> Duration {
+    let silent = now.mono.saturating_sub(last_seen.unwrap_or_default());
+    let age = pod.metadata.creation_timestamp.as_ref().map_or(QUARANTINE_PERIOD, |created| now.since(created.0));
+    QUARANTINE_PERIOD.saturating_sub(silent.min(age))
 }
 
-/// Ends a pod for its node: whoever counts how pods end (a Job) is told that this one failed.
-fn end(object: &Object, pod: &Pod, lost: bool, fenced: bool, now: &Now) -> Vec<Action> {
-    let held = pod.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
-    let marked = object.meta.deleting && pod.metadata.deletion_grace_period_seconds == Some(0);
+/// Deletes a pod on behalf of its node, first marking it `Failed` so that the Job controller can count it.
+fn force_delete(object: &Object, pod: &Pod, lost: bool, fenced: bool, now: &Now) -> Vec<Action> {
+    let has_finalizers = pod.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
+    let already_forced = object.meta.deleting && pod.metadata.deletion_grace_period_seconds == Some(0);
     let mut chain = Vec::new();
-    // A fenced pod that nothing holds goes in one write: until then its node may still be told to run it.
-    let failed = !pods::is_terminal(pod) && (held || !fenced);
+    // A fenced pod without finalizers is deleted in one write: until then its node may still get a grant to run it.
+    let failed = !pods::is_terminal(pod) && (has_finalizers || !fenced);
     if failed {
         let mut status = json!({ "phase": "Failed" });
         if lost {
-            let why = "PodGC: node no longer exists";
-            status["conditions"] = json!(pods::disrupted(pod, "DeletionByPodGC", why, now.time));
+            let message = "PodGC: node no longer exists";
+            status["conditions"] = json!(pods::with_disruption_target(pod, "DeletionByPodGC", message, now.time));
         }
         chain.push(Action::patch_status(object, json!({ "status": status })));
     }
     if failed && fenced {
-        // It is looked at again before it goes.
+        // The next plan rechecks the pod before deleting it.
         return chain;
     }
-    if !(held && marked) {
-        // As it was when it was looked at: a later word to its node keeps it.
+    if !(has_finalizers && already_forced) {
+        // Require the observed revision, so that a later grant to the node keeps the pod.
         chain.push(delete(object, (!failed).then_some(object.revision)));
     }
     chain
 }
 
 impl PodGc {
-    /// Ended pods beyond the threshold: evicted ones first, then the oldest. Told by extracted fields: nothing is decoded unless there are too many.
-    fn ended(&self, view: &View) -> Vec<Arc<Object>> {
-        let ended = |pod: &&Arc<Object>| pods::has_ended(pod);
-        let mut pods: Vec<Arc<Object>> = view.list(&PODS, None).filter(ended).cloned().collect();
+    /// Terminated pods beyond the threshold: evicted ones first, then the oldest. Uses extracted fields, so nothing is
+    /// decoded unless there are too many.
+    fn is_terminated(&self, view: &View) -> Vec<Arc<Object>> {
+        let is_terminated = |pod: &&Arc<Object>| pods::is_terminated(pod);
+        let mut pods: Vec<Arc<Object>> = view.list(&PODS, None).filter(is_terminated).cloned().collect();
         let excess = pods.len().saturating_sub(self.terminated_threshold);
         if self.terminated_threshold == 0 || excess == 0 {
             return Vec::new();
         }
         pods.sort_by_cached_key(|pod| {
-            let pod_of = objects::decode::<Pod>(pod);
-            let status = pod_of.as_ref().and_then(|pod| pod.status.as_ref());
+            let decoded = objects::decode::<Pod>(pod);
+            let status = decoded.as_ref().and_then(|pod| pod.status.as_ref());
             let evicted = status.is_some_and(|status| status.reason.as_deref() == Some("Evicted"));
-            let created = pod_of.as_ref().and_then(|pod| pod.metadata.creation_timestamp.as_ref());
+            let created = decoded.as_ref().and_then(|pod| pod.metadata.creation_timestamp.as_ref());
             (!evicted, created.map(|time| time.0), pod.key.clone())
         });
         pods.truncate(excess);
@@ -249,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nobody_will_end() {
+    fn deletes_only_orphaned_and_unscheduled_terminating_pods() {
         let mut cluster = Cluster::default();
         cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
         for (name, node, deleting) in [
@@ -267,35 +271,35 @@ mod tests {
             }
             cluster.put(pod);
         }
-        cluster.pass(40);
+        cluster.advance(40);
         cluster.settle(&[&PodGc { fencing_deadline: Duration::from_secs(60), ..controller(0) }]);
         assert_eq!(cluster.names(&PODS), ["kept", "kept-ending", "kept-fenced", "kept-waiting"]);
     }
 
     #[test]
-    fn a_node_that_was_removed_and_lives_has_time_to_register_again() {
+    fn deleted_live_node_has_time_to_register_again() {
         let mut cluster = Cluster::default();
-        let beats = Arc::new(crate::HeartbeatTable::default());
-        let controller = PodGc { heartbeats: beats.clone(), ..controller(0) };
+        let heartbeats = Arc::new(crate::HeartbeatTable::default());
+        let controller = PodGc { heartbeats: heartbeats.clone(), ..controller(0) };
         cluster.put(pod("p", Some("n1"), false, "Running"));
-        cluster.pass(3600);
-        beats.beat("n1", cluster.mono);
-        cluster.pass(39);
+        cluster.advance(3600);
+        heartbeats.record("n1", cluster.mono);
+        cluster.advance(39);
         let key = Key::new(&PODS, "x", "p");
         let plan = cluster.step(&controller, &key);
         assert!(plan.is_empty(), "{plan}");
         assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)));
-        // A pod that was given to a node before that one came.
-        cluster.pass(3600);
+        // A pod bound to a node that has not registered yet.
+        cluster.advance(3600);
         let early = cluster.put(pod("early", Some("n3"), false, "Pending")).key.clone();
-        assert_eq!(cluster.step(&controller, &early).requeue_after, Some(QUARANTINE));
-        let told = cluster.step(&controller, &key).to_string();
-        assert!(told.contains("DeletionByPodGC") && told.contains("Failed"), "{told}");
+        assert_eq!(cluster.step(&controller, &early).requeue_after, Some(QUARANTINE_PERIOD));
+        let plan = cluster.step(&controller, &key).to_string();
+        assert!(plan.contains("DeletionByPodGC") && plan.contains("Failed"), "{plan}");
         assert_eq!(cluster.names(&PODS), ["early"]);
     }
 
     #[test]
-    fn a_held_pod_that_nobody_will_end_has_failed_and_one_on_a_lost_node_waits() {
+    fn pods_with_finalizers_are_failed_unless_their_node_may_be_alive() {
         let mut cluster = Cluster::default();
         cluster.put(json!({
             "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
@@ -307,14 +311,14 @@ mod tests {
             cluster.put(pod);
         }
         let controller = self::controller(0);
-        cluster.pass(40);
+        cluster.advance(40);
         cluster.settle(&[&controller]);
         let phase =
             |cluster: &Cluster, name: &str| cluster.json(&Key::new(&PODS, "x", name))["status"]["phase"].clone();
         assert_eq!(["gone", "nowhere", "silent"].map(|name| phase(&cluster, name)), ["Failed", "Failed", "Running"]);
         let gone = cluster.json(&Key::new(&PODS, "x", "gone"));
         assert_eq!(gone["status"]["conditions"][0]["reason"], "DeletionByPodGC");
-        // An administrator vouches for the silent node: from then on its pods have ended.
+        // The out-of-service taint asserts that the node's pods have stopped.
         cluster.edit(&Key::new(&NODES, "", "n1"), |node| {
             node["spec"]["taints"] = json!([{"key": fencing::OUT_OF_SERVICE, "effect": "NoExecute"}]);
         });
@@ -323,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_of_a_node_that_a_restored_cluster_does_not_have_go() {
+    fn deletes_pods_of_nodes_unseen_since_a_restore() {
         let mut cluster = Cluster::default();
         for name in ["n1", "n2", "n3"] {
             cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}));
@@ -344,15 +348,15 @@ mod tests {
         set["metadata"]["ownerReferences"] =
             json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "set", "uid": "s", "controller": true}]);
         cluster.put(set);
-        let beats = Arc::new(crate::HeartbeatTable::default());
-        let controller = PodGc { heartbeats: beats.clone(), ..controller(0) };
-        cluster.pass(39);
-        beats.beat("n1", cluster.mono);
+        let heartbeats = Arc::new(crate::HeartbeatTable::default());
+        let controller = PodGc { heartbeats: heartbeats.clone(), ..controller(0) };
+        cluster.advance(39);
+        heartbeats.record("n1", cluster.mono);
         cluster.settle(&[&controller]);
-        assert_eq!(cluster.names(&PODS), ["on-n1", "on-n2", "on-n3", "set-0"], "they may still turn up");
-        cluster.pass(1);
+        assert_eq!(cluster.names(&PODS), ["on-n1", "on-n2", "on-n3", "set-0"], "the nodes may still come back");
+        cluster.advance(1);
         cluster.settle(&[&controller]);
-        // The third is silent, but was heard of after the restore; and nobody knows whether the set's pod has ended.
+        // n3 is silent but sent a heartbeat after the restore; the StatefulSet's pod is not known to have stopped.
         assert_eq!(cluster.names(&PODS), ["on-n1", "on-n3", "set-0"]);
     }
 
@@ -369,7 +373,7 @@ mod tests {
         let mut with_claim = pod("db", Some("n1"), true, "Running");
         with_claim["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
         cluster.put(with_claim);
-        cluster.pass(100);
+        cluster.advance(100);
         cluster.settle(&[&controller(0)]);
         assert_eq!(cluster.names(&PODS), ["db"]);
         cluster.edit(&Key::new(&NODES, "", "n1"), |node| {
@@ -380,11 +384,11 @@ mod tests {
     }
 
     #[test]
-    fn evicted_and_then_the_oldest_ended_pods_go_first() {
+    fn deletes_evicted_then_oldest_terminated_pods() {
         let mut cluster = Cluster::default();
         for name in ["c", "b", "a"] {
             cluster.put(pod(name, None, false, "Succeeded"));
-            cluster.pass(1);
+            cluster.advance(1);
         }
         cluster.put(pod("z", None, false, "Running"));
         let mut evicted = pod("d", None, false, "Failed");

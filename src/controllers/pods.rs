@@ -1,4 +1,4 @@
-//! Pods: how their controllers make them, and what their status says.
+//! Pod helpers for workload controllers: creation, deletion and status predicates.
 
 use crate::objects::PODS;
 use crate::plan::BURST;
@@ -13,19 +13,24 @@ use std::time::Duration;
 
 pub use raftsman_api::pod::{is_ready, is_terminal};
 
-/// Pods of one owner that may wait for a node at once.
-const WAIT_MOST: usize = 5000;
-/// Why an owner gets no more pods for now.
-pub(crate) const TOO_MANY_WAIT: &str = "5000 of its pods wait for a node: more are made when some of these have one";
+/// Most unscheduled pods that one owner may have.
+const MAX_UNSCHEDULED_PODS: usize = 5000;
+pub(crate) const TOO_MANY_UNSCHEDULED_MESSAGE: &str =
+    "5000 pods are waiting to be scheduled; more will be created when some of them are";
 
-/// The condition of a pod that is ended for another reason than its own.
-pub(crate) const DISRUPTED: &str = "DisruptionTarget";
+/// The condition of a pod that is terminated by a disruption.
+pub(crate) const DISRUPTION_TARGET: &str = "DisruptionTarget";
 
-/// The pod's conditions with the word that it is ended for this reason.
-pub(crate) fn disrupted(pod: &Pod, reason: &str, message: &str, now: Timestamp) -> Option<Vec<PodCondition>> {
+/// The pod's conditions with `DisruptionTarget` set.
+pub(crate) fn with_disruption_target(
+    pod: &Pod,
+    reason: &str,
+    message: &str,
+    now: Timestamp,
+) -> Option<Vec<PodCondition>> {
     let mut all = pod.status.as_ref().and_then(|status| status.conditions.clone());
     let condition = PodCondition {
-        type_: DISRUPTED.to_owned(),
+        type_: DISRUPTION_TARGET.to_owned(),
         status: "True".to_owned(),
         reason: Some(reason.to_owned()),
         message: Some(message.to_owned()),
@@ -36,15 +41,15 @@ pub(crate) fn disrupted(pod: &Pod, reason: &str, message: &str, now: Timestamp) 
     all
 }
 
-/// How many of an owner's missing pods are to be made now, given those that it has. Anybody may ask for two thousand million:
-/// what that takes follows from the nodes that there are, not from the number.
-pub(crate) fn may_make<'a>(missing: usize, held: impl IntoIterator<Item = &'a Pod>) -> usize {
-    let waiting = held.into_iter().filter(|pod| is_active(pod) && node_name(pod).is_none()).count();
-    missing.min(BURST).min(WAIT_MOST.saturating_sub(waiting))
+/// How many of an owner's missing pods to create now. Any user can ask for two billion replicas, so the cost must
+/// depend on the cluster's capacity rather than on that number.
+pub(crate) fn creation_limit<'a>(missing: usize, existing: impl IntoIterator<Item = &'a Pod>) -> usize {
+    let waiting = existing.into_iter().filter(|pod| is_active(pod) && node_name(pod).is_none()).count();
+    missing.min(BURST).min(MAX_UNSCHEDULED_PODS.saturating_sub(waiting))
 }
 
-/// A pod of a template under a name, for its controller to be completed.
-pub(crate) fn of_template(template: &PodTemplateSpec, owner: &Subject, name: &str, prefix: String) -> Pod {
+/// A pod built from a template, for the calling controller to complete.
+pub(crate) fn from_template(template: &PodTemplateSpec, owner: &Subject, name: &str, prefix: String) -> Pod {
     let mut pod = Pod { spec: template.spec.clone(), ..Pod::default() };
     if let Some(metadata) = &template.metadata {
         pod.metadata.labels.clone_from(&metadata.labels);
@@ -58,60 +63,59 @@ pub(crate) fn of_template(template: &PodTemplateSpec, owner: &Subject, name: &st
     pod
 }
 
-/// Makes a pod, and says so.
-pub(crate) fn creation(owner: &Subject, key: Key, pod: &Pod) -> Vec<Action> {
+/// Creates a pod and records an Event.
+pub(crate) fn create_actions(owner: &Subject, key: Key, pod: &Pod) -> Vec<Action> {
     let Ok(object) = serde_json::to_value(pod) else {
         return Vec::new();
     };
-    let told = owner.event(true, "SuccessfulCreate", format!("Created pod: {}", key.name()));
-    vec![Action::Create { key, object }, told]
+    let event = owner.event(true, "SuccessfulCreate", format!("Created pod: {}", key.name()));
+    vec![Action::Create { key, object }, event]
 }
 
-/// Deletes a pod, and says so.
-pub(crate) fn deletion(owner: &Subject, pod: &Object) -> Vec<Action> {
-    let told = owner.event(true, "SuccessfulDelete", format!("Deleted pod: {}", pod.key.name()));
-    vec![Action::delete(pod), told]
+/// Deletes a pod and records an Event.
+pub(crate) fn delete_actions(owner: &Subject, pod: &Object) -> Vec<Action> {
+    let event = owner.event(true, "SuccessfulDelete", format!("Deleted pod: {}", pod.key.name()));
+    vec![Action::delete(pod), event]
 }
 
-/// The key of a new pod, under a name that is free.
+/// The key of a new pod, with an unused generated name.
 pub(crate) fn free_key(view: &View, now: &Now, namespace: &str, prefix: &str, salt: u64) -> Option<Key> {
-    // Salts of one plan lie close to each other: a name that is taken must not lead to a neighbour's.
-    let keys = (0..16_u64).map(|attempt| Key::new(&PODS, namespace, &now.name(prefix, (attempt << 32) | salt)));
+    // Salts in one plan are consecutive, so a retry must not produce a neighbouring salt.
+    let keys =
+        (0..16_u64).map(|attempt| Key::new(&PODS, namespace, &now.generate_name(prefix, (attempt << 32) | salt)));
     keys.into_iter().find(|key| view.get(key).is_none())
 }
 
-/// Its phase; the empty string before there is one.
+/// The pod's phase; empty before it has one.
 pub fn phase(pod: &Pod) -> &str {
     pod.phase()
 }
 
-/// It has ended, by what is known of it without decoding.
-pub(crate) fn has_ended(pod: &Object) -> bool {
+/// Whether the pod is in a terminal phase, without decoding it.
+pub(crate) fn is_terminated(pod: &Object) -> bool {
     pod.meta.field("status.phase").is_some_and(is_terminal_phase)
 }
 
-/// Being deleted.
 pub fn is_deleting(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some()
 }
 
-/// It counts as a replica: neither ended nor being deleted.
+/// Whether the pod counts as a replica: neither terminated nor terminating.
 pub fn is_active(pod: &Pod) -> bool {
     !is_terminal(pod) && !is_deleting(pod)
 }
 
-/// A condition by type.
 pub fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
 }
 
-/// Since when it is ready.
+/// When the pod became ready.
 pub fn ready_since(pod: &Pod) -> Option<Timestamp> {
     let ready = condition(pod, "Ready").filter(|ready| ready.status == "True")?;
     ready.last_transition_time.as_ref().map(|time| time.0)
 }
 
-/// Available: ready for at least `min_ready`. `Err` says after how long it will be.
+/// Whether the pod has been ready for at least `min_ready`. `Err` holds the time left until then.
 pub fn available(pod: &Pod, min_ready: Duration, now: Timestamp) -> Result<bool, Duration> {
     if !is_ready(pod) {
         return Ok(false);
@@ -129,7 +133,7 @@ pub fn available(pod: &Pod, min_ready: Duration, now: Timestamp) -> Result<bool,
     }
 }
 
-/// The node it was given to.
+/// The node that the pod is bound to.
 pub fn node_name(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref().filter(|name| !name.is_empty())
 }

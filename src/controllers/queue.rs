@@ -1,51 +1,52 @@
-//! One controller's work: deduplicated, delayed, backed off; never the same key twice at once.
+//! A controller's work queue, like client-go's rate-limiting `workqueue`: deduplication, delays and per-key backoff. A
+//! key is never processed twice at once.
 
-use crate::plan::COUNTING;
+use crate::plan::STATUS_UPDATE_INTERVAL;
 use crate::{Failure, WorkKey};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The first delay after a failure; doubled with every further one.
-pub const BACKOFF_FIRST: Duration = Duration::from_millis(5);
+pub const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
 /// The longest delay after a failure.
-pub const BACKOFF_MOST: Duration = Duration::from_secs(30);
+pub const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 struct Item {
     ready: bool,
     running: bool,
-    /// Asked for again while it ran.
+    /// Added again while it was running.
     dirty: bool,
     due: Option<Duration>,
     failures: u32,
     failure: Option<Arc<Failure>>,
 }
 
-/// How a plan for a key ended.
+/// The result of processing a key.
 #[derive(Debug, Clone)]
-pub enum Ended {
-    /// Carried out; ask again after this long.
-    Well(Option<Duration>),
-    /// To be planned again, a little later each time.
-    Badly(Option<Arc<Failure>>),
+pub enum Outcome {
+    /// Requeue after this delay, if any.
+    Succeeded(Option<Duration>),
+    /// Retry with exponential backoff.
+    Failed(Option<Arc<Failure>>),
 }
 
-/// The queue as a value; times are on the leader's monotonic clock.
+/// A plain value that reads no clock; times are on the leader's monotonic clock.
 #[derive(Debug, Default)]
-pub struct Queue {
+pub struct WorkQueue {
     items: HashMap<WorkKey, Item>,
     ready: VecDeque<WorkKey>,
     delayed: BTreeSet<(Duration, WorkKey)>,
-    /// When plans were carried out of late.
-    written: HashMap<WorkKey, Duration>,
+    /// When each key's last plan was executed. Old entries are pruned.
+    last_writes: HashMap<WorkKey, Duration>,
 }
 
-/// So many of them are kept in any case; of more, only those that matter still.
-const WRITTEN: usize = 1024;
+/// Size of `last_writes` at which entries that no longer matter are dropped.
+const LAST_WRITES_PRUNE_THRESHOLD: usize = 1024;
 
-impl Queue {
-    /// Asks for a key to be planned as soon as possible.
+impl WorkQueue {
+    /// Queues a key to be planned as soon as possible.
     pub fn add(&mut self, key: WorkKey) {
         let item = self.items.entry(key.clone()).or_default();
         if let Some(due) = item.due.take() {
@@ -59,8 +60,8 @@ impl Queue {
         }
     }
 
-    /// Asks for a key to be planned at `due`, unless it is to be planned earlier anyway.
-    pub fn add_later(&mut self, key: WorkKey, due: Duration) {
+    /// Queues a key for `due`, unless it is already queued for earlier.
+    pub fn add_at(&mut self, key: WorkKey, due: Duration) {
         let item = self.items.entry(key.clone()).or_default();
         if item.running {
             item.dirty = true;
@@ -75,7 +76,7 @@ impl Queue {
         self.delayed.insert((due, key));
     }
 
-    /// Moves what is due by now among the ready.
+    /// Moves the delayed keys that are due to the ready queue.
     pub fn promote(&mut self, now: Duration) {
         while let Some((due, _)) = self.delayed.first()
             && *due <= now
@@ -88,7 +89,7 @@ impl Queue {
         }
     }
 
-    /// The next key to plan, with what its last plan met.
+    /// The next key to plan, with the failure of its last plan.
     pub fn pop(&mut self) -> Option<(WorkKey, Option<Arc<Failure>>)> {
         let key = self.ready.pop_front()?;
         let item = self.items.entry(key.clone()).or_default();
@@ -97,39 +98,38 @@ impl Queue {
         Some((key, item.failure.clone()))
     }
 
-    /// When the last plan for a key was carried out, if that is not long ago.
-    pub fn wrote(&self, key: &WorkKey) -> Option<Duration> {
-        self.written.get(key).copied()
+    /// When the key's last plan was executed, if that was recent.
+    pub fn last_write(&self, key: &WorkKey) -> Option<Duration> {
+        self.last_writes.get(key).copied()
     }
 
-    /// A key's plan has been carried out.
-    pub fn has_written(&mut self, key: &WorkKey, now: Duration) {
-        if self.written.len() >= WRITTEN {
-            self.written.retain(|_, at| now.saturating_sub(*at) < COUNTING);
+    pub fn record_write(&mut self, key: &WorkKey, now: Duration) {
+        if self.last_writes.len() >= LAST_WRITES_PRUNE_THRESHOLD {
+            self.last_writes.retain(|_, at| now.saturating_sub(*at) < STATUS_UPDATE_INTERVAL);
         }
-        self.written.insert(key.clone(), now);
+        self.last_writes.insert(key.clone(), now);
     }
 
-    /// A key's plan has ended.
-    pub fn done(&mut self, key: &WorkKey, ended: Ended, now: Duration) {
+    /// Marks a key as processed and requeues it according to `outcome`.
+    pub fn done(&mut self, key: &WorkKey, outcome: Outcome, now: Duration) {
         let Some(item) = self.items.get_mut(key) else {
             return;
         };
         item.running = false;
-        let delay = match ended {
-            Ended::Well(delay) => {
+        let delay = match outcome {
+            Outcome::Succeeded(delay) => {
                 item.failures = 0;
                 item.failure = None;
                 delay
             }
-            Ended::Badly(failure) => {
-                let doubled = BACKOFF_FIRST.saturating_mul(1_u32.checked_shl(item.failures).unwrap_or(u32::MAX));
+            Outcome::Failed(failure) => {
+                let doubled = INITIAL_BACKOFF.saturating_mul(1_u32.checked_shl(item.failures).unwrap_or(u32::MAX));
                 item.failures = (item.failures + 1).min(20);
-                // A lost race in between does not make an earlier refusal untrue.
+                // A lost race keeps the earlier rejection, which still applies.
                 if failure.is_some() {
                     item.failure = failure;
                 }
-                Some(doubled.min(BACKOFF_MOST))
+                Some(doubled.min(MAX_BACKOFF))
             }
         };
         if std::mem::take(&mut item.dirty) {
@@ -144,7 +144,6 @@ impl Queue {
         }
     }
 
-    /// Some key can be planned at once.
     pub fn has_ready(&self) -> bool {
         !self.ready.is_empty()
     }

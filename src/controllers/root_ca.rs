@@ -1,33 +1,31 @@
-//! The ConfigMap `kube-root-ca.crt` of every namespace: how pods know the API's certificate.
+//! Root CA publisher: maintains the ConfigMap `kube-root-ca.crt` in every namespace, with which pods verify the API
+//! server.
 
 use crate::objects::{self, CONFIG_MAPS, NAMESPACES, keys};
-use crate::service_accounts::namespace_of;
+use crate::service_accounts::affected_namespace;
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::ConfigMap;
 use raftsman_state::{Change, View};
 use serde_json::json;
 
-/// Its name.
-const NAME: &str = "kube-root-ca.crt";
-/// The key of its one entry.
-const ENTRY: &str = "ca.crt";
+const CONFIG_MAP_NAME: &str = "kube-root-ca.crt";
+const CA_KEY: &str = "ca.crt";
 
-/// Publishes the cluster's CA.
-pub struct RootCa {
+pub struct RootCaPublisher {
     /// PEM of the CA certificates.
     pub pem: String,
 }
 
-impl Controller for RootCa {
+impl Controller for RootCaPublisher {
     fn name(&self) -> &'static str {
         "root-ca-certificate-publisher-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        namespace_of(change, &CONFIG_MAPS, NAME)
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+        affected_namespace(change, &CONFIG_MAPS, CONFIG_MAP_NAME)
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         keys(view, &NAMESPACES)
     }
 
@@ -36,18 +34,18 @@ impl Controller for RootCa {
         if view.get(key).is_none_or(|namespace| namespace.meta.deleting) {
             return plan;
         }
-        let published = Key::new(&CONFIG_MAPS, key.name(), NAME);
-        let data = json!({ ENTRY: self.pem });
+        let published = Key::new(&CONFIG_MAPS, key.name(), CONFIG_MAP_NAME);
+        let data = json!({ CA_KEY: self.pem });
         match objects::get::<ConfigMap>(view, &published) {
             None if view.get(&published).is_some() => {}
             None => {
-                let metadata = json!({ "name": NAME, "namespace": key.name() });
+                let metadata = json!({ "name": CONFIG_MAP_NAME, "namespace": key.name() });
                 let object = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data });
                 plan.push(Action::Create { key: published, object });
             }
             Some((object, map)) => {
-                let held = map.data.as_ref().and_then(|data| data.get(ENTRY));
-                if held != Some(&self.pem) {
+                let current = map.data.as_ref().and_then(|data| data.get(CA_KEY));
+                if current != Some(&self.pem) {
                     plan.push(Action::merge(&object, json!({ "data": data })));
                 }
             }
@@ -63,13 +61,13 @@ mod tests {
     use raftsman_api::value::At;
 
     #[test]
-    fn published_and_kept_true() {
+    fn publishes_and_updates_the_ca() {
         let mut cluster = Cluster::default();
         cluster.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}}));
-        let published = Key::new(&CONFIG_MAPS, "a", NAME);
+        let published = Key::new(&CONFIG_MAPS, "a", CONFIG_MAP_NAME);
         for pem in ["one", "two"] {
-            cluster.settle(&[&RootCa { pem: pem.to_owned() }]);
-            assert_eq!(cluster.json(&published).at("data")[ENTRY], pem);
+            cluster.settle(&[&RootCaPublisher { pem: pem.to_owned() }]);
+            assert_eq!(cluster.json(&published).at("data")[CA_KEY], pem);
         }
     }
 }

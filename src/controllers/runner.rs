@@ -1,24 +1,25 @@
-//! Runs controllers on the leader: keys from changes, plans from Views, writes through the executor.
+//! The controller manager's run loop on the leader: maps changes to keys, plans from Views and writes through the
+//! executor.
 //!
-//! Each controller has a lane of its own: none waits for another's plans or writes, and what goes wrong in one stays there. They
-//! hear of changes one after the other, the urgent ones apart from the others.
+//! Each controller has its own worker, so none waits for another's plans or writes and failures stay isolated. Changes
+//! are dispatched to controllers sequentially, with a separate dispatcher for the urgent ones.
 
-use crate::events::Scribe;
-use crate::hands::Hands;
-use crate::lane::Lane;
-use crate::{Clock, Controller, Executor, Views, panics};
+use crate::events::EventRecorder;
+use crate::plan_executor::PlanExecutor;
+use crate::worker::Worker;
+use crate::{Clock, Controller, Executor, ViewSource, panic_guard};
 use raftsman_state::Change;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// How much one controller does at once.
+/// Concurrency limits per controller.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Plans being carried out.
+    /// Plans in flight.
     pub plans: usize,
-    /// Actions under way, over all its plans.
+    /// Actions in flight, across all plans.
     pub actions: usize,
 }
 
@@ -28,76 +29,76 @@ impl Default for Limits {
     }
 }
 
-/// All controllers of one leadership. Made when it begins, stopped with it.
+/// Runs all controllers for the duration of one leadership.
 pub struct Runner {
-    lanes: Vec<Arc<Lane>>,
-    views: Arc<dyn Views>,
+    workers: Vec<Arc<Worker>>,
+    views: Arc<dyn ViewSource>,
 }
 
 impl Runner {
-    /// A runner for these controllers.
     pub fn new(
         controllers: Vec<Arc<dyn Controller>>,
-        views: Arc<dyn Views>,
+        views: Arc<dyn ViewSource>,
         executor: Arc<dyn Executor>,
         clock: Arc<dyn Clock>,
         limits: Limits,
     ) -> Self {
-        let scribe = Arc::new(Scribe::new(views.clone(), executor.clone(), clock.clone()));
-        let lane = |controller: Arc<dyn Controller>| {
-            let (views, executor, clock, scribe) = (views.clone(), executor.clone(), clock.clone(), scribe.clone());
-            let hands = Hands::new(controller.name(), views, executor, clock, scribe, limits.actions);
-            Arc::new(Lane::new(controller, hands, limits.plans))
+        let recorder = Arc::new(EventRecorder::new(views.clone(), executor.clone(), clock.clone()));
+        let worker = |controller: Arc<dyn Controller>| {
+            let (views, executor, clock, recorder) = (views.clone(), executor.clone(), clock.clone(), recorder.clone());
+            let plan_executor = PlanExecutor::new(controller.name(), views, executor, clock, recorder, limits.actions);
+            Arc::new(Worker::new(controller, plan_executor, limits.plans))
         };
-        Self { lanes: controllers.into_iter().map(lane).collect(), views }
+        Self { workers: controllers.into_iter().map(worker).collect(), views }
     }
 
-    /// Runs until `cancel` fires or no more Views are announced. Writes under way are abandoned then: their term fences them.
+    /// Runs until `cancel` fires or the View source closes. Writes in flight are then abandoned: their term fences
+    /// them.
     pub async fn run(self, cancel: CancellationToken) {
-        // Read before any controller looks at everything: no change falls in between.
-        let begun = self.views.view().revision();
-        let (urgent, others): (Vec<Arc<Lane>>, Vec<Arc<Lane>>) =
-            self.lanes.iter().cloned().partition(|lane| lane.is_urgent());
-        let mut ears = JoinSet::new();
-        for lanes in [urgent, others] {
-            let ear = Ear { lanes, views: self.views.clone(), cursor: AtomicU64::new(begun) };
-            ears.spawn(async move { panics::keep("controllers", || ear.follow()).await });
+        // Read before any controller lists its keys, so that no change is missed.
+        let start_revision = self.views.view().revision();
+        let (urgent, others): (Vec<Arc<Worker>>, Vec<Arc<Worker>>) =
+            self.workers.iter().cloned().partition(|worker| worker.is_urgent());
+        let mut dispatchers = JoinSet::new();
+        for workers in [urgent, others] {
+            let dispatcher = Dispatcher { workers, views: self.views.clone(), cursor: AtomicU64::new(start_revision) };
+            dispatchers.spawn(async move { panic_guard::restart_on_panic("controllers", || dispatcher.run()).await });
         }
-        let mut lanes = JoinSet::new();
-        for lane in self.lanes {
-            lanes.spawn(async move { panics::keep(lane.name(), || lane.run()).await });
+        let mut workers = JoinSet::new();
+        for worker in self.workers {
+            workers.spawn(async move { panic_guard::restart_on_panic(worker.name(), || worker.run()).await });
         }
         tokio::select! {
             () = cancel.cancelled() => {}
-            _ = ears.join_next() => {}
+            _ = dispatchers.join_next() => {}
         }
-        ears.shutdown().await;
-        lanes.shutdown().await;
+        dispatchers.shutdown().await;
+        workers.shutdown().await;
     }
 }
 
-/// Lanes that hear of changes one after the other.
-struct Ear {
-    lanes: Vec<Arc<Lane>>,
-    views: Arc<dyn Views>,
+/// Delivers changes to a group of workers, one worker after another.
+struct Dispatcher {
+    workers: Vec<Arc<Worker>>,
+    views: Arc<dyn ViewSource>,
     cursor: AtomicU64,
 }
 
-impl Ear {
-    /// Tells them of changes until no more Views are announced.
-    async fn follow(&self) {
+impl Dispatcher {
+    /// Runs until the View source closes.
+    async fn run(&self) {
         let mut revisions = self.views.revisions();
         loop {
             revisions.borrow_and_update();
-            self.absorb();
+            self.dispatch();
             if revisions.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    /// Takes up what changed since the last time; below the floor of history, everything.
-    fn absorb(&self) {
+    /// Delivers the changes since the last call; queues all keys if those changes were compacted.
+    fn dispatch(&self) {
         let view = self.views.view();
         let after = self.cursor.load(Ordering::Relaxed);
         if view.revision() == after {
@@ -107,15 +108,15 @@ impl Ear {
         let mut compacted = false;
         for (resource, _) in view.tables_after(after) {
             match view.changes_after(resource, after) {
-                Ok(news) => changes.extend(news),
+                Ok(recent) => changes.extend(recent),
                 Err(_) => compacted = true,
             }
         }
         if compacted {
-            tracing::info!(revision = after, "changes were compacted: looking at everything again");
-            self.lanes.iter().for_each(|lane| lane.look_at_everything());
+            tracing::info!(revision = after, "changes were compacted; resyncing all keys");
+            self.workers.iter().for_each(|worker| worker.enqueue_all());
         } else {
-            self.lanes.iter().for_each(|lane| lane.hear(&changes, &view));
+            self.workers.iter().for_each(|worker| worker.enqueue_changes(&changes, &view));
         }
         self.cursor.store(view.revision(), Ordering::Relaxed);
     }

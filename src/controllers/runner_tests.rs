@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::objects::{CONFIG_MAPS, PODS};
-use crate::queue::Ended;
-use crate::replicas::Replicas;
+use crate::queue::Outcome;
+use crate::replicas::ReplicasController;
 use crate::testing::Cluster;
 use crate::{Action, ExecuteError, Now, Plan, WorkKey};
 use crate::{Key, SystemClock};
@@ -15,27 +15,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A cluster behind the runner's doors.
-struct Host {
+/// A test cluster that implements the runner's dependencies.
+struct FakeApi {
     cluster: Mutex<Cluster>,
     revisions: watch::Sender<u64>,
-    /// Refuses so many writes first.
-    refusals: AtomicUsize,
-    under_way: AtomicUsize,
-    most: AtomicUsize,
+    /// The number of writes to reject first.
+    rejections: AtomicUsize,
+    in_flight: AtomicUsize,
+    max_in_flight: AtomicUsize,
     creates: AtomicUsize,
 }
 
-impl Host {
-    fn new(cluster: Cluster, refusals: usize) -> Arc<Self> {
+impl FakeApi {
+    fn new(cluster: Cluster, rejections: usize) -> Arc<Self> {
         let revisions = watch::Sender::new(cluster.state.revision());
         let count = AtomicUsize::new;
         Arc::new(Self {
             cluster: Mutex::new(cluster),
             revisions,
-            refusals: count(refusals),
-            under_way: count(0),
-            most: count(0),
+            rejections: count(rejections),
+            in_flight: count(0),
+            max_in_flight: count(0),
             creates: count(0),
         })
     }
@@ -57,11 +57,10 @@ impl Host {
         (cancel.clone(), tokio::spawn(runner.run(cancel)))
     }
 
-    /// Waits until the cluster is as asked.
-    async fn until(&self, what: impl Fn(&Cluster) -> bool) {
+    async fn wait_until(&self, condition: impl Fn(&Cluster) -> bool) {
         let mut revisions = self.revisions.subscribe();
         let waited = tokio::time::timeout(Duration::from_secs(20), async {
-            while !what(&self.cluster.lock().unwrap()) {
+            while !condition(&self.cluster.lock().unwrap()) {
                 revisions.changed().await.unwrap();
             }
         });
@@ -69,7 +68,7 @@ impl Host {
     }
 }
 
-impl Views for Host {
+impl ViewSource for FakeApi {
     fn view(&self) -> View {
         self.cluster.lock().unwrap().view()
     }
@@ -80,16 +79,17 @@ impl Views for Host {
 }
 
 #[async_trait]
-impl Executor for Host {
+impl Executor for FakeApi {
     async fn execute(&self, _controller: &str, action: &Action) -> Result<(), ExecuteError> {
         let create = matches!(action, Action::Create { key, .. } if key.resource == *PODS);
         self.creates.fetch_add(usize::from(create), Ordering::SeqCst);
-        self.most.fetch_max(self.under_way.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+        self.max_in_flight.fetch_max(self.in_flight.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
         tokio::task::yield_now().await;
-        self.under_way.fetch_sub(1, Ordering::SeqCst);
-        let refuse = self.refusals.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
-        if refuse {
-            return Err(ExecuteError::Refused("quota".into()));
+        self.in_flight.fetch_sub(1, Ordering::SeqCst);
+        let reject =
+            self.rejections.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
+        if reject {
+            return Err(ExecuteError::Rejected("quota".into()));
         }
         self.with(|cluster| cluster.execute(action))
     }
@@ -109,63 +109,63 @@ fn with_set(replicas: i64) -> Cluster {
 
 #[tokio::test]
 async fn changes_become_writes_until_it_is_stopped() {
-    let host = Host::new(with_set(3), 0);
-    let (cancel, task) = host.runner(vec![Arc::new(Replicas::replica_sets())]);
-    host.until(|cluster| cluster.names(&PODS).len() == 3).await;
-    host.with(|cluster| cluster.remove(&Key::new(&PODS, "x", &cluster.names(&PODS)[0])));
-    host.until(|cluster| cluster.names(&PODS).len() == 3).await;
-    assert!(host.most.load(Ordering::SeqCst) > 1, "chains run side by side");
+    let api = FakeApi::new(with_set(3), 0);
+    let (cancel, task) = api.runner(vec![Arc::new(ReplicasController::replica_sets())]);
+    api.wait_until(|cluster| cluster.names(&PODS).len() == 3).await;
+    api.with(|cluster| cluster.remove(&Key::new(&PODS, "x", &cluster.names(&PODS)[0])));
+    api.wait_until(|cluster| cluster.names(&PODS).len() == 3).await;
+    assert!(api.max_in_flight.load(Ordering::SeqCst) > 1, "chains run concurrently");
     cancel.cancel();
     task.await.unwrap();
-    host.with(|cluster| cluster.remove(&Key::new(&PODS, "x", &cluster.names(&PODS)[0])));
+    api.with(|cluster| cluster.remove(&Key::new(&PODS, "x", &cluster.names(&PODS)[0])));
     tokio::task::yield_now().await;
-    assert_eq!(host.with(|cluster| cluster.names(&PODS).len()), 2);
+    assert_eq!(api.with(|cluster| cluster.names(&PODS).len()), 2);
 }
 
 #[tokio::test]
-async fn what_is_refused_is_tried_again() {
-    let host = Host::new(with_set(2), 7);
-    let (cancel, task) = host.runner(vec![Arc::new(Replicas::replica_sets())]);
-    host.until(|cluster| cluster.names(&PODS).len() == 2).await;
+async fn rejected_writes_are_retried() {
+    let api = FakeApi::new(with_set(2), 7);
+    let (cancel, task) = api.runner(vec![Arc::new(ReplicasController::replica_sets())]);
+    api.wait_until(|cluster| cluster.names(&PODS).len() == 2).await;
     cancel.cancel();
     task.await.unwrap();
 }
 
 #[tokio::test]
-async fn creates_begin_slowly_and_stop_where_one_is_refused() {
-    let carry_out = async |refusals, pods| {
-        let host = Host::new(with_set(pods), refusals);
-        let key = host.with(|cluster| crate::objects::keys(&cluster.view(), &crate::objects::REPLICA_SETS).remove(0));
-        let plan = host.with(|cluster| {
+async fn slow_start_stops_at_the_first_rejection() {
+    let execute = async |rejections, pods| {
+        let api = FakeApi::new(with_set(pods), rejections);
+        let key = api.with(|cluster| crate::objects::keys(&cluster.view(), &crate::objects::REPLICA_SETS).remove(0));
+        let plan = api.with(|cluster| {
             let now = cluster.now();
-            Replicas::replica_sets().plan(&cluster.view(), &key, &now)
+            ReplicasController::replica_sets().plan(&cluster.view(), &key, &now)
         });
         let clock = Arc::new(SystemClock::new());
-        let scribe = Arc::new(Scribe::new(host.clone(), host.clone(), clock.clone()));
-        let hands = Hands::new("c", host.clone(), host.clone(), clock, scribe, 128);
-        let creates = Plan { gradual: plan.gradual, ..Plan::none() };
-        let ended = Arc::new(hands).carry_out(creates).await;
-        (matches!(ended, Ended::Well(_)), host.creates.load(Ordering::SeqCst))
+        let recorder = Arc::new(EventRecorder::new(api.clone(), api.clone(), clock.clone()));
+        let executor = PlanExecutor::new("c", api.clone(), api.clone(), clock, recorder, 128);
+        let creates = Plan { slow_start: plan.slow_start, ..Plan::none() };
+        let outcome = Arc::new(executor).execute(creates).await;
+        (matches!(outcome, Outcome::Succeeded(_)), api.creates.load(Ordering::SeqCst))
     };
-    assert_eq!(carry_out(0, 100).await, (true, 100));
-    assert_eq!(carry_out(usize::MAX, 100).await, (false, 1));
+    assert_eq!(execute(0, 100).await, (true, 100));
+    assert_eq!(execute(usize::MAX, 100).await, (false, 1));
 }
 
 /// Copies the ConfigMap `a` to `b`, and counts how often it plans.
-struct Copy {
+struct CopyController {
     plans: AtomicUsize,
 }
 
-impl Controller for Copy {
+impl Controller for CopyController {
     fn name(&self) -> &'static str {
         "copy"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         if change.key().resource == *CONFIG_MAPS { vec![change.key().clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         crate::objects::keys(view, &CONFIG_MAPS)
     }
 
@@ -182,114 +182,117 @@ impl Controller for Copy {
 }
 
 #[tokio::test]
-async fn below_the_floor_of_history_everything_is_looked_at_again() {
-    let host = Host::new(Cluster::default(), 0);
-    let copy = Arc::new(Copy { plans: AtomicUsize::new(0) });
-    let (cancel, task) = host.runner(vec![copy.clone()]);
+async fn compaction_triggers_a_full_resync() {
+    let api = FakeApi::new(Cluster::default(), 0);
+    let copy = Arc::new(CopyController { plans: AtomicUsize::new(0) });
+    let (cancel, task) = api.runner(vec![copy.clone()]);
     tokio::task::yield_now().await;
     // The write and the compaction are published as one View: the runner never sees the change itself.
-    host.with(|cluster| {
+    api.with(|cluster| {
         cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "namespace": "x"}}));
         cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "x"}}));
         let floor = cluster.state.revision();
         let ops = vec![Op::Compact { resource: CONFIG_MAPS.clone(), floor }];
         cluster.state.apply(1, &Txn { ops, ..Txn::default() });
     });
-    host.until(|cluster| cluster.names(&CONFIG_MAPS) == ["a", "b", "c"]).await;
+    api.wait_until(|cluster| cluster.names(&CONFIG_MAPS) == ["a", "b", "c"]).await;
     assert!(copy.plans.load(Ordering::SeqCst) >= 2);
     cancel.cancel();
     task.await.unwrap();
 }
 
-/// Makes a ConfigMap `made-NAME` for each one, and panics over those that are called `wrong`, and over changes of other things.
+/// Creates a ConfigMap `made-NAME` for each ConfigMap. Panics on the one named `wrong` and on changes of other
+/// resources.
 #[derive(Default)]
-struct Clumsy {
-    /// How often it has tried the wrong one.
+struct PanickingController {
+    /// How often `wrong` was planned.
     tries: AtomicUsize,
 }
 
-impl Controller for Clumsy {
+impl Controller for PanickingController {
     fn name(&self) -> &'static str {
         "clumsy"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        assert_eq!(change.key().resource, *CONFIG_MAPS, "as the test wants it");
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+        assert_eq!(change.key().resource, *CONFIG_MAPS, "deliberate test panic");
         vec![change.key().clone()]
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         crate::objects::keys(view, &CONFIG_MAPS)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
         if key.name() == "wrong" {
             self.tries.fetch_add(1, Ordering::SeqCst);
-            panic!("as the test wants it");
+            panic!("deliberate test panic");
         }
         let mut plan = Plan::none();
         let name = format!("made-{}", key.name());
-        let made = Key::new(&CONFIG_MAPS, "x", &name);
-        if !key.name().starts_with("made") && view.get(&made).is_none() {
+        let target = Key::new(&CONFIG_MAPS, "x", &name);
+        if !key.name().starts_with("made") && view.get(&target).is_none() {
             let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "x"}});
-            plan.push(Action::Create { key: made, object });
+            plan.push(Action::Create { key: target, object });
         }
         plan
     }
 }
 
 #[tokio::test]
-async fn a_planner_that_panics_over_one_key_goes_on_with_the_others_and_so_do_all_controllers() {
+async fn planner_panic_affects_no_other_key_or_controller() {
     let mut cluster = with_set(2);
     let map =
         |name: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "x"}});
     cluster.put(map("wrong"));
     cluster.put(map("a"));
-    let host = Host::new(cluster, 0);
-    let clumsy = Arc::new(Clumsy::default());
-    let (cancel, task) = host.runner(vec![clumsy.clone(), Arc::new(Replicas::replica_sets())]);
-    host.until(|cluster| cluster.names(&CONFIG_MAPS) == ["a", "made-a", "wrong"] && cluster.names(&PODS).len() == 2)
-        .await;
-    host.with(|cluster| cluster.put(map("b")));
-    host.until(|cluster| cluster.names(&CONFIG_MAPS) == ["a", "b", "made-a", "made-b", "wrong"]).await;
-    while clumsy.tries.load(Ordering::SeqCst) < 4 {
+    let api = FakeApi::new(cluster, 0);
+    let panicking = Arc::new(PanickingController::default());
+    let (cancel, task) = api.runner(vec![panicking.clone(), Arc::new(ReplicasController::replica_sets())]);
+    api.wait_until(|cluster| {
+        cluster.names(&CONFIG_MAPS) == ["a", "made-a", "wrong"] && cluster.names(&PODS).len() == 2
+    })
+    .await;
+    api.with(|cluster| cluster.put(map("b")));
+    api.wait_until(|cluster| cluster.names(&CONFIG_MAPS) == ["a", "b", "made-a", "made-b", "wrong"]).await;
+    while panicking.tries.load(Ordering::SeqCst) < 4 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert!(crate::panics::counted()["clumsy"] >= 4);
+    assert!(crate::panic_guard::counts()["clumsy"] >= 4);
     assert!(!task.is_finished());
     cancel.cancel();
     task.await.unwrap();
 }
 
 #[tokio::test]
-async fn nothing_is_made_in_a_namespace_that_is_being_deleted() {
+async fn nothing_is_created_in_a_terminating_namespace() {
     let mut cluster = with_set(2);
     cluster.put(json!({
         "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "x", "deletionTimestamp": "2026-01-01T00:00:00Z"},
     }));
-    let host = Host::new(cluster, 0);
-    let (cancel, task) = host.runner(vec![Arc::new(Replicas::replica_sets())]);
-    // The set's status is written, as ever.
-    host.until(|cluster| cluster.json(&Key::new(&crate::objects::REPLICA_SETS, "x", "web"))["status"].is_object())
+    let api = FakeApi::new(cluster, 0);
+    let (cancel, task) = api.runner(vec![Arc::new(ReplicasController::replica_sets())]);
+    // The ReplicaSet's status is still written.
+    api.wait_until(|cluster| cluster.json(&Key::new(&crate::objects::REPLICA_SETS, "x", "web"))["status"].is_object())
         .await;
     cancel.cancel();
     task.await.unwrap();
-    assert_eq!(host.creates.load(Ordering::SeqCst), 0);
+    assert_eq!(api.creates.load(Ordering::SeqCst), 0);
 }
 
 /// Blocks in its planner until the channel's sender is dropped.
-struct Slow(Mutex<std::sync::mpsc::Receiver<()>>);
+struct SlowController(Mutex<std::sync::mpsc::Receiver<()>>);
 
-impl Controller for Slow {
+impl Controller for SlowController {
     fn name(&self) -> &'static str {
         "slow"
     }
 
-    fn wants(&self, _change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, _change: &Change, _view: &View) -> Vec<WorkKey> {
         Vec::new()
     }
 
-    fn all(&self, _view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
         vec![Key::new(&CONFIG_MAPS, "x", "slow")]
     }
 
@@ -301,10 +304,11 @@ impl Controller for Slow {
 
 #[tokio::test]
 async fn no_controller_waits_for_anothers_slow_planner() {
-    let host = Host::new(with_set(2), 0);
+    let api = FakeApi::new(with_set(2), 0);
     let (release, blocked) = std::sync::mpsc::channel();
-    let (cancel, task) = host.runner(vec![Arc::new(Slow(Mutex::new(blocked))), Arc::new(Replicas::replica_sets())]);
-    host.until(|cluster| cluster.names(&PODS).len() == 2).await;
+    let (cancel, task) =
+        api.runner(vec![Arc::new(SlowController(Mutex::new(blocked))), Arc::new(ReplicasController::replica_sets())]);
+    api.wait_until(|cluster| cluster.names(&PODS).len() == 2).await;
     drop(release);
     cancel.cancel();
     task.await.unwrap();

@@ -1,18 +1,16 @@
-//! The ServiceAccount `default` of every namespace.
+//! ServiceAccount controller: creates the ServiceAccount `default` in every namespace.
 
 use crate::objects::{NAMESPACES, SERVICE_ACCOUNTS, keys};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use raftsman_state::{Change, View};
 use serde_json::json;
 
-/// Its name.
-const NAME: &str = "default";
+const DEFAULT_ACCOUNT: &str = "default";
 
-/// The controller of default service accounts.
-pub struct ServiceAccounts;
+pub struct ServiceAccountController;
 
-/// The namespace that a change of a namespace, or of one fixed name in it, concerns.
-pub(crate) fn namespace_of(change: &Change, resource: &raftsman_state::Resource, name: &str) -> Vec<WorkKey> {
+/// The namespace to sync after a change of the Namespace itself or of its object `name` of type `resource`.
+pub(crate) fn affected_namespace(change: &Change, resource: &raftsman_state::Resource, name: &str) -> Vec<WorkKey> {
     let key = change.key();
     if key.resource == *NAMESPACES {
         vec![key.clone()]
@@ -23,24 +21,24 @@ pub(crate) fn namespace_of(change: &Change, resource: &raftsman_state::Resource,
     }
 }
 
-impl Controller for ServiceAccounts {
+impl Controller for ServiceAccountController {
     fn name(&self) -> &'static str {
         "service-account-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        namespace_of(change, &SERVICE_ACCOUNTS, NAME)
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+        affected_namespace(change, &SERVICE_ACCOUNTS, DEFAULT_ACCOUNT)
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         keys(view, &NAMESPACES)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
         let mut plan = Plan::none();
-        let account = Key::new(&SERVICE_ACCOUNTS, key.name(), NAME);
+        let account = Key::new(&SERVICE_ACCOUNTS, key.name(), DEFAULT_ACCOUNT);
         if view.get(key).is_some_and(|namespace| !namespace.meta.deleting) && view.get(&account).is_none() {
-            let metadata = json!({ "name": NAME, "namespace": key.name() });
+            let metadata = json!({ "name": DEFAULT_ACCOUNT, "namespace": key.name() });
             let object = json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata });
             plan.push(Action::Create { key: account, object });
         }
@@ -54,7 +52,7 @@ mod tests {
     use crate::testing::Cluster;
 
     #[test]
-    fn every_living_namespace_has_one_again() {
+    fn default_account_is_created_and_recreated_in_active_namespaces() {
         let mut cluster = Cluster::default();
         for name in ["a", "b"] {
             cluster.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}));
@@ -63,11 +61,11 @@ mod tests {
             "apiVersion": "v1", "kind": "Namespace",
             "metadata": {"name": "c", "deletionTimestamp": "2026-01-01T00:00:00Z"},
         }));
-        cluster.settle(&[&ServiceAccounts]);
-        let account = |namespace| Key::new(&SERVICE_ACCOUNTS, namespace, NAME);
+        cluster.settle(&[&ServiceAccountController]);
+        let account = |namespace| Key::new(&SERVICE_ACCOUNTS, namespace, DEFAULT_ACCOUNT);
         assert_eq!(keys(&cluster.view(), &SERVICE_ACCOUNTS), [account("a"), account("b")]);
         cluster.remove(&account("a"));
-        cluster.settle(&[&ServiceAccounts]);
+        cluster.settle(&[&ServiceAccountController]);
         assert_eq!(keys(&cluster.view(), &SERVICE_ACCOUNTS), [account("a"), account("b")]);
     }
 }

@@ -1,4 +1,5 @@
-//! `networking.k8s.io/v1 ServiceCIDR`: ready once it is held, and gone only when no address needs it any more.
+//! ServiceCIDR controller: marks a ServiceCIDR ready once it has the finalizer, and lets it be deleted only when no
+//! IPAddress depends on it.
 
 use crate::objects::{self, IP_ADDRESSES, SERVICE_CIDRS};
 use crate::{Action, Controller, Now, Plan, WorkKey};
@@ -9,40 +10,39 @@ use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::net::IpAddr;
 
-/// Holds a range while addresses of it are in use.
+/// Blocks deletion while addresses of the range are in use.
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 
-/// The controller of the ranges of Services.
-pub struct ServiceCidrs;
+pub struct ServiceCidrController;
 
-fn blocks(range: &ServiceCIDR) -> Vec<IpNet> {
+fn cidrs(range: &ServiceCIDR) -> Vec<IpNet> {
     let texts = range.spec.iter().flat_map(|spec| spec.cidrs.iter().flatten());
     texts.filter_map(|text| text.parse().ok()).collect()
 }
 
-/// The ranges that stay.
-fn others(view: &View, key: &WorkKey) -> Vec<IpNet> {
+/// The CIDRs of all other ServiceCIDRs that are not terminating.
+fn other_cidrs(view: &View, key: &WorkKey) -> Vec<IpNet> {
     let others = view.list(&SERVICE_CIDRS, None).filter(|object| object.key != *key && !object.meta.deleting);
-    others.filter_map(|object| objects::decode::<ServiceCIDR>(object)).flat_map(|range| blocks(&range)).collect()
+    others.filter_map(|object| objects::decode::<ServiceCIDR>(object)).flat_map(|range| cidrs(&range)).collect()
 }
 
-/// An address that no range would have without these.
-fn orphan(view: &View, own: &[IpNet], others: &[IpNet]) -> Option<IpAddr> {
+/// An allocated IP that is in `own` but not in `others`.
+fn find_orphaned_ip(view: &View, own: &[IpNet], others: &[IpNet]) -> Option<IpAddr> {
     let ip = |object: &Object| object.key.name().parse::<IpAddr>().ok();
-    let has = |ranges: &[IpNet], ip: &IpAddr| ranges.iter().any(|range| range.contains(ip));
+    let contains = |ranges: &[IpNet], ip: &IpAddr| ranges.iter().any(|range| range.contains(ip));
     let managed = |object: &&std::sync::Arc<Object>| {
         object.meta.label("ipaddress.kubernetes.io/managed-by") == Some("ipallocator.k8s.io")
     };
     let mut all = view.list(&IP_ADDRESSES, None).filter(managed).filter_map(|object| ip(object));
-    all.find(|ip| has(own, ip) && !has(others, ip))
+    all.find(|ip| contains(own, ip) && !contains(others, ip))
 }
 
-impl Controller for ServiceCidrs {
+impl Controller for ServiceCidrController {
     fn name(&self) -> &'static str {
         "service-cidr-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         let waiting = || {
             let waiting = view.list(&SERVICE_CIDRS, None).filter(|object| object.meta.deleting);
@@ -56,7 +56,7 @@ impl Controller for ServiceCidrs {
         if change.deleted && key.resource == *IP_ADDRESSES { waiting() } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &SERVICE_CIDRS)
     }
 
@@ -65,31 +65,31 @@ impl Controller for ServiceCidrs {
         let Some((object, range)) = objects::get::<ServiceCIDR>(view, key) else {
             return plan;
         };
-        let held = range.metadata.finalizers.clone().unwrap_or_default();
-        let is_held = held.iter().any(|one| one == FINALIZER);
+        let finalizers = range.metadata.finalizers.clone().unwrap_or_default();
+        let has_finalizer = finalizers.iter().any(|finalizer| finalizer == FINALIZER);
         let (status, reason, message) = if !object.meta.deleting {
-            if !is_held {
-                let all: Vec<&str> = held.iter().map(String::as_str).chain([FINALIZER]).collect();
-                // Ready with the plan that follows: before it is held, it could go with addresses in use.
+            if !has_finalizer {
+                let all: Vec<&str> = finalizers.iter().map(String::as_str).chain([FINALIZER]).collect();
+                // The next plan sets Ready: without the finalizer, the range could be deleted with addresses in use.
                 plan.push(Action::patch(&object, json!({ "metadata": { "finalizers": all } })));
                 return plan;
             }
             ("True", "Ready", "Kubernetes Service CIDR is ready".to_owned())
         } else {
-            let Some(ip) = orphan(view, &blocks(&range), &others(view, key)) else {
-                let left: Vec<&String> = held.iter().filter(|one| *one != FINALIZER).collect();
-                if is_held {
-                    plan.push(Action::patch(&object, json!({ "metadata": { "finalizers": left } })));
+            let Some(ip) = find_orphaned_ip(view, &cidrs(&range), &other_cidrs(view, key)) else {
+                let remaining: Vec<&String> = finalizers.iter().filter(|finalizer| *finalizer != FINALIZER).collect();
+                if has_finalizer {
+                    plan.push(Action::patch(&object, json!({ "metadata": { "finalizers": remaining } })));
                 }
                 return plan;
             };
-            let why = format!(
+            let detail = format!(
                 "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR: {ip}"
             );
-            ("False", "Terminating", why)
+            ("False", "Terminating", detail)
         };
         let mut conditions = range.status.as_ref().and_then(|status| status.conditions.clone());
-        let same = |known: &Condition| (known.status.as_str(), known.reason.as_str()) == (status, reason);
+        let same = |condition: &Condition| (condition.status.as_str(), condition.reason.as_str()) == (status, reason);
         if !crate::conditions::get(&conditions, "Ready").is_some_and(same) {
             let ready = Condition {
                 type_: "Ready".to_owned(),
@@ -118,25 +118,25 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_ready_and_goes_when_nobody_needs_it() {
+    fn service_cidr_becomes_ready_and_is_released_when_unused() {
         let mut cluster = Cluster::default();
-        let range = |name: &str, block: &str| json!({ "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": { "name": name }, "spec": { "cidrs": [block] } });
+        let range = |name: &str, cidr: &str| json!({ "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": { "name": name }, "spec": { "cidrs": [cidr] } });
         let key = cluster.put(range("more", "10.97.0.0/24")).key.clone();
-        cluster.step(&ServiceCidrs, &key);
-        cluster.step(&ServiceCidrs, &key);
+        cluster.step(&ServiceCidrController, &key);
+        cluster.step(&ServiceCidrController, &key);
         let ready = |cluster: &Cluster| cluster.json(&key).list("status.conditions")[0].text("status").to_owned();
         assert_eq!(ready(&cluster), "True");
         let ip = cluster.put(address("10.97.0.7")).key.clone();
         cluster.edit(&key, |range| set(range, "metadata.deletionTimestamp", "2026-01-02T03:04:05Z"));
-        cluster.step(&ServiceCidrs, &key);
+        cluster.step(&ServiceCidrController, &key);
         assert_eq!(ready(&cluster), "False");
-        // Another range has the address, or nobody needs it.
+        // The finalizer is removed if another range covers the IP, or once the IP is freed.
         let wider = cluster.put(range("wider", "10.97.0.0/16")).key.clone();
         let now = cluster.now();
-        assert!(ServiceCidrs.plan(&cluster.view(), &key, &now).to_string().contains(r#"{"finalizers":[]}"#));
+        assert!(ServiceCidrController.plan(&cluster.view(), &key, &now).to_string().contains(r#"{"finalizers":[]}"#));
         cluster.remove(&wider);
-        assert!(ServiceCidrs.plan(&cluster.view(), &key, &now).is_empty());
+        assert!(ServiceCidrController.plan(&cluster.view(), &key, &now).is_empty());
         cluster.remove(&ip);
-        assert!(ServiceCidrs.plan(&cluster.view(), &key, &now).to_string().contains(r#"{"finalizers":[]}"#));
+        assert!(ServiceCidrController.plan(&cluster.view(), &key, &now).to_string().contains(r#"{"finalizers":[]}"#));
     }
 }

@@ -1,119 +1,121 @@
-//! The list of controllers, and what they must be told.
+//! The list of all controllers, and their configuration.
 
-use crate::autoscaler::Autoscalers;
+use crate::autoscaler::HpaController;
+use crate::bootstrap_objects::BootstrapObjects;
 use crate::bootstrap_tokens::{BootstrapSigner, TokenCleaner};
 use crate::cluster_roles::ClusterRoleAggregation;
-use crate::cron_job::CronJobs;
-use crate::daemon_set::DaemonSets;
-use crate::definitions::Definitions;
-use crate::deployment::Deployments;
-use crate::devices::DeviceClaims;
-use crate::disruption::Disruptions;
+use crate::crd::CrdController;
+use crate::cron_job::CronJobController;
+use crate::daemon_set::DaemonSetController;
+use crate::deployment::DeploymentController;
+use crate::disruption::DisruptionController;
 use crate::endpoints::{self, EndpointSliceMirroring};
 use crate::event_ttl::EventTtl;
 use crate::fencing_witnesses::FencingWitnesses;
-use crate::first_objects::FirstObjects;
 use crate::flow_control::FlowControl;
-use crate::garbage::Garbage;
-use crate::ingress_class::IngressClasses;
-use crate::job::Jobs;
+use crate::garbage_collector::GarbageCollector;
+use crate::ingress_class::IngressClassController;
+use crate::job::JobController;
 use crate::job_ttl::JobTtl;
-use crate::load_balancer::LoadBalancers;
-use crate::namespace::Namespaces;
+use crate::load_balancer::LoadBalancerController;
+use crate::namespace::NamespaceController;
 use crate::node_ipam::NodeIpam;
 use crate::node_leases::NodeLeases;
 use crate::node_lifecycle::NodeLifecycle;
 use crate::pod_gc::PodGc;
-use crate::policy_types::PolicyTypes;
-use crate::replicas::Replicas;
-use crate::resource_quota::ResourceQuotas;
-use crate::root_ca::RootCa;
-use crate::service_accounts::ServiceAccounts;
-use crate::service_cidrs::ServiceCidrs;
-use crate::simulation::Simulation;
-use crate::stateful_set::StatefulSets;
+use crate::policy_type_checking::PolicyTypeChecker;
+use crate::replicas::ReplicasController;
+use crate::resource_claim::ResourceClaimController;
+use crate::resource_quota::ResourceQuotaController;
+use crate::root_ca::RootCaPublisher;
+use crate::service_accounts::ServiceAccountController;
+use crate::service_cidrs::ServiceCidrController;
+use crate::simulation::SimulationController;
+use crate::stateful_set::StatefulSetController;
 use crate::taint_eviction::TaintEviction;
-use crate::token_secrets::{SignToken, TokenSecrets};
-use crate::volumes::{Attachments, EphemeralClaims, OrphanedPods, Volumes};
-use crate::{Controller, Heartbeats, Key, Readings, Usages};
+use crate::token_secrets::{SignToken, TokenSecretController};
+use crate::volumes::{
+    AttachDetachController, EphemeralVolumeController, OrphanedPodController, PersistentVolumeController,
+};
+use crate::{AdapterMetrics, Controller, Heartbeats, Key, UsageSource};
 use ipnet::IpNet;
 use raftsman_api::config::LoadBalancerConfig;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What controllers must be told.
 pub struct Settings {
-    /// Objects that are made again when they were deleted.
-    pub first_objects: Vec<(Key, Value)>,
+    /// Objects that are recreated when deleted.
+    pub bootstrap_objects: Vec<(Key, Value)>,
     /// PEM of the cluster's CA certificates.
     pub ca_pem: String,
-    /// Signs the tokens that Secrets hold.
+    /// Signs the tokens in service account token Secrets.
     pub sign_token: SignToken,
-    /// Signs of life of nodes under this leadership.
+    /// Node heartbeats under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
-    /// What pods use, as far as it was measured under this leadership.
-    pub usages: Arc<dyn Usages>,
-    /// What adapters of metrics said under this leadership.
-    pub readings: Arc<Readings>,
-    /// A node that was not heard of for so long is lost.
-    pub node_grace: Duration,
-    /// A fenced pod runs for so long after its node was last acknowledged, or for as long as its Node says if that is longer.
+    /// Pod resource usage measured under this leadership.
+    pub usage: Arc<dyn UsageSource>,
+    /// Responses of metrics adapters under this leadership.
+    pub adapter_metrics: Arc<AdapterMetrics>,
+    /// A node without a heartbeat for this long is considered lost.
+    pub node_grace_period: Duration,
+    /// How long a fenced pod keeps running after its node's last acknowledged renewal. A Node may declare a longer
+    /// deadline.
     pub fencing_deadline: Duration,
-    /// Range of all pods' addresses, or one of each family, with the prefix length of one node's part of it.
-    pub pod_ranges: Vec<(IpNet, u8)>,
-    /// Addresses that Services of type LoadBalancer are given.
+    /// The cluster CIDR, or one per IP family, each with the prefix length of a node's subnet.
+    pub cluster_cidrs: Vec<(IpNet, u8)>,
+    /// Address pools for Services of type LoadBalancer.
     pub load_balancer: LoadBalancerConfig,
     /// How long Events are kept.
     pub event_ttl: Duration,
-    /// Ended pods kept.
-    pub terminated_pods: usize,
+    /// The number of terminated pods to keep.
+    pub terminated_pod_threshold: usize,
 }
 
 /// All controllers of a new leadership.
 pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
-    let (endpoints, slices) = endpoints::of_services();
+    let (endpoints, slices) = endpoints::controllers();
     vec![
-        Arc::new(FirstObjects { objects: settings.first_objects }),
+        Arc::new(BootstrapObjects { objects: settings.bootstrap_objects }),
         Arc::new(FlowControl::default()),
-        Arc::new(Namespaces),
-        Arc::new(Definitions),
-        Arc::new(PolicyTypes),
-        Arc::new(ServiceAccounts),
-        Arc::new(TokenSecrets { ca_pem: settings.ca_pem.clone(), sign: settings.sign_token }),
-        Arc::new(RootCa { pem: settings.ca_pem }),
+        Arc::new(NamespaceController),
+        Arc::new(CrdController),
+        Arc::new(PolicyTypeChecker),
+        Arc::new(ServiceAccountController),
+        Arc::new(TokenSecretController { ca_pem: settings.ca_pem.clone(), sign: settings.sign_token }),
+        Arc::new(RootCaPublisher { pem: settings.ca_pem }),
         Arc::new(ClusterRoleAggregation),
         Arc::new(NodeLeases { heartbeats: settings.heartbeats.clone() }),
-        Arc::new(NodeLifecycle { heartbeats: settings.heartbeats.clone(), grace: settings.node_grace }),
+        Arc::new(NodeLifecycle { heartbeats: settings.heartbeats.clone(), grace_period: settings.node_grace_period }),
         Arc::new(FencingWitnesses { heartbeats: settings.heartbeats.clone() }),
-        Arc::new(NodeIpam::new(&settings.pod_ranges)),
-        Arc::new(ServiceCidrs),
+        Arc::new(NodeIpam::new(&settings.cluster_cidrs)),
+        Arc::new(ServiceCidrController),
         Arc::new(TaintEviction),
-        Arc::new(Deployments),
-        Arc::new(Replicas::replica_sets()),
-        Arc::new(Replicas::replication_controllers()),
-        Arc::new(StatefulSets),
-        Arc::new(DaemonSets),
-        Arc::new(Jobs),
+        Arc::new(DeploymentController),
+        Arc::new(ReplicasController::replica_sets()),
+        Arc::new(ReplicasController::replication_controllers()),
+        Arc::new(StatefulSetController),
+        Arc::new(DaemonSetController),
+        Arc::new(JobController),
         Arc::new(JobTtl),
-        Arc::new(CronJobs),
-        Arc::new(Disruptions::default()),
-        Arc::new(ResourceQuotas::default()),
-        Arc::new(Autoscalers::new(settings.usages, settings.readings)),
-        Arc::new(Volumes),
-        Arc::new(Attachments),
-        Arc::new(EphemeralClaims),
-        Arc::new(OrphanedPods),
-        Arc::new(DeviceClaims),
-        Arc::new(LoadBalancers { config: settings.load_balancer }),
-        Arc::new(IngressClasses),
+        Arc::new(CronJobController),
+        Arc::new(DisruptionController::default()),
+        Arc::new(ResourceQuotaController::default()),
+        Arc::new(HpaController::new(settings.usage, settings.adapter_metrics)),
+        Arc::new(PersistentVolumeController),
+        Arc::new(AttachDetachController),
+        Arc::new(EphemeralVolumeController),
+        Arc::new(OrphanedPodController),
+        Arc::new(ResourceClaimController),
+        Arc::new(LoadBalancerController { config: settings.load_balancer }),
+        Arc::new(IngressClassController),
         Arc::new(endpoints),
         Arc::new(slices),
         Arc::new(EndpointSliceMirroring),
-        Arc::new(Garbage),
-        Arc::new(Simulation { heartbeats: settings.heartbeats.clone() }),
+        Arc::new(GarbageCollector),
+        Arc::new(SimulationController { heartbeats: settings.heartbeats.clone() }),
         Arc::new(PodGc {
-            terminated_threshold: settings.terminated_pods,
+            terminated_threshold: settings.terminated_pod_threshold,
             heartbeats: settings.heartbeats,
             fencing_deadline: settings.fencing_deadline,
         }),
@@ -130,43 +132,43 @@ mod tests {
     use crate::testing::extremes;
     use crate::{HeartbeatTable, Now, UsageTable};
 
-    /// Finished in seconds, or not at all: who goes through all numbers up to a user's takes hours.
+    /// Finishes in seconds or effectively never: a planner that loops up to a user-supplied number takes hours.
     #[test]
-    fn no_planner_overflows_or_plans_more_for_a_number_than_for_what_exists() {
-        let mut asked = std::collections::BTreeMap::new();
+    fn planners_handle_extreme_numbers_with_bounded_work() {
+        let mut key_counts = std::collections::BTreeMap::new();
         for seed in 0..16 {
             let mut cluster = extremes::cluster(seed);
-            let mut dice = extremes::Dice(seed);
+            let mut rng = extremes::Rng(seed);
             let heartbeats = Arc::new(HeartbeatTable::default());
-            let usages = Arc::new(UsageTable::default());
+            let usage = Arc::new(UsageTable::default());
             let controllers = all(Settings {
-                first_objects: Vec::new(),
+                bootstrap_objects: Vec::new(),
                 ca_pem: String::new(),
                 sign_token: Arc::new(|_, _| None),
                 heartbeats: heartbeats.clone(),
-                usages: usages.clone(),
-                readings: Arc::default(),
-                node_grace: Duration::from_secs(5),
+                usage: usage.clone(),
+                adapter_metrics: Arc::default(),
+                node_grace_period: Duration::from_secs(5),
                 fencing_deadline: Duration::from_secs(30),
-                pod_ranges: vec![("10.244.0.0/16".parse().unwrap(), 24), ("fd00::/56".parse().unwrap(), 64)],
+                cluster_cidrs: vec![("10.244.0.0/16".parse().unwrap(), 24), ("fd00::/56".parse().unwrap(), 64)],
                 load_balancer: serde_json::from_str(r#"{"pools": ["192.0.2.1-192.0.2.3", "::/0"]}"#).unwrap(),
                 event_ttl: Duration::from_secs(3600),
-                terminated_pods: 1,
+                terminated_pod_threshold: 1,
             });
             for _ in 0..4 {
                 for controller in &controllers {
-                    let keys = controller.all(&cluster.view());
-                    *asked.entry(controller.name()).or_insert(0) += keys.len();
+                    let keys = controller.all_keys(&cluster.view());
+                    *key_counts.entry(controller.name()).or_insert(0) += keys.len();
                     for key in keys {
-                        let now = Now { seed: dice.roll(), ..cluster.now() };
+                        let now = Now { seed: rng.next_u64(), ..cluster.now() };
                         let plan = controller.plan(&cluster.view(), &key, &now);
                         extremes::check_size(&cluster, &plan, &format!("seed {seed}, {}, {key}", controller.name()));
-                        extremes::begin(&mut cluster, &plan);
+                        extremes::execute_some(&mut cluster, &plan);
                     }
                 }
-                usages.replace(extremes::usage(&mut dice, &mut cluster));
-                cluster.pass(dice.roll() % 100);
-                heartbeats.beat("n0", cluster.mono);
+                usage.replace(extremes::usage(&mut rng, &mut cluster));
+                cluster.advance(rng.next_u64() % 100);
+                heartbeats.record("n0", cluster.mono);
             }
         }
         let without_numbers = [
@@ -177,7 +179,7 @@ mod tests {
             "serviceaccount-token-controller",
             "validatingadmissionpolicy-status-controller",
         ];
-        asked.retain(|name, keys| *keys == 0 && !without_numbers.contains(name));
-        assert!(asked.is_empty(), "give `extremes::cluster` something to plan for {:?}", asked.keys());
+        key_counts.retain(|name, keys| *keys == 0 && !without_numbers.contains(name));
+        assert!(key_counts.is_empty(), "give `extremes::cluster` something to plan for {:?}", key_counts.keys());
     }
 }

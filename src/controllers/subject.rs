@@ -1,4 +1,4 @@
-//! The object that a plan is about: how its dependents and Events name it.
+//! The object being reconciled, as its dependents' owner references and its Events refer to it.
 
 use crate::{Action, Now, objects};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// An object, with its API version and kind.
 pub(crate) struct Subject {
     pub object: Arc<Object>,
-    pub names: (&'static str, &'static str),
+    pub type_meta: (&'static str, &'static str),
 }
 
 impl Subject {
@@ -28,24 +28,23 @@ impl Subject {
         self.object.meta.deleting
     }
 
-    /// What the `ownerReferences` of what it controls hold.
+    /// The controller reference for this object's dependents.
     pub fn reference(&self) -> OwnerReference {
-        objects::controlled_by(self.names.0, self.names.1, self.name(), self.uid())
+        objects::controller_reference(self.type_meta.0, self.type_meta.1, self.name(), self.uid())
     }
 
-    /// An Event about it.
-    pub fn event(&self, good: bool, reason: &'static str, message: String) -> Action {
-        objects::event(&self.object, self.names, good, reason, message)
+    pub fn event(&self, is_normal: bool, reason: &'static str, message: String) -> Action {
+        objects::event(&self.object, self.type_meta, is_normal, reason, message)
     }
 
-    /// Tells what the last plan for it met, when it made or deleted objects.
-    pub fn failure(&self, now: &Now) -> Option<Action> {
+    /// A warning Event if the last plan failed to create or delete an object.
+    pub fn failure_event(&self, now: &Now) -> Option<Action> {
         let failure = now.failure.as_ref()?;
-        let (reason, what) = match failure.verb {
+        let (reason, activity) = match failure.verb {
             "create" => ("FailedCreate", "creating"),
             "delete" => ("FailedDelete", "deleting"),
             _ => return None,
         };
-        Some(self.event(false, reason, format!("Error {what}: {}", failure.message)))
+        Some(self.event(false, reason, format!("Error {activity}: {}", failure.message)))
     }
 }

@@ -1,4 +1,5 @@
-//! `NoExecute` taints: pods that do not tolerate them leave, those that do for a while leave then.
+//! Taint eviction controller: evicts pods from nodes with `NoExecute` taints, immediately or after their
+//! `tolerationSeconds`.
 
 use crate::objects::{self, NODES, POD_NODE, PODS};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey, pods};
@@ -11,23 +12,21 @@ use std::time::Duration;
 
 const NO_EXECUTE: &str = "NoExecute";
 
-/// Evicts by taints.
 pub struct TaintEviction;
 
-/// The `NoExecute` taints of a node.
-fn taints(node: &Node) -> Vec<Taint> {
+fn no_execute_taints(node: &Node) -> Vec<Taint> {
     let all = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
     all.iter().filter(|taint| taint.effect == NO_EXECUTE).cloned().collect()
 }
 
 /// Whether a toleration covers a taint (`v1 Toleration`).
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let is = |field: &Option<String>| field.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
-    if is(&toleration.effect).is_some_and(|effect| effect != taint.effect) {
+    let non_empty = |field: &Option<String>| field.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
+    if non_empty(&toleration.effect).is_some_and(|effect| effect != taint.effect) {
         return false;
     }
     let value = || toleration.value.as_deref().unwrap_or("") == taint.value.as_deref().unwrap_or("");
-    match (is(&toleration.key), toleration.operator.as_deref()) {
+    match (non_empty(&toleration.key), toleration.operator.as_deref()) {
         (None, operator) => operator == Some("Exists"),
         (Some(key), _) if key != taint.key => false,
         (Some(_), Some("Exists")) => true,
@@ -45,30 +44,32 @@ impl Controller for TaintEviction {
         true
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if change.deleted {
             return Vec::new();
         }
-        let taints_of = |node: &Object| objects::decode::<Node>(node).map(|node| taints(&node)).unwrap_or_default();
+        let taints_of =
+            |node: &Object| objects::decode::<Node>(node).map(|node| no_execute_taints(&node)).unwrap_or_default();
         if key.resource == *NODES {
-            let now = taints_of(&change.object);
-            if change.previous.as_ref().map(|node| taints_of(node)).unwrap_or_default() == now {
+            let current = taints_of(&change.object);
+            if change.previous.as_ref().map(|node| taints_of(node)).unwrap_or_default() == current {
                 return Vec::new();
             }
             let pods = view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone());
             return pods.chain([key.clone()]).collect();
         }
-        // Pods change many times, and few nodes have such taints; one that gets some asks for its pods.
+        // Pods change often and few nodes have such taints. When a node is tainted, its pods are queued above.
         let node = change.object.meta.field("spec.nodeName").filter(|node| !node.is_empty());
         let node = node.filter(|_| key.resource == *PODS && !change.object.meta.deleting);
         let node = node.and_then(|node| view.get(&Key::new(&NODES, "", node)));
         if node.is_some_and(|node| !taints_of(node).is_empty()) { vec![key.clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let nodes = view.list(&NODES, None);
-        let tainted = nodes.filter(|node| objects::decode::<Node>(node).is_some_and(|node| !taints(&node).is_empty()));
+        let tainted =
+            nodes.filter(|node| objects::decode::<Node>(node).is_some_and(|node| !no_execute_taints(&node).is_empty()));
         tainted
             .flat_map(|node| {
                 let pods = view.by_index(POD_NODE, node.key.name()).map(|pod| pod.key.clone());
@@ -78,12 +79,12 @@ impl Controller for TaintEviction {
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
-        if key.resource == *NODES { date_taints(view, key, now) } else { evict(view, key, now) }
+        if key.resource == *NODES { set_time_added(view, key, now) } else { sync_pod(view, key, now) }
     }
 }
 
-/// A taint without a time gets one: tolerations are counted from it, whoever leads.
-fn date_taints(view: &View, key: &WorkKey, now: &Now) -> Plan {
+/// Sets a missing `timeAdded`, so that tolerations are counted from the same time under any leader.
+fn set_time_added(view: &View, key: &WorkKey, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let Some((object, node)) = objects::get::<Node>(view, key) else {
         return plan;
@@ -100,7 +101,7 @@ fn date_taints(view: &View, key: &WorkKey, now: &Now) -> Plan {
     plan
 }
 
-fn evict(view: &View, key: &WorkKey, now: &Now) -> Plan {
+fn sync_pod(view: &View, key: &WorkKey, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let Some((object, pod)) = objects::get::<Pod>(view, key).filter(|(object, _)| !object.meta.deleting) else {
         return plan;
@@ -110,18 +111,18 @@ fn evict(view: &View, key: &WorkKey, now: &Now) -> Plan {
         return plan;
     };
     let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
-    for taint in taints(&node) {
-        // The first that matches counts, as upstream; one without seconds never ends.
+    for taint in no_execute_taints(&node) {
+        // The first matching toleration applies, as upstream; without `tolerationSeconds` it never expires.
         let first = tolerations.iter().find(|toleration| tolerates(toleration, &taint));
         let left = match first.map(|toleration| toleration.toleration_seconds) {
             None => Duration::ZERO,
             Some(None) => continue,
             Some(Some(seconds)) => {
                 let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-                // An undated taint is dated first; its change asks for this pod again.
+                // Wait for `timeAdded` to be set; that change queues this pod again.
                 let Some(since) = &taint.time_added else {
                     if tolerated.is_zero() {
-                        return leave(&object, &pod, now);
+                        return evict(&object, &pod, now);
                     }
                     continue;
                 };
@@ -129,14 +130,14 @@ fn evict(view: &View, key: &WorkKey, now: &Now) -> Plan {
             }
         };
         if left.is_zero() {
-            return leave(&object, &pod, now);
+            return evict(&object, &pod, now);
         }
         plan.requeue(left);
     }
     plan
 }
 
-/// When the pod came to its node. It gets its whole toleration on a node that was tainted before.
+/// When the pod was bound. A pod gets its full toleration on a node that was tainted earlier.
 fn bound_at(pod: &Pod) -> Option<Timestamp> {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let scheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "True");
@@ -144,9 +145,9 @@ fn bound_at(pod: &Pod) -> Option<Timestamp> {
     time.or(pod.metadata.creation_timestamp.as_ref()).map(|time| time.0)
 }
 
-fn leave(object: &Object, pod: &Pod, now: &Now) -> Plan {
-    let why = "Taint manager: deleting due to NoExecute taint";
-    let conditions = pods::disrupted(pod, "DeletionByTaintManager", why, now.time);
+fn evict(object: &Object, pod: &Pod, now: &Now) -> Plan {
+    let message = "Taint manager: deleting due to NoExecute taint";
+    let conditions = pods::with_disruption_target(pod, "DeletionByTaintManager", message, now.time);
     let key = &object.key;
     let mut plan = Plan::none();
     let name = format!("{}/{}", key.namespace(), key.name());

@@ -4,10 +4,10 @@ use super::*;
 use crate::testing::Cluster;
 use serde_json::Value;
 
-fn cluster(tolerations: Value, dated: bool) -> (Cluster, Key) {
+fn cluster(tolerations: Value, has_time_added: bool) -> (Cluster, Key) {
     let mut cluster = Cluster::default();
     let mut taint = json!({"key": "k", "effect": "NoExecute"});
-    if dated {
+    if has_time_added {
         taint["timeAdded"] = "2026-01-02T03:04:05Z".into();
     }
     cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": {"taints": [taint]}}));
@@ -19,7 +19,7 @@ fn cluster(tolerations: Value, dated: bool) -> (Cluster, Key) {
 }
 
 #[test]
-fn pods_leave_when_their_tolerance_ends() {
+fn pods_are_evicted_when_their_toleration_expires() {
     let cases = [
         (json!([]), Some(0)),
         (json!([{"key": "k", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 0}]), Some(0)),
@@ -35,9 +35,9 @@ fn pods_leave_when_their_tolerance_ends() {
         (json!([{"key": "k", "operator": "Exists", "effect": "NoSchedule"}]), Some(0)),
         (json!([{"key": "other", "operator": "Exists"}]), Some(0)),
     ];
-    for dated in [true, false] {
+    for has_time_added in [true, false] {
         for (tolerations, after) in &cases {
-            let (mut cluster, pod) = cluster(tolerations.clone(), dated);
+            let (mut cluster, pod) = cluster(tolerations.clone(), has_time_added);
             let settle = |cluster: &mut Cluster| {
                 cluster.settle(&[&TaintEviction]);
                 cluster.view().get(&pod).unwrap().meta.deleting
@@ -47,13 +47,13 @@ fn pods_leave_when_their_tolerance_ends() {
                 Some(after) => {
                     assert!(!settle(&mut cluster), "{tolerations}");
                     assert_eq!(cluster.step(&TaintEviction, &pod).requeue_after, Some(Duration::from_secs(*after)));
-                    cluster.pass(after - 1);
+                    cluster.advance(after - 1);
                     assert!(!settle(&mut cluster), "{tolerations}");
-                    cluster.pass(1);
+                    cluster.advance(1);
                     assert!(settle(&mut cluster), "{tolerations}");
                 }
                 None => {
-                    cluster.pass(1_000_000);
+                    cluster.advance(1_000_000);
                     assert!(!settle(&mut cluster), "{tolerations}");
                 }
             }
@@ -62,7 +62,7 @@ fn pods_leave_when_their_tolerance_ends() {
 }
 
 #[test]
-fn eviction_says_why() {
+fn eviction_sets_a_condition_and_records_an_event() {
     let (mut cluster, pod) = cluster(json!([]), true);
     let text = cluster.step(&TaintEviction, &pod).to_string();
     assert!(text.contains("DeletionByTaintManager"), "{text}");
@@ -73,8 +73,8 @@ fn eviction_says_why() {
 #[test]
 fn a_pod_that_comes_to_a_long_tainted_node_gets_its_whole_toleration() {
     let (mut cluster, pod) = cluster(json!([{"key": "k", "operator": "Exists", "tolerationSeconds": 30}]), true);
-    cluster.pass(3600);
-    let now = raftsman_api::time::seconds(cluster.time);
+    cluster.advance(3600);
+    let now = raftsman_api::time::format_seconds(cluster.time);
     cluster.edit(&pod, |pod| {
         pod["status"]["conditions"] = json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": now}]);
     });

@@ -1,5 +1,5 @@
-//! An API server in memory for tests of planners: it applies actions to a [`State`] as the write path would, as far as
-//! controllers can tell. Only compiled for tests and under the feature `testing`.
+//! An in-memory fake API server for planner tests: it applies actions to a [`State`] like the write path, as far as
+//! controllers can observe. Compiled only for tests and with the feature `testing`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -17,16 +17,15 @@ use std::time::Duration;
 
 /// A cluster's state, its clock, and a counter for uids and seeds.
 pub struct Cluster {
-    /// The state.
     pub state: State,
-    /// The calendar's time.
+    /// Wall-clock time.
     pub time: Timestamp,
     /// Time since leadership began.
     pub mono: Duration,
     count: u64,
 }
 
-/// The pod garbage collector: nodes here say nothing of fencing, so they do it Kubernetes' way.
+/// A pod garbage collector. Test nodes declare no fencing policy, so it behaves as in Kubernetes.
 #[cfg(test)]
 pub(crate) fn pod_gc() -> crate::pod_gc::PodGc {
     let heartbeats = Arc::new(crate::HeartbeatTable::default());
@@ -89,7 +88,7 @@ fn meta_of(object: &Value) -> Meta {
         "PersistentVolumeClaim" => index.push(pair("claim-class", object.text("spec.storageClassName"))),
         "CustomResourceDefinition" => {
             let defines = format!("{}/{}", object.text("spec.group"), object.text("spec.names.kind"));
-            index.push(pair(raftsman_api::custom::DEFINES, &defines));
+            index.push(pair(raftsman_api::crd::KIND_INDEX, &defines));
         }
         "Secret" => {
             fields.push(pair("type", object.text("type")));
@@ -142,19 +141,17 @@ fn merge(target: &mut Value, patch: &Value) {
 }
 
 impl Cluster {
-    /// The newest View.
     pub fn view(&self) -> View {
         self.state.view()
     }
 
-    /// The moment, with a seed of its own.
+    /// The current time, with a fresh seed.
     pub fn now(&mut self) -> Now {
         self.count += 1;
-        Now { time: self.time, mono: self.mono, seed: self.count, failure: None, wrote: None }
+        Now { time: self.time, mono: self.mono, seed: self.count, failure: None, since_last_write: None }
     }
 
-    /// Lets time pass.
-    pub fn pass(&mut self, seconds: u64) {
+    pub fn advance(&mut self, seconds: u64) {
         self.mono += Duration::from_secs(seconds);
         self.time += Duration::from_secs(seconds);
     }
@@ -163,12 +160,12 @@ impl Cluster {
     pub fn put(&mut self, mut object: Value) -> Arc<Object> {
         let key = key_of(&object);
         self.count += 1;
-        let held = self.view().get(&key).map(|held| serde_json::from_slice::<Value>(&held.json).unwrap());
-        match held {
-            Some(held) => copy(&mut object, &held, "metadata.uid"),
+        let existing = self.view().get(&key).map(|existing| serde_json::from_slice::<Value>(&existing.json).unwrap());
+        match existing {
+            Some(existing) => copy(&mut object, &existing, "metadata.uid"),
             None => set_default(&mut object, "metadata.uid", format!("u{}", self.count)),
         }
-        set_default(&mut object, "metadata.creationTimestamp", raftsman_api::time::seconds(self.time));
+        set_default(&mut object, "metadata.creationTimestamp", raftsman_api::time::format_seconds(self.time));
         set(&mut object, "metadata.resourceVersion", "");
         let meta = Arc::new(meta_of(&object));
         let text = object.to_string();
@@ -187,7 +184,6 @@ impl Cluster {
         self.apply(Op::Delete { key: key.clone() });
     }
 
-    /// An object as JSON.
     pub fn json(&self, key: &Key) -> Value {
         serde_json::from_slice(&self.view().get(key).unwrap_or_else(|| panic!("no {key}")).json).unwrap()
     }
@@ -202,12 +198,12 @@ impl Cluster {
 
     /// Sets the conditions and phase of a running pod, ready or not.
     pub fn run_pod(&mut self, key: &Key, ready: bool) {
-        let time = raftsman_api::time::seconds(self.time);
+        let time = raftsman_api::time::format_seconds(self.time);
         self.edit(key, |pod| {
-            let now = if ready { "True" } else { "False" };
+            let status = if ready { "True" } else { "False" };
             set(pod, "status.phase", "Running");
-            if meta::condition(pod, "Ready").is_none_or(|ready| ready.text("status") != now) {
-                let condition = json!([{"type": "Ready", "status": now, "lastTransitionTime": time}]);
+            if meta::condition(pod, "Ready").is_none_or(|ready| ready.text("status") != status) {
+                let condition = json!([{"type": "Ready", "status": status, "lastTransitionTime": time}]);
                 set(pod, "status.conditions", condition);
             }
         });
@@ -218,9 +214,9 @@ impl Cluster {
             let generation = meta::generation(old) + 1;
             set(&mut new, "metadata.generation", generation);
         }
-        let held = new.text("kind") == "Pod" && new.int("metadata.deletionGracePeriodSeconds").unwrap_or(0) > 0;
-        let held = held || new.text("kind") == "Namespace" && !new.list("spec.finalizers").is_empty();
-        if meta::is_deleting(&new) && meta::finalizers(&new).is_empty() && !held {
+        let is_blocked = new.text("kind") == "Pod" && new.int("metadata.deletionGracePeriodSeconds").unwrap_or(0) > 0;
+        let is_blocked = is_blocked || new.text("kind") == "Namespace" && !new.list("spec.finalizers").is_empty();
+        if meta::is_deleting(&new) && meta::finalizers(&new).is_empty() && !is_blocked {
             return self.remove(&key_of(&new));
         }
         if new != *old {
@@ -228,7 +224,7 @@ impl Cluster {
         }
     }
 
-    fn held(&self, key: &Key, uid: Option<&str>, revision: Option<u64>) -> Result<Value, ExecuteError> {
+    fn get_checked(&self, key: &Key, uid: Option<&str>, revision: Option<u64>) -> Result<Value, ExecuteError> {
         let view = self.view();
         let object = view.get(key).ok_or_else(|| ExecuteError::NotFound(key.to_string()))?;
         if uid.is_some_and(|uid| uid != &*object.meta.uid) || revision.is_some_and(|at| at != object.revision) {
@@ -237,14 +233,13 @@ impl Cluster {
         Ok(serde_json::from_slice(&object.json).unwrap())
     }
 
-    /// Carries out one action.
     pub fn execute(&mut self, action: &Action) -> Result<(), ExecuteError> {
         match action {
             Action::Create { key, object } => {
                 if self.view().get(key).is_some() {
                     return Err(ExecuteError::AlreadyExists(key.to_string()));
                 }
-                assert_eq!(*key, key_of(object), "a created object is what its key says");
+                assert_eq!(*key, key_of(object), "the key must match the created object");
                 let mut object = object.clone();
                 remove(&mut object, "status");
                 set(&mut object, "metadata.generation", 1);
@@ -253,28 +248,30 @@ impl Cluster {
                 }
                 self.put(object);
             }
-            Action::Update { key, revision, object, part } => {
-                let old = self.held(key, None, Some(*revision))?;
-                self.write(&old, object.clone(), *part);
+            Action::Update { key, revision, object, subresource } => {
+                let old = self.get_checked(key, None, Some(*revision))?;
+                self.write(&old, object.clone(), *subresource);
             }
-            Action::Patch { key, uid, revision, patch, part } => {
-                let old = self.held(key, Some(uid), *revision)?;
+            Action::Patch { key, uid, revision, patch, subresource } => {
+                let old = self.get_checked(key, Some(uid), *revision)?;
                 let mut new = old.clone();
                 merge(&mut new, patch);
-                self.write(&old, new, *part);
+                self.write(&old, new, *subresource);
             }
             Action::Delete { key, uid, revision, grace, propagation } => {
-                let object = self.held(key, Some(uid), *revision)?;
+                let object = self.get_checked(key, Some(uid), *revision)?;
                 self.delete(object, *grace, *propagation);
             }
-            Action::Event(note) => {
-                let source = crate::events::Source::of("tests");
-                let telling = crate::events::Telling::alone(note, source);
-                self.execute(&crate::events::record(&self.view(), note, source, &telling, self.time))?;
+            Action::Event(event) => {
+                let source = crate::events::EventSource::controller("tests");
+                let occurrence = crate::events::CorrelatedEvent::unaggregated(event, source);
+                self.execute(&crate::events::record(&self.view(), event, source, &occurrence, self.time))?;
             }
-            Action::Ask { .. } => return Err(ExecuteError::Refused("nobody is there to be asked".to_owned())),
+            Action::Query { .. } => {
+                return Err(ExecuteError::Rejected("the test cluster does not support queries".to_owned()));
+            }
             Action::Bind { pod, uid, node } => {
-                let old = self.held(pod, Some(uid), None)?;
+                let old = self.get_checked(pod, Some(uid), None)?;
                 if old.has("spec.nodeName") {
                     return Err(ExecuteError::Conflict(format!("{pod} is bound")));
                 }
@@ -283,7 +280,7 @@ impl Cluster {
                 self.put(new);
             }
             Action::AssignPodCidr { node, uid, cidrs } => {
-                let mut new = self.held(node, Some(uid), None)?;
+                let mut new = self.get_checked(node, Some(uid), None)?;
                 set(&mut new, "spec.podCIDR", json!(cidrs.first()));
                 set(&mut new, "spec.podCIDRs", json!(cidrs));
                 self.put(new);
@@ -292,25 +289,25 @@ impl Cluster {
         Ok(())
     }
 
-    fn write(&mut self, old: &Value, new: Value, part: Option<Subresource>) {
-        let mut object = if part.is_some() { old.clone() } else { new.clone() };
-        match part {
+    fn write(&mut self, old: &Value, new: Value, subresource: Option<Subresource>) {
+        let mut object = if subresource.is_some() { old.clone() } else { new.clone() };
+        match subresource {
             Some(Subresource::Status) => {
                 ["status", "metadata.annotations"].iter().for_each(|path| copy(&mut object, &new, path));
             }
             Some(Subresource::Finalize) => copy(&mut object, &new, "spec.finalizers"),
-            Some(other) => panic!("no such part: {other:?}"),
+            Some(other) => panic!("unsupported subresource: {other:?}"),
             None => copy(&mut object, old, "status"),
         }
-        if part == Some(Subresource::Status) && old.text("kind") == "Job" {
+        if subresource == Some(Subresource::Status) && old.text("kind") == "Job" {
             let kind = raftsman_api::registry::by_kind("batch", "v1", "Job").unwrap();
-            let causes = kind.validate_update(&object, old, part);
-            assert!(causes.is_empty(), "a status that the API refuses: {causes:?} {object}");
+            let causes = kind.validate_update(&object, old, subresource);
+            assert!(causes.is_empty(), "the API would reject this status: {causes:?} {object}");
         }
         self.replace(old, object);
     }
 
-    /// Deletes as the API does: with finalizers and grace, only marked.
+    /// Deletes like the API: an object with finalizers or a grace period is only marked as terminating.
     pub fn delete(&mut self, mut object: Value, grace: Option<i64>, propagation: Option<Propagation>) {
         let key = key_of(&object);
         let finalizer = match propagation {
@@ -337,7 +334,7 @@ impl Cluster {
         } else {
             ensure(&mut object, "metadata").unwrap().insert("finalizers".into(), finalizers.into());
         }
-        set_default(&mut object, "metadata.deletionTimestamp", raftsman_api::time::seconds(self.time));
+        set_default(&mut object, "metadata.deletionTimestamp", raftsman_api::time::format_seconds(self.time));
         set(&mut object, "metadata.deletionGracePeriodSeconds", if graceful { 30 } else { 0 });
         if namespace {
             set(&mut object, "status.phase", "Terminating");
@@ -345,12 +342,12 @@ impl Cluster {
         self.put(object);
     }
 
-    /// Plans one key and carries the plan out, chain by chain; a failed chain ends. Gives the plan.
+    /// Plans one key and executes the chains in order, each until its first failure. Returns the plan.
     pub fn step(&mut self, controller: &dyn Controller, key: &Key) -> Plan {
         let now = self.now();
         let plan = controller.plan(&self.view(), key, &now);
         for action in plan.actions() {
-            assert!(action.is_allowed_to(controller.name()), "{} has no right to {action}", controller.name());
+            assert!(action.is_allowed_for(controller.name()), "{} is not allowed to {action}", controller.name());
         }
         for chain in plan.all_chains() {
             for action in chain {
@@ -362,12 +359,12 @@ impl Cluster {
         plan
     }
 
-    /// Plans everything until nobody wants anything more. Panics if that takes too long.
+    /// Plans all keys until only Events are left to write. Panics if the controllers do not converge.
     pub fn settle(&mut self, controllers: &[&dyn Controller]) {
         for _ in 0..200 {
             let mut busy = false;
             for controller in controllers {
-                for key in controller.all(&self.view()) {
+                for key in controller.all_keys(&self.view()) {
                     busy |= self.step(*controller, &key).actions().any(|action| !matches!(action, Action::Event(_)));
                 }
             }
@@ -375,7 +372,7 @@ impl Cluster {
                 return;
             }
         }
-        panic!("controllers do not come to rest");
+        panic!("the controllers did not converge");
     }
 
     /// Names of a resource's objects.

@@ -1,4 +1,5 @@
-//! Secrets of type `kubernetes.io/service-account-token`: filled for their account, and deleted with it.
+//! Service account token controller: populates Secrets of type `kubernetes.io/service-account-token`, and deletes them
+//! with their account.
 
 use crate::objects::{self, SECRETS, SERVICE_ACCOUNTS};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
@@ -6,80 +7,80 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::ServiceAccount;
 use raftsman_api::meta::annotation;
-use raftsman_api::token_secret::{ACCOUNT_NAME, ACCOUNT_UID, OF_ACCOUNT, TYPE};
+use raftsman_api::token_secret::{ACCOUNT_INDEX, ACCOUNT_NAME, ACCOUNT_UID, SECRET_TYPE};
 use raftsman_api::value::At;
 use raftsman_state::{Change, Object, View};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Signs the token of an account for the Secret of a name; `None` while this master has no key.
+/// Signs a token for a ServiceAccount and a Secret name; `None` while this master has no signing key.
 pub type SignToken = Arc<dyn Fn(&Object, &str) -> Option<String> + Send + Sync>;
 
-/// After so long a master that has just joined may have its key.
-const WITHOUT_KEY: Duration = Duration::from_secs(5);
+/// A master that has just joined may not have its signing key yet.
+const MISSING_KEY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The controller of token Secrets.
-pub struct TokenSecrets {
+pub struct TokenSecretController {
     /// PEM of the cluster's CA certificates.
     pub ca_pem: String,
     pub sign: SignToken,
 }
 
 fn is_token(object: &Object) -> bool {
-    object.key.resource == *SECRETS && object.meta.field("type") == Some(TYPE)
+    object.key.resource == *SECRETS && object.meta.field("type") == Some(SECRET_TYPE)
 }
 
-impl Controller for TokenSecrets {
+impl Controller for TokenSecretController {
     fn name(&self) -> &'static str {
         "serviceaccount-token-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *SERVICE_ACCOUNTS {
             let account = format!("{}/{}", key.namespace(), key.name());
-            return view.by_index(OF_ACCOUNT, &account).map(|secret| secret.key.clone()).collect();
+            return view.by_index(ACCOUNT_INDEX, &account).map(|secret| secret.key.clone()).collect();
         }
         if is_token(&change.object) { vec![key.clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         view.list(&SECRETS, None).filter(|secret| is_token(secret)).map(|secret| secret.key.clone()).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
-        let Some(object) = view.get(key) else { return forget(view, key) };
+        let Some(object) = view.get(key) else { return remove_references(view, key) };
         let mut plan = Plan::none();
         if !is_token(object) || object.meta.deleting {
             return plan;
         }
         let Ok(secret) = serde_json::from_slice::<Value>(&object.json) else { return plan };
-        let held = |entry: &str| secret.at("data").get(entry).and_then(Value::as_str).unwrap_or("");
-        // One that is not in the index was stored when these Secrets held whatever people put there: an upgrade takes nothing of that.
-        let older = !object.meta.index.iter().any(|(index, _)| **index == *OF_ACCOUNT);
-        if older && !held("token").is_empty() {
+        let data_entry = |entry: &str| secret.at("data").get(entry).and_then(Value::as_str).unwrap_or("");
+        // A Secret that is not indexed was stored by an earlier version, which kept whatever users wrote. An upgrade
+        // must not overwrite or delete that.
+        let is_legacy = !object.meta.index.iter().any(|(index, _)| **index == *ACCOUNT_INDEX);
+        if is_legacy && !data_entry("token").is_empty() {
             return plan;
         }
         let (name, uid) = (annotation(&secret, ACCOUNT_NAME), annotation(&secret, ACCOUNT_UID).unwrap_or(""));
         let account = view.get(&Key::new(&SERVICE_ACCOUNTS, key.namespace(), name.unwrap_or("")));
         let Some(account) = account.filter(|account| uid.is_empty() || *account.meta.uid == *uid) else {
-            if !older {
-                plan.push(Action::delete_seen(object));
+            if !is_legacy {
+                plan.push(Action::delete_if_unchanged(object));
             }
             return plan;
         };
         let mut data = Map::new();
         let ca = STANDARD.encode(&self.ca_pem);
-        if held("ca.crt") != ca {
+        if data_entry("ca.crt") != ca {
             data.insert("ca.crt".to_owned(), ca.into());
         }
-        if held("namespace").is_empty() {
+        if data_entry("namespace").is_empty() {
             data.insert("namespace".to_owned(), STANDARD.encode(key.namespace()).into());
         }
-        if held("token").is_empty() {
+        if data_entry("token").is_empty() {
             let Some(token) = (self.sign)(account, key.name()) else {
-                plan.requeue(WITHOUT_KEY);
+                plan.requeue(MISSING_KEY_RETRY_DELAY);
                 return plan;
             };
             data.insert("token".to_owned(), STANDARD.encode(token).into());
@@ -92,13 +93,13 @@ impl Controller for TokenSecrets {
     }
 }
 
-/// Takes a token Secret that is gone out of the accounts that list it.
-fn forget(view: &View, gone: &Key) -> Plan {
+/// Removes a deleted token Secret from the ServiceAccounts that list it.
+fn remove_references(view: &View, deleted: &Key) -> Plan {
     let mut plan = Plan::none();
-    for object in view.list(&SERVICE_ACCOUNTS, Some(gone.namespace())) {
+    for object in view.list(&SERVICE_ACCOUNTS, Some(deleted.namespace())) {
         let Some(account) = objects::decode::<ServiceAccount>(object) else { continue };
         let listed = account.secrets.as_deref().unwrap_or_default();
-        let kept: Vec<_> = listed.iter().filter(|secret| secret.name.as_deref() != Some(gone.name())).collect();
+        let kept: Vec<_> = listed.iter().filter(|secret| secret.name.as_deref() != Some(deleted.name())).collect();
         if kept.len() < listed.len() {
             plan.push(Action::patch(object, json!({ "secrets": kept })));
         }
@@ -113,9 +114,9 @@ mod tests {
     use crate::testing::Cluster;
     use raftsman_state::{Meta, Op, Txn};
 
-    fn controller(ca: &str) -> TokenSecrets {
+    fn controller(ca: &str) -> TokenSecretController {
         let sign = |account: &Object, secret: &str| Some(format!("{} {secret}", account.meta.uid));
-        TokenSecrets { ca_pem: ca.to_owned(), sign: Arc::new(sign) }
+        TokenSecretController { ca_pem: ca.to_owned(), sign: Arc::new(sign) }
     }
 
     fn account(cluster: &mut Cluster, uid: &str) -> Key {
@@ -131,14 +132,14 @@ mod tests {
     }
 
     #[test]
-    fn filled_once_and_kept_true() {
+    fn token_is_signed_once_and_ca_is_kept_current() {
         let mut cluster = Cluster::default();
         account(&mut cluster, "first");
-        let key = secret(&mut cluster, "t", TYPE).key.clone();
+        let key = secret(&mut cluster, "t", SECRET_TYPE).key.clone();
         let opaque = secret(&mut cluster, "o", "Opaque").key.clone();
-        let keyless = TokenSecrets { sign: Arc::new(|_, _| None), ..controller("one") };
-        let waits = cluster.step(&keyless, &key);
-        assert!(waits.is_empty() && waits.requeue_after.is_some());
+        let keyless = TokenSecretController { sign: Arc::new(|_, _| None), ..controller("one") };
+        let plan = cluster.step(&keyless, &key);
+        assert!(plan.is_empty() && plan.requeue_after.is_some());
         let data = |cluster: &Cluster| {
             ["token", "ca.crt", "namespace"].map(|entry| {
                 String::from_utf8(STANDARD.decode(cluster.json(&key)["data"][entry].as_str().unwrap()).unwrap())
@@ -148,29 +149,30 @@ mod tests {
         cluster.settle(&[&controller("one")]);
         assert_eq!(data(&cluster), ["first t", "one", "a"]);
         assert_eq!(annotation(&cluster.json(&key), ACCOUNT_UID), Some("first"));
-        cluster.settle(&[&TokenSecrets { sign: Arc::new(|_, _| Some("new".to_owned())), ..controller("two") }]);
+        cluster
+            .settle(&[&TokenSecretController { sign: Arc::new(|_, _| Some("new".to_owned())), ..controller("two") }]);
         assert_eq!(data(&cluster), ["first t", "two", "a"]);
         assert!(!cluster.json(&opaque).has("data"));
     }
 
     #[test]
-    fn it_goes_with_its_account_though_another_has_taken_the_name() {
+    fn secret_is_deleted_when_its_account_is_recreated() {
         let (mut cluster, tokens) = (Cluster::default(), controller("ca"));
         let first = account(&mut cluster, "first");
-        let key = secret(&mut cluster, "t", TYPE).key.clone();
+        let key = secret(&mut cluster, "t", SECRET_TYPE).key.clone();
         cluster.settle(&[&tokens]);
         let object = cluster.view().get(&first).unwrap().clone();
         cluster.remove(&first);
         account(&mut cluster, "second");
         let deletion = Change { revision: 0, object, previous: None, deleted: true };
-        assert_eq!(tokens.wants(&deletion, &cluster.view()), std::slice::from_ref(&key));
+        assert_eq!(tokens.affected_keys(&deletion, &cluster.view()), std::slice::from_ref(&key));
         cluster.step(&tokens, &key);
         assert!(cluster.view().get(&key).is_none());
         cluster.step(&tokens, &key);
         assert_eq!(cluster.json(&first)["secrets"], json!([{ "name": "other" }]));
     }
 
-    fn as_an_earlier_version_stored_it(cluster: &mut Cluster, key: &Key) {
+    fn store_as_legacy(cluster: &mut Cluster, key: &Key) {
         let old = cluster.view().get(key).unwrap().clone();
         let meta = Arc::new(Meta { index: Vec::new(), ..Meta::clone(&old.meta) });
         cluster
@@ -179,21 +181,21 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_an_earlier_version_stored_keeps_its_authority() {
+    fn legacy_token_secret_keeps_its_ca() {
         let mut cluster = Cluster::default();
         account(&mut cluster, "first");
-        let key = secret(&mut cluster, "t", TYPE).key.clone();
+        let key = secret(&mut cluster, "t", SECRET_TYPE).key.clone();
         cluster.edit(&key, |secret| secret["data"] = json!({ "token": "YQ==", "ca.crt": "Yg==" }));
-        as_an_earlier_version_stored_it(&mut cluster, &key);
+        store_as_legacy(&mut cluster, &key);
         assert!(cluster.step(&controller("ca"), &key).is_empty());
     }
 
     #[test]
-    fn without_an_account_it_is_deleted_unless_an_earlier_version_stored_it() {
+    fn secret_without_an_account_is_deleted_unless_legacy() {
         let mut cluster = Cluster::default();
-        secret(&mut cluster, "new", TYPE);
-        let old = secret(&mut cluster, "old", TYPE);
-        as_an_earlier_version_stored_it(&mut cluster, &old.key);
+        secret(&mut cluster, "new", SECRET_TYPE);
+        let old = secret(&mut cluster, "old", SECRET_TYPE);
+        store_as_legacy(&mut cluster, &old.key);
         cluster.settle(&[&controller("ca")]);
         assert_eq!(objects::keys(&cluster.view(), &SECRETS), std::slice::from_ref(&old.key));
     }

@@ -1,4 +1,4 @@
-//! Packs what the page's sources were built into, for the program to carry.
+//! Compresses the built dashboard files for embedding in the binary.
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -13,14 +13,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={}", from.display());
     let mut names = Vec::new();
     for entry in fs::read_dir(from)? {
-        names.push(entry?.file_name().into_string().map_err(|name| format!("{name:?} is no text"))?);
+        names.push(entry?.file_name().into_string().map_err(|name| format!("{name:?} is not valid UTF-8"))?);
     }
     names.sort();
     let mut table = String::from("&[\n");
     for name in names {
-        let mut packed = GzEncoder::new(Vec::new(), Compression::best());
-        packed.write_all(&fs::read(from.join(&name))?)?;
-        fs::write(out.join(&name), packed.finish()?)?;
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+        encoder.write_all(&fs::read(from.join(&name))?)?;
+        fs::write(out.join(&name), encoder.finish()?)?;
         writeln!(table, "    ({name:?}, include_bytes!(concat!(env!(\"OUT_DIR\"), \"/{name}\"))),")?;
     }
     table.push_str("]\n");

@@ -1,11 +1,12 @@
-//! The dashboard: a page for browsers that speaks the Kubernetes API as whoever signs in to it.
+//! The web dashboard: a single-page application that calls the Kubernetes API as the signed-in user.
 //!
-//! What lives here: the page's sources (`web`: TypeScript and Preact), what they are built into (`built`, committed, so that
-//! building raftsman needs no Node.js), and how browsers are given those files. What must not: a path or a right that only the page
-//! has. It knows what its user may know.
+//! This crate holds the sources (`web`: TypeScript and Preact), the build output (`built`, committed so that building
+//! raftsman does not need Node.js), and the code that serves those files. The dashboard must not get API paths or
+//! permissions of its own: it sees only what its user may see.
 //!
-//! To change the page, in `src/dashboard/web`: `npm ci`; `npm run dev` serves the sources beside a running cluster (`vite.config.ts`
-//! says which); `npm test`; `npm run build` writes `built`, which is committed with the sources.
+//! To change the dashboard, work in `src/dashboard/web`: `npm ci`; `npm run dev` serves the sources against a running
+//! cluster (chosen in `vite.config.ts`); `npm test`; `npm run build` writes `built`, which is committed with the
+//! sources.
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
@@ -16,71 +17,73 @@ use http::header::{
 use http::{Response, StatusCode};
 use std::io::Read as _;
 
-/// Names and packed contents.
+/// File names and gzip-compressed contents.
 static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
-/// What stands at `/`.
-const PAGE: &str = "index.html";
+/// The file served at `/`.
+const INDEX_FILE: &str = "index.html";
 
-/// The page runs its own scripts and talks to its own master, whatever a name or a log line in it says.
+/// Content Security Policy: the page runs only its own scripts and talks only to its own master, whatever an object
+/// name or log line contains.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The page itself.
-pub fn page(asked: &HeaderMap) -> Option<Response<Bytes>> {
-    file(PAGE, asked)
+/// Serves the index page.
+pub fn page(request_headers: &HeaderMap) -> Option<Response<Bytes>> {
+    file(INDEX_FILE, request_headers)
 }
 
-/// One of its files; `None`: there is none of this name, perhaps because another version of the page asks.
-pub fn file(name: &str, asked: &HeaderMap) -> Option<Response<Bytes>> {
-    let (name, packed) = FILES.iter().find(|(own, _)| *own == name)?;
-    let mut answer = Response::new(Bytes::new());
-    let headers = answer.headers_mut();
-    let mut say = |name: HeaderName, value: &str| {
+/// Serves a static file. Returns `None` if there is no such file, for example because another version of the page
+/// requested it.
+pub fn file(name: &str, request_headers: &HeaderMap) -> Option<Response<Bytes>> {
+    let (name, compressed) = FILES.iter().find(|(file_name, _)| *file_name == name)?;
+    let mut response = Response::new(Bytes::new());
+    let headers = response.headers_mut();
+    let mut set_header = |name: HeaderName, value: &str| {
         if let Ok(value) = HeaderValue::from_str(value) {
             headers.insert(name, value);
         }
     };
-    // Packed or not, it is the same file.
-    let tag = format!("W/\"{:08x}-{:x}\"", checksum(packed), packed.len());
-    say(CONTENT_TYPE, kind(name));
-    say(ETAG, &tag);
-    say(VARY, "Accept, Accept-Encoding");
-    say(X_CONTENT_TYPE_OPTIONS, "nosniff");
-    say(REFERRER_POLICY, "no-referrer");
-    say(CONTENT_SECURITY_POLICY, POLICY);
-    // Another content has another name, but for the page and what is beside it to be read.
-    let lasting = name.ends_with(".js") || name.ends_with(".css") || name.ends_with(".svg");
-    say(CACHE_CONTROL, if lasting { "public, max-age=31536000, immutable" } else { "no-cache" });
-    if contains(asked, &IF_NONE_MATCH, &tag) {
-        *answer.status_mut() = StatusCode::NOT_MODIFIED;
-        return Some(answer);
+    // A weak ETag, because the compressed and the plain response are the same file.
+    let tag = format!("W/\"{:08x}-{:x}\"", checksum(compressed), compressed.len());
+    set_header(CONTENT_TYPE, content_type(name));
+    set_header(ETAG, &tag);
+    set_header(VARY, "Accept, Accept-Encoding");
+    set_header(X_CONTENT_TYPE_OPTIONS, "nosniff");
+    set_header(REFERRER_POLICY, "no-referrer");
+    set_header(CONTENT_SECURITY_POLICY, POLICY);
+    // These files get a new name when their content changes. The index page and the text files beside it do not.
+    let is_immutable = name.ends_with(".js") || name.ends_with(".css") || name.ends_with(".svg");
+    set_header(CACHE_CONTROL, if is_immutable { "public, max-age=31536000, immutable" } else { "no-cache" });
+    if header_contains(request_headers, &IF_NONE_MATCH, &tag) {
+        *response.status_mut() = StatusCode::NOT_MODIFIED;
+        return Some(response);
     }
-    if contains(asked, &ACCEPT_ENCODING, "gzip") {
-        say(CONTENT_ENCODING, "gzip");
-        *answer.body_mut() = Bytes::from_static(packed);
+    if header_contains(request_headers, &ACCEPT_ENCODING, "gzip") {
+        set_header(CONTENT_ENCODING, "gzip");
+        *response.body_mut() = Bytes::from_static(compressed);
     } else {
         let mut plain = Vec::new();
-        GzDecoder::new(*packed).read_to_end(&mut plain).ok()?;
-        *answer.body_mut() = plain.into();
+        GzDecoder::new(*compressed).read_to_end(&mut plain).ok()?;
+        *response.body_mut() = plain.into();
     }
-    Some(answer)
+    Some(response)
 }
 
-/// One of the values in a header's list; what follows a semicolon does not count.
-fn contains(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+/// Whether a comma-separated header lists `wanted`, ignoring parameters after a semicolon.
+fn header_contains(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
     let values =
         headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
     values.into_iter().any(|value| value.split(';').next().is_some_and(|value| value.trim() == wanted))
 }
 
-/// Of the unpacked content, as gzip keeps it in its last eight bytes.
-fn checksum(packed: &[u8]) -> u32 {
-    let sum = packed.len().checked_sub(8).and_then(|at| packed.get(at..at + 4)?.try_into().ok());
+/// The CRC-32 of the uncompressed content, from gzip's eight-byte trailer.
+fn checksum(compressed: &[u8]) -> u32 {
+    let sum = compressed.len().checked_sub(8).and_then(|at| compressed.get(at..at + 4)?.try_into().ok());
     u32::from_le_bytes(sum.unwrap_or_default())
 }
 
-fn kind(name: &str) -> &'static str {
+fn content_type(name: &str) -> &'static str {
     match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("js") => "text/javascript; charset=utf-8",
@@ -95,43 +98,44 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn asked(name: HeaderName, value: &str) -> HeaderMap {
+    fn headers(name: HeaderName, value: &str) -> HeaderMap {
         HeaderMap::from_iter([(name, HeaderValue::from_str(value).unwrap())])
     }
 
     #[test]
-    fn the_page_names_files_that_are_there_and_nothing_else() {
+    fn index_references_only_embedded_files() {
         let page = page(&HeaderMap::new()).unwrap();
         let text = std::str::from_utf8(page.body()).unwrap();
-        let named: Vec<&str> = text.split("\"/dashboard/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+        let referenced: Vec<&str> =
+            text.split("\"/dashboard/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
         assert!(
-            named.iter().any(|name| name.ends_with(".js")) && named.iter().any(|name| name.ends_with(".css")),
+            referenced.iter().any(|name| name.ends_with(".js")) && referenced.iter().any(|name| name.ends_with(".css")),
             "{text}"
         );
-        for name in named {
+        for name in referenced {
             let file = file(name, &HeaderMap::new()).unwrap();
             assert!(file.headers()[CACHE_CONTROL].to_str().unwrap().ends_with("immutable"), "{name}");
         }
-        // The policy would refuse them.
+        // The Content Security Policy would block these.
         assert!(!text.contains("<style") && !text.contains("://") && text.matches("<script").count() == 1, "{text}");
         assert!(file("../lib.rs", &HeaderMap::new()).is_none());
     }
 
     #[test]
-    fn who_has_it_is_not_given_it_again() {
-        let packed = page(&asked(ACCEPT_ENCODING, "br, gzip;q=0.8")).unwrap();
-        assert_eq!(packed.headers()[CONTENT_ENCODING], "gzip");
+    fn matching_etag_returns_not_modified() {
+        let compressed = page(&headers(ACCEPT_ENCODING, "br, gzip;q=0.8")).unwrap();
+        assert_eq!(compressed.headers()[CONTENT_ENCODING], "gzip");
         let plain = page(&HeaderMap::new()).unwrap();
-        assert!(!plain.headers().contains_key(CONTENT_ENCODING) && plain.body().len() > packed.body().len());
-        let tag = packed.headers()[ETAG].to_str().unwrap();
-        let held = page(&asked(IF_NONE_MATCH, tag)).unwrap();
-        assert_eq!((held.status(), held.body().len()), (StatusCode::NOT_MODIFIED, 0));
-        assert_eq!(page(&asked(IF_NONE_MATCH, "W/\"other\"")).unwrap().status(), StatusCode::OK);
+        assert!(!plain.headers().contains_key(CONTENT_ENCODING) && plain.body().len() > compressed.body().len());
+        let tag = compressed.headers()[ETAG].to_str().unwrap();
+        let cached = page(&headers(IF_NONE_MATCH, tag)).unwrap();
+        assert_eq!((cached.status(), cached.body().len()), (StatusCode::NOT_MODIFIED, 0));
+        assert_eq!(page(&headers(IF_NONE_MATCH, "W/\"other\"")).unwrap().status(), StatusCode::OK);
     }
 
     #[test]
-    fn it_stays_small() {
-        let size: usize = FILES.iter().map(|(_, packed)| packed.len()).sum();
-        assert!(size < 200 * 1024, "{size} bytes, packed");
+    fn bundle_stays_small() {
+        let size: usize = FILES.iter().map(|(_, compressed)| compressed.len()).sum();
+        assert!(size < 200 * 1024, "{size} bytes, compressed");
     }
 }

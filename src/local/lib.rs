@@ -1,12 +1,12 @@
-//! A whole cluster on one machine: a network namespace and one process per host, on a bridge.
+//! Local clusters: a whole cluster on one machine, with a network namespace and a process per host, joined by a bridge.
 //!
-//! What lives here: `raftsman up`, `down`, `status`, `kubeconfig`, `host` and `image`: planning addresses and files, making
-//! namespaces, links and cgroups, starting and killing hosts, and undoing all of it. What must not: anything that a cluster
-//! on real machines would need too (that is `cli`, `master`, `node`).
+//! Implements `raftsman up`, `down`, `status`, `kubeconfig`, `host` and `image`: plans addresses and files, creates
+//! namespaces, links and cgroups, starts and kills hosts, and cleans up. Code that a cluster on real machines also
+//! needs belongs in `cli`, `master` or `node`.
 //!
-//! All hosts share the machine's mount namespace: pods' mounts must outlive a restart of their agent, and `down` and
-//! `host kill` undo them by path. `host cut` takes the host's port of the bridge down: packets vanish in both
-//! directions, established connections get no reset.
+//! All hosts share the machine's mount namespace: pod mounts must outlive a restart of the agent, and `down` and `host
+//! kill` unmount them by path. `host cut` sets the host's bridge port down: packets are dropped in both directions, and
+//! established connections get no reset.
 
 pub mod command;
 pub mod host;

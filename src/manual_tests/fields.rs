@@ -1,4 +1,4 @@
-//! Which fields a configuration file may have, asked of the type that reads it.
+//! Lists the fields of a configuration file by introspecting its type's `Deserialize` implementation.
 
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
@@ -9,35 +9,35 @@ use std::cell::Cell;
 
 type Names = &'static [&'static str];
 
-/// All of them, each by its whole path: `network.podCidr`. Lists and maps by name have no part in a path.
-pub fn of<T: DeserializeOwned>() -> Vec<String> {
-    let (mut found, mut open) = (Vec::new(), vec![Vec::new()]);
-    while let Some(path) = open.pop() {
+/// Returns the full path of every field, such as `network.podCidr`. List indexes and map keys are not part of a path.
+pub fn field_paths<T: DeserializeOwned>() -> Vec<String> {
+    let (mut found, mut pending) = (Vec::new(), vec![Vec::new()]);
+    while let Some(path) = pending.pop() {
         for name in names_at::<T>(&path) {
             let inner = [path.clone(), vec![*name]].concat();
             found.push(inner.join("."));
-            open.push(inner);
+            pending.push(inner);
         }
     }
     found
 }
 
-/// The fields of the structure at a path; none if there is no structure.
+/// The fields of the struct at `path`; empty if the value there is not a struct.
 fn names_at<T: DeserializeOwned>(path: &[&'static str]) -> Names {
     let found = Cell::new(&[][..]);
-    // It never gets a value: whatever it reads ends in an error.
-    let _ = T::deserialize(Walk { path, found: &found });
+    // Deserialization always fails; only the recorded field names matter.
+    let _ = T::deserialize(FieldWalker { path, found: &found });
     found.get()
 }
 
-/// Goes down a path, through options, lists and maps, and notes what fields the structure at its end asks for.
+/// Descends a path through options, lists and maps, and records the fields of the struct at its end.
 #[derive(Clone, Copy)]
-struct Walk<'a> {
+struct FieldWalker<'a> {
     path: &'a [&'static str],
     found: &'a Cell<Names>,
 }
 
-impl<'de> Deserializer<'de> for Walk<'_> {
+impl<'de> Deserializer<'de> for FieldWalker<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
@@ -50,7 +50,7 @@ impl<'de> Deserializer<'de> for Walk<'_> {
                 self.found.set(names);
                 Err(Error::custom("the end of the path"))
             }
-            [name, path @ ..] => visitor.visit_map(One { name: Some(*name), value: Self { path, ..self } }),
+            [name, path @ ..] => visitor.visit_map(SingleEntry { name: Some(*name), value: Self { path, ..self } }),
         }
     }
 
@@ -63,11 +63,11 @@ impl<'de> Deserializer<'de> for Walk<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_seq(One { name: Some(""), value: self })
+        visitor.visit_seq(SingleEntry { name: Some(""), value: self })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_map(One { name: Some("any"), value: self })
+        visitor.visit_map(SingleEntry { name: Some("any"), value: self })
     }
 
     forward_to_deserialize_any! {
@@ -77,12 +77,12 @@ impl<'de> Deserializer<'de> for Walk<'_> {
 }
 
 /// A map or a list with one value.
-struct One<'a> {
+struct SingleEntry<'a> {
     name: Option<&'static str>,
-    value: Walk<'a>,
+    value: FieldWalker<'a>,
 }
 
-impl<'de> MapAccess<'de> for One<'_> {
+impl<'de> MapAccess<'de> for SingleEntry<'_> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
@@ -95,7 +95,7 @@ impl<'de> MapAccess<'de> for One<'_> {
     }
 }
 
-impl<'de> SeqAccess<'de> for One<'_> {
+impl<'de> SeqAccess<'de> for SingleEntry<'_> {
     type Error = Error;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {

@@ -1,10 +1,10 @@
-//! README.md and the pages below docs/ say what is so: their commands are taken, their configuration is read, their links lead somewhere,
-//! and every field of the configuration files is in them.
+//! Checks README.md and docs/ against the code: commands parse, configuration examples are valid, links resolve, and
+//! every configuration field is documented.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod fields;
-mod lines;
+mod shell;
 
 use super::parse;
 use clap::error::ErrorKind;
@@ -26,7 +26,7 @@ fn pages() -> Vec<Page> {
 }
 
 impl Page {
-    /// The fenced blocks in a language.
+    /// The fenced code blocks in `language`.
     fn blocks(&self, language: &str) -> Vec<String> {
         let mut blocks = Vec::new();
         let mut lines = self.text.lines();
@@ -42,7 +42,7 @@ impl Page {
         blocks
     }
 
-    /// Our commands between single backquotes, outside of fenced blocks.
+    /// `raftsman` commands in inline code spans, outside fenced blocks.
     fn spans(&self) -> Vec<String> {
         let mut outside = true;
         let text = self.text.lines().filter(|line| {
@@ -57,84 +57,92 @@ impl Page {
     }
 }
 
-/// What is wrong with a command of ours; an example has all that it needs, what is mentioned in a sentence may lack its end.
-fn wrong(words: &[String], whole: bool) -> Option<String> {
-    if raftsman_cli::kubectl::Handover::of(words).is_some() {
+/// Returns the parse error of a command, if any. An example (`must_be_complete`) needs all required arguments; a
+/// command mentioned in a sentence may omit trailing ones.
+fn command_error(args: &[String], must_be_complete: bool) -> Option<String> {
+    if raftsman_cli::kubectl::KubectlDelegation::from_args(args).is_some() {
         return None;
     }
-    let error = parse(words.to_vec()).err()?;
+    let error = parse(args.to_vec()).err()?;
     let unfinished = [
         ErrorKind::MissingRequiredArgument,
         ErrorKind::MissingSubcommand,
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
         ErrorKind::TooFewValues,
     ];
-    let asked = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
-    (!asked && (whole || !unfinished.contains(&error.kind()))).then(|| error.to_string())
+    let is_help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
+    (!is_help && (must_be_complete || !unfinished.contains(&error.kind()))).then(|| error.to_string())
 }
 
 #[test]
-fn each_command_is_one_that_this_program_takes() {
+fn documented_commands_parse() {
     let mut seen = 0;
     for page in pages() {
         let examples = page.blocks("sh").into_iter().map(|block| (block, true));
-        for (text, whole) in examples.chain(page.spans().into_iter().map(|span| (span, false))) {
-            for words in lines::ours(&text) {
+        for (text, must_be_complete) in examples.chain(page.spans().into_iter().map(|span| (span, false))) {
+            for args in shell::raftsman_commands(&text) {
                 seen += 1;
-                assert_eq!(wrong(&words, whole), None, "{}: {}", page.path.display(), words.join(" "));
+                assert_eq!(command_error(&args, must_be_complete), None, "{}: {}", page.path.display(), args.join(" "));
             }
         }
     }
     assert!(seen > 50, "only {seen} commands were found");
-    let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    assert!(wrong(&words("raftsman members promte m1"), false).is_some());
-    assert!(wrong(&words("raftsman members"), true).is_some() && wrong(&words("raftsman members"), false).is_none());
+    let args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+    assert!(command_error(&args("raftsman members promte m1"), false).is_some());
+    assert!(
+        command_error(&args("raftsman members"), true).is_some()
+            && command_error(&args("raftsman members"), false).is_none()
+    );
 }
 
 #[test]
-fn each_link_leads_somewhere() {
+fn links_resolve() {
     for page in pages() {
         for link in page.text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if link.contains("://") {
                 continue;
             }
-            let (file, place) = link.split_once('#').unwrap_or((link, ""));
+            let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.path.clone() } else { page.path.parent().unwrap().join(file) };
             assert!(target.exists(), "{}: {link}", page.path.display());
-            if !place.is_empty() {
+            if !fragment.is_empty() {
                 let text = std::fs::read_to_string(&target).unwrap();
                 let anchors: Vec<String> = text.lines().filter_map(anchor).collect();
-                assert!(anchors.iter().any(|anchor| anchor == place), "{}: {link}: {anchors:?}", page.path.display());
+                assert!(
+                    anchors.iter().any(|anchor| anchor == fragment),
+                    "{}: {link}: {anchors:?}",
+                    page.path.display()
+                );
             }
         }
     }
 }
 
-/// By which a heading is linked to.
+/// The link anchor of a Markdown heading.
 fn anchor(line: &str) -> Option<String> {
     let heading = line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')?;
     let kept = heading.chars().filter(|letter| letter.is_alphanumeric() || [' ', '-', '_'].contains(letter));
     Some(kept.collect::<String>().to_lowercase().replace(' ', "-"))
 }
 
-/// What is wrong with a configuration of ours, or a part of one; `None`: it is something else.
+/// Validates a full or partial raftsman configuration. Returns `None` if the block is something else.
 fn problems(block: &str) -> Option<Result<Vec<String>, serde_yaml::Error>> {
     let has = |field: &str| block.lines().any(|line| line.starts_with(field));
     if has("clusterId:") {
-        Some(serde_yaml::from_str::<HostConfig>(block).map(|host| host.problems()))
+        Some(serde_yaml::from_str::<HostConfig>(block).map(|host| host.validate()))
     } else if has("hosts:") {
         Some(serde_yaml::from_str::<ClusterFile>(block).map(|cluster| cluster.problems()))
     } else if has("jwt:") {
-        Some(serde_yaml::from_str::<AuthenticationConfig>(block).map(|authentication| authentication.problems("")))
+        Some(serde_yaml::from_str::<AuthenticationConfig>(block).map(|authentication| authentication.validate("")))
     } else if has("mirrors:") {
-        Some(serde_yaml::from_str::<Registries>(block).map(|registries| registries.problems()))
+        Some(serde_yaml::from_str::<Registries>(block).map(|registries| registries.validate()))
     } else {
         None
     }
 }
 
 #[test]
-fn each_configuration_is_read() {
+fn documented_configurations_are_valid() {
     let mut read = 0;
     for page in pages() {
         for (problems, block) in page.blocks("yaml").iter().filter_map(|block| Some((problems(block)?, block))) {
@@ -147,18 +155,18 @@ fn each_configuration_is_read() {
 }
 
 #[test]
-fn each_field_is_explained() {
+fn every_field_is_documented() {
     let pages = pages();
     let page = pages.iter().find(|page| page.path.ends_with("configuration.md")).unwrap();
-    let known = [fields::of::<ClusterFile>(), fields::of::<HostConfig>()].concat();
+    let known = [fields::field_paths::<ClusterFile>(), fields::field_paths::<HostConfig>()].concat();
     assert!(
         known.iter().any(|field| field == "network.loadBalancer.pools")
             && known.iter().any(|field| field == "hosts.roles")
     );
     let missing: Vec<&String> = known.iter().filter(|field| !page.text.contains(&format!("`{field}`"))).collect();
-    assert!(missing.is_empty(), "{} says nothing of {missing:?}", page.path.display());
+    assert!(missing.is_empty(), "{} does not document {missing:?}", page.path.display());
     let fields = page.text.lines().filter_map(|line| line.strip_prefix("| `")?.split(" |").next());
-    let explained = fields.flat_map(|cell| cell.split('`').step_by(2)).filter(|field| !field.is_empty());
-    let gone: Vec<&str> = explained.filter(|field| !known.iter().any(|known| known == field)).collect();
-    assert!(gone.is_empty(), "{} tells of {gone:?}, which no configuration has", page.path.display());
+    let documented = fields.flat_map(|cell| cell.split('`').step_by(2)).filter(|field| !field.is_empty());
+    let unknown: Vec<&str> = documented.filter(|field| !known.iter().any(|known| known == field)).collect();
+    assert!(unknown.is_empty(), "{} documents {unknown:?}, which no configuration has", page.path.display());
 }

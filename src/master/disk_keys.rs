@@ -1,26 +1,23 @@
-//! The keys of this master's disk: a file beside its other keys, or where its configuration says.
+//! The key file for encryption at rest: in the PKI directory by default, or at the configured path.
 
 use raftsman_api::config::HostConfig;
 use raftsman_pki::write_private;
-use raftsman_store::KeyPlace;
+use raftsman_store::KeyStore;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-/// The file's name, beside the other keys.
-const FILE: &str = "disk.key";
+const KEY_FILE: &str = "disk.key";
 
-/// See the module.
 pub struct DiskKeys(PathBuf);
 
 impl DiskKeys {
-    /// Where this host keeps them.
-    pub fn of(config: &HostConfig) -> Self {
-        Self(config.encryption.key_file.clone().unwrap_or_else(|| config.pki.dir.join(FILE)))
+    pub fn from_config(config: &HostConfig) -> Self {
+        Self(config.encryption.key_file.clone().unwrap_or_else(|| config.pki.dir.join(KEY_FILE)))
     }
 }
 
-impl KeyPlace for DiskKeys {
+impl KeyStore for DiskKeys {
     fn name(&self) -> String {
         self.0.display().to_string()
     }
@@ -28,9 +25,9 @@ impl KeyPlace for DiskKeys {
     fn read(&self) -> io::Result<Option<String>> {
         match std::fs::read_to_string(&self.0) {
             Ok(text) => {
-                let others = std::fs::metadata(&self.0).is_ok_and(|file| file.permissions().mode() & 0o077 != 0);
-                if others {
-                    tracing::warn!(file = self.name(), "others than its owner may use the keys of this master's disk");
+                let is_exposed = std::fs::metadata(&self.0).is_ok_and(|file| file.permissions().mode() & 0o077 != 0);
+                if is_exposed {
+                    tracing::warn!(file = self.name(), "the encryption key file is accessible by group or others");
                 }
                 Ok(Some(text))
             }
@@ -50,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn its_owner_alone_reads_them() {
+    fn key_file_is_private() {
         let directory = tempfile::tempdir().unwrap();
         let keys = DiskKeys(directory.path().join("deep/disk.key"));
         assert_eq!(keys.read().unwrap(), None);

@@ -10,7 +10,7 @@ use raftsman_state::Resource;
 /// A name that matches nothing does not stop the master, because its CRD may be created later.
 pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
     let mut resources = Vec::new();
-    for (name, (group, plural)) in config.resources.iter().zip(config.names()) {
+    for (name, (group, plural)) in config.resources.iter().zip(config.group_resources()) {
         if let Some(kind) = registry::by_name_or_short(name) {
             resources.push(Target::new(kind.clone(), "", "").resource());
             continue;

@@ -1,27 +1,21 @@
-//! Why a master does not run.
+//! Fatal errors of a master.
 
 use std::path::PathBuf;
 
-/// An error that ends the process; the message says what to do.
+/// An error that stops the process; the message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum MasterError {
-    /// The configuration contradicts itself.
+    /// The configuration is inconsistent.
     #[error("configuration: {0}")]
     Config(String),
     /// A key or certificate cannot be read.
-    #[error("{path}: {reason}; make it with `raftsman pki`", path = path.display())]
-    Pki {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        reason: String,
-    },
+    #[error("{path}: {reason}; create it with `raftsman pki`", path = path.display())]
+    Pki { path: PathBuf, reason: String },
     /// A port cannot be listened on.
-    #[error("cannot listen on {address}: {reason}; is another process there?")]
+    #[error("cannot listen on {address}: {reason}; is another process using it?")]
     Listen {
         /// Address and port.
         address: String,
-        /// Why.
         reason: String,
     },
     /// The store cannot be opened or failed.

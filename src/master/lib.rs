@@ -1,15 +1,17 @@
-//! A master process: the rooms wired together.
+//! The master process: wires the other crates together.
 //!
-//! What lives here: opening the store, serving API and peers, the leader's duties (which begin and end with a
-//! leadership), the streams of nodes and what these are told of network policies, backups, the routes of a cloud's network, and what is done to a stopped master's data directory. What must not: rules of kinds, reconciling (controllers plan, this room executes),
-//! or anything about containers.
+//! This crate opens the store, serves the API and peers, and runs the leader tasks, which start and stop with
+//! leadership. It also has the node streams and their network policies, backups, cloud routes, and offline operations
+//! on a stopped master's data directory.
+//!
+//! Per-kind logic, reconciliation and containers belong elsewhere: controllers plan, and this crate executes the plans.
 
 mod backups;
 mod cloud;
 mod disk_keys;
-mod duties;
 mod encrypted;
 mod error;
+mod leader;
 mod level;
 mod members;
 mod nodes;

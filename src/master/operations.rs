@@ -1,18 +1,17 @@
-//! What a master does for its cluster beside the Kubernetes API.
+//! Cluster operations that a master serves outside the Kubernetes API.
 
 use crate::members::MemberOperations;
 use http::Method;
 use raftsman_api::status::Status;
 use raftsman_apiserver::{Operation, Operations};
-use raftsman_controllers::panics;
+use raftsman_controllers::panic_guard;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-/// The operations of a master.
 pub struct MasterOperations {
-    /// Ends this process, where something will start it again.
+    /// Stops the process. Set only if a service manager will restart it.
     pub stop: Option<CancellationToken>,
-    /// Who the masters are.
+    /// Membership operations.
     pub members: Option<MemberOperations>,
 }
 
@@ -28,20 +27,19 @@ impl Operations for MasterOperations {
 
     fn metrics(&self) -> String {
         let name = "raftsman_panics_total";
-        let mut text =
-            format!("# HELP {name} Pieces of work that panicked, by controller or duty.\n# TYPE {name} counter\n");
-        for (part, count) in panics::counted() {
+        let mut text = format!("# HELP {name} Panics caught, by controller or leader task.\n# TYPE {name} counter\n");
+        for (part, count) in panic_guard::counts() {
             text.push_str(&format!("{name}{{part=\"{part}\"}} {count}\n"));
         }
         text.extend(self.members.iter().map(Operations::metrics));
         text
     }
 
-    async fn carry_out(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
-        match (operation.method.as_str(), operation.words().as_slice()) {
+    async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
+        match (operation.method.as_str(), operation.segments().as_slice()) {
             ("POST", ["restart"]) => self.restart(&operation).map(Some),
             _ => match &self.members {
-                Some(members) => members.carry_out(operation).await,
+                Some(members) => members.execute(operation).await,
                 None => Ok(None),
             },
         }
@@ -49,15 +47,14 @@ impl Operations for MasterOperations {
 }
 
 impl MasterOperations {
-    /// Ends this process; what was asked of it is answered first.
+    /// Stops the process, after requests in flight have been answered.
     fn restart(&self, operation: &Operation) -> Result<(u16, Value), Status> {
         let Some(stop) = &self.stop else {
-            let message = "no service manager would start this master again: it was not started by systemd; of a local \
-                           cluster, `raftsman host restart` starts masters again";
+            let message = "this master was not started by systemd, so nothing would restart it; in a local cluster, use `raftsman host restart`";
             return Err(Status::new(409, "Conflict", message));
         };
         let user = operation.user.as_ref().map_or("", |user| &user.name);
-        tracing::info!(user, "asked to end and be started again");
+        tracing::info!(user, "restart requested");
         stop.cancel();
         Ok((202, json!({ "restarting": true })))
     }
@@ -80,25 +77,25 @@ mod tests {
 
     #[test]
     fn panics_are_counted_by_part() {
-        panics::contain("a part of the test", "", || assert!(stop_here(), "as the test wants it"));
+        panic_guard::catch("a part of the test", "", || assert!(always_false(), "as the test wants it"));
         let text = MasterOperations { stop: None, members: None }.metrics();
         assert!(text.contains("\nraftsman_panics_total{part=\"a part of the test\"} 1\n"), "{text}");
     }
 
-    fn stop_here() -> bool {
+    fn always_false() -> bool {
         false
     }
 
     #[tokio::test]
-    async fn ends_only_where_something_starts_it_again() {
-        let refused = MasterOperations { stop: None, members: None }.carry_out(restart()).await.unwrap_err();
-        assert!(refused.message.contains("raftsman host restart"), "{}", refused.message);
+    async fn restarts_only_under_a_service_manager() {
+        let error = MasterOperations { stop: None, members: None }.execute(restart()).await.unwrap_err();
+        assert!(error.message.contains("raftsman host restart"), "{}", error.message);
         let stop = CancellationToken::new();
         let operations = MasterOperations { stop: Some(stop.clone()), members: None };
-        let look = Operation { method: "GET".parse().unwrap(), ..restart() };
-        assert_eq!(operations.carry_out(look).await.unwrap(), None);
+        let get = Operation { method: "GET".parse().unwrap(), ..restart() };
+        assert_eq!(operations.execute(get).await.unwrap(), None);
         assert!(!stop.is_cancelled());
-        assert_eq!(operations.carry_out(restart()).await.unwrap().unwrap().0, 202);
+        assert_eq!(operations.execute(restart()).await.unwrap().unwrap().0, 202);
         assert!(stop.is_cancelled());
     }
 }

@@ -1,43 +1,43 @@
-//! gRPC channels to the other masters, as the membership has them now.
+//! gRPC channels to the other masters, following the current membership.
 
 use crate::Pems;
 use parking_lot::Mutex;
-use raftsman_store::border::{MemberAt, Members};
+use raftsman_store::interface::{MemberInfo, Members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 
-/// One lazy channel per other master, by member id; another one when its name or address has changed.
+/// Lazy channels by member ID, recreated when a member's name or address changes.
 pub struct Peers {
     pems: Pems,
     members: watch::Receiver<Arc<Members>>,
-    channels: Mutex<BTreeMap<u64, (MemberAt, Channels)>>,
+    channels: Mutex<BTreeMap<u64, (MemberInfo, Channels)>>,
 }
 
 #[derive(Clone)]
 struct Channels {
-    /// Every request is given up after a second.
-    prompt: Channel,
-    /// Requests say themselves how long they may take.
-    patient: Channel,
+    /// Every request times out after one second.
+    with_timeout: Channel,
+    /// Requests set their own deadline.
+    without_timeout: Channel,
 }
 
 impl Peers {
-    /// Channels to all masters; they connect when first used and again after a break.
+    /// Channels connect on first use and reconnect automatically.
     pub fn new(pems: &Pems, members: watch::Receiver<Arc<Members>>) -> Self {
         Self { pems: pems.clone(), members, channels: Mutex::default() }
     }
 
-    /// The channel to a member, for what takes no time.
+    /// The channel to a member for quick requests.
     pub fn channel(&self, member: u64) -> Option<Channel> {
-        self.channels(member).map(|channels| channels.prompt)
+        self.channels(member).map(|channels| channels.with_timeout)
     }
 
-    /// The channel to a member, for requests that say how long they may take.
-    pub fn patient(&self, member: u64) -> Option<Channel> {
-        self.channels(member).map(|channels| channels.patient)
+    /// The channel to a member for requests that set their own deadline.
+    pub fn channel_without_timeout(&self, member: u64) -> Option<Channel> {
+        self.channels(member).map(|channels| channels.without_timeout)
     }
 
     fn channels(&self, id: u64) -> Option<Channels> {
@@ -45,30 +45,30 @@ impl Peers {
         let mut channels = self.channels.lock();
         channels.retain(|id, _| members.get(*id).is_some());
         let member = members.get(id)?;
-        if let Some((known, channels)) = channels.get(&id)
-            && known.name == member.name
-            && known.address == member.address
+        if let Some((cached, channels)) = channels.get(&id)
+            && cached.name == member.name
+            && cached.address == member.address
         {
             return Some(channels.clone());
         }
-        let made = match self.connect(member) {
-            Ok(made) => made,
+        let created = match self.connect(member) {
+            Ok(created) => created,
             Err(error) => {
-                tracing::warn!(%error, name = member.name, address = member.address, "this master cannot be reached");
+                tracing::warn!(%error, name = member.name, address = member.address, "failed to create a channel to the master");
                 return None;
             }
         };
-        channels.insert(id, (member.clone(), made.clone()));
-        Some(made)
+        channels.insert(id, (member.clone(), created.clone()));
+        Some(created)
     }
 
-    fn connect(&self, member: &MemberAt) -> Result<Channels, tonic::transport::Error> {
+    fn connect(&self, member: &MemberInfo) -> Result<Channels, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("https://{}", member.address))?
-            .tls_config(self.pems.client(&member.name))?
+            .tls_config(self.pems.client_tls(&member.name))?
             .connect_timeout(Duration::from_millis(500))
             .http2_keep_alive_interval(Duration::from_secs(1))
             .keep_alive_timeout(Duration::from_secs(1));
-        let prompt = endpoint.clone().timeout(Duration::from_secs(1)).connect_lazy();
-        Ok(Channels { prompt, patient: endpoint.connect_lazy() })
+        let with_timeout = endpoint.clone().timeout(Duration::from_secs(1)).connect_lazy();
+        Ok(Channels { with_timeout, without_timeout: endpoint.connect_lazy() })
     }
 }

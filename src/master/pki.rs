@@ -1,4 +1,4 @@
-//! This host's keys, and who is at the other end of a connection.
+//! This host's TLS credentials, and the identity of gRPC clients.
 
 use crate::MasterError;
 use raftsman_api::config::{Pki, Role};
@@ -11,21 +11,21 @@ use tonic::transport::{Certificate, CertificateDer, ClientTlsConfig};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Organisation of masters' certificates.
-pub const MASTERS: &str = "raftsman:masters";
-/// One that accepts a connection and then hangs would keep it for ever.
-const HANDSHAKE: Duration = Duration::from_secs(2);
+pub const MASTERS_GROUP: &str = "raftsman:masters";
+/// Without it, a peer that accepts a connection and then hangs would block the client forever.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Organisation of nodes' certificates.
-pub const NODES: &str = "system:nodes";
+pub const NODES_GROUP: &str = "system:nodes";
 
-/// What the PKI directory holds, as PEM text.
+/// The contents of the PKI directory, as PEM.
 #[derive(Clone)]
 pub struct Pems {
-    /// The cluster's authority.
+    /// The cluster CA certificate.
     pub ca: String,
     /// This host's certificate.
     pub cert: String,
-    /// Its key.
+    /// This host's private key.
     pub key: String,
 }
 
@@ -46,13 +46,13 @@ impl Pems {
         tonic::transport::Identity::from_pem(&self.cert, &self.key)
     }
 
-    /// For gRPC clients of the host of this name.
-    pub fn client(&self, host: &str) -> ClientTlsConfig {
+    /// TLS configuration for a gRPC connection to the named host.
+    pub fn client_tls(&self, host: &str) -> ClientTlsConfig {
         ClientTlsConfig::new()
             .identity(self.identity())
             .ca_certificate(Certificate::from_pem(&self.ca))
             .domain_name(host)
-            .timeout(HANDSHAKE)
+            .timeout(HANDSHAKE_TIMEOUT)
     }
 }
 
@@ -61,9 +61,8 @@ impl Pems {
 pub struct Identity {
     /// Common name.
     pub name: String,
-    /// Organisations.
     pub organisations: Vec<String>,
-    /// The host that it names; without roles if it names none.
+    /// The host identity in the certificate; has no roles if the certificate is not a host's.
     pub certificate: HostIdentity,
 }
 
@@ -72,7 +71,7 @@ impl Identity {
     ///
     /// # Errors
     /// `unauthenticated` without a certificate that can be read.
-    pub fn of<T>(request: &tonic::Request<T>) -> Result<Self, tonic::Status> {
+    pub fn from_request<T>(request: &tonic::Request<T>) -> Result<Self, tonic::Status> {
         let certs = request.peer_certs().ok_or_else(|| tonic::Status::unauthenticated("no client certificate"))?;
         let leaf = certs.first().ok_or_else(|| tonic::Status::unauthenticated("no client certificate"))?;
         Self::parse(leaf).ok_or_else(|| tonic::Status::unauthenticated("the client certificate cannot be read"))
@@ -86,27 +85,27 @@ impl Identity {
         Some(Self { name, organisations, certificate: HostIdentity::from_der(der).unwrap_or_default() })
     }
 
-    /// The host's name: what follows the role in a common name.
+    /// The host name: the part of the common name after the role.
     pub fn host(&self) -> &str {
         self.name.rsplit(':').next().unwrap_or_default()
     }
 
-    /// The certificate grants this role, and its host has not left the cluster.
+    /// Checks that the certificate grants this role and that its host has not left the cluster.
     ///
     /// # Errors
     /// `permission_denied` with the reason.
     pub fn require_current(&self, view: &View, role: Role) -> Result<(), tonic::Status> {
-        check_host(view, &self.certificate, role).map_err(|why| tonic::Status::permission_denied(why.to_string()))
+        check_host(view, &self.certificate, role).map_err(|reason| tonic::Status::permission_denied(reason.to_string()))
     }
 
-    /// It belongs to this organisation.
+    /// Checks that the subject belongs to this organisation.
     ///
     /// # Errors
     /// `permission_denied` with both names.
-    pub fn require(&self, organisation: &str) -> Result<(), tonic::Status> {
+    pub fn require_group(&self, organisation: &str) -> Result<(), tonic::Status> {
         if self.organisations.iter().any(|o| o == organisation) {
             return Ok(());
         }
-        Err(tonic::Status::permission_denied(format!("{} is not of {organisation}", self.name)))
+        Err(tonic::Status::permission_denied(format!("{} is not a member of {organisation}", self.name)))
     }
 }

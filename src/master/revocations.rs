@@ -5,7 +5,7 @@ use raftsman_api::format;
 use raftsman_api::status::Status;
 use raftsman_pki::{REVOCATIONS, Revocation};
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
-use raftsman_store::border::{Store, StoreError};
+use raftsman_store::interface::{Store, StoreError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;

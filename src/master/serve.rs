@@ -1,9 +1,9 @@
-//! Opens the store and serves: the API, peers and nodes, the leader's duties.
+//! Starts a master: opens the store, serves the API, peers and nodes, and runs the leader tasks.
 
 use crate::disk_keys::DiskKeys;
-use crate::duties::{ApiExecutor, Duties, DutyStatus, ReadyClient, Scheduling, StoreViews};
-use crate::members::{Changer, Facts, Gate, MemberOperations, MembershipService, fetch_keys};
-use crate::nodes::{LeaderMemory, LeaderService, MastersService, NodeStreams, Router, Signs};
+use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
+use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
+use crate::nodes::{HeartbeatRelay, LeaderMemory, LeaderService, MastersService, NodeStreams, Router};
 use crate::operations::MasterOperations;
 use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
@@ -12,18 +12,19 @@ use futures::FutureExt as _;
 use raftsman_api::config::{HostConfig, MasterAddress, RaftProfile, Role};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{
-    ApiConfig, Auditor, BackupSource, Clients, NodeClients, NodeTls, Server, ServerError, TlsPems, Webhooks,
+    ApiConfig, Auditor, BackupSource, ConnectedClients, HttpWebhookClient, NodeClients, NodeTls, Server, ServerError,
+    TlsPems,
 };
-use raftsman_controllers::{Scribe, SystemClock, panics};
-use raftsman_network::LinkAddress;
-use raftsman_network::border::SendFrame;
-use raftsman_pki::Authority;
+use raftsman_controllers::{EventRecorder, SystemClock, panic_guard};
+use raftsman_network::ControlPlaneVip;
+use raftsman_network::interface::SendFrame;
+use raftsman_pki::CertificateAuthority;
 use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
 use raftsman_state::level::LEVEL;
-use raftsman_store::border::{Store as _, StoreError};
-use raftsman_store::{MemberAddress, PeerTls, Profile, RaftStore, Register, Sealing, StoreConfig};
+use raftsman_store::interface::{Store as _, StoreError};
+use raftsman_store::{EncryptionConfig, MemberAddress, PeerTls, PeersFile, Profile, RaftStore, StoreConfig};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -32,17 +33,19 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// Runs this host's master until `shutdown` fires: leadership is handed over, and the virtual address with it, answers under way
-/// are finished, and last the store stops. `send` announces the virtual address, `urgent` is the store's
-/// ([`StoreConfig::urgent`]), and `prepare_socket` is given the sockets between this master and other hosts of the cluster.
+/// Runs this host's master until `shutdown` fires. It then transfers leadership and the virtual IP, finishes requests
+/// in flight, and stops the store last.
+///
+/// `send_frame` announces the virtual IP, `set_thread_priority` is passed to [`StoreConfig`], and `prepare_socket` is
+/// applied to the sockets between this master and other hosts of the cluster.
 ///
 /// # Errors
-/// What keeps it from running, or ended it.
+/// The error that prevented startup or stopped the master.
 pub async fn run(
     config: HostConfig,
     shutdown: CancellationToken,
-    send: SendFrame,
-    urgent: fn(i32, bool),
+    send_frame: SendFrame,
+    set_thread_priority: fn(i32, bool),
     prepare_socket: fn(BorrowedFd<'_>),
 ) -> Result<(), MasterError> {
     let me = own_master(&config)?;
@@ -54,67 +57,68 @@ pub async fn run(
     };
     let peer_listener = listen(config.address, config.ports.peer).await?;
     prepare_socket(peer_listener.as_fd());
-    let virtual_door = virtual_door(&config)?;
+    let vip_binding = bind_vip(&config)?;
 
-    let mut settings = StoreConfig { urgent, prepare_socket, ..store_config(&config, &me, &pems)? };
-    if let Some((_, door)) = &virtual_door {
-        settings.farewell = door.clone();
+    let mut settings = StoreConfig { set_thread_priority, prepare_socket, ..store_config(&config, &me, &pems)? };
+    if let Some((_, vip_listener)) = &vip_binding {
+        settings.leader_transfer_hook = vip_listener.clone();
     }
     let directory = settings.data_dir.clone();
-    let limits = Limits::of_this_machine(&directory, config.store_quota.map(|quota| quota.0));
+    let limits = Limits::detect(&directory, config.store_quota.map(|quota| quota.0));
     limits.apply(&mut settings);
     Reserve::new(&directory, limits).release_if_needed();
-    let store = RaftStore::open(settings).await.map_err(|e| not_opened(&e, &config))?;
+    let store = RaftStore::open(settings).await.map_err(|e| open_error(&e, &config))?;
     let quota = Arc::new(QuotaStore::new(store.clone(), limits.quota));
     let monitor = Monitor { store: store.clone(), quota: quota.clone(), member: me.id, limits, directory };
-    let duty_status = Arc::new(DutyStatus::default());
+    let task_status = Arc::new(LeaderStatus::default());
     let settings = ApiConfig::from_network(&config.network, &config.ports, config.timing.default_toleration_seconds);
     let node_tls =
         NodeTls { ca: pems.ca.clone().into(), certificate: pems.cert.clone().into(), key: pems.key.clone().into() };
-    let speaker = speaker(&config, &node_tls);
-    let nodes = Arc::new(NodeClients::new(node_tls).speaking_by(speaker));
-    let webhooks = Webhooks { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
-    let asked = Webhooks { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
-    let scheduling = Arc::new(Scheduling::new(config.scheduler.as_ref(), asked)?);
+    let front_proxy = front_proxy_identity(&config, &node_tls);
+    let nodes = Arc::new(NodeClients::new(node_tls).with_front_proxy_identity(front_proxy));
+    let webhooks = HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
+    let extender_client =
+        HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
+    let scheduling = Arc::new(Scheduling::new(config.scheduler.as_ref(), extender_client)?);
     let authentication = config.authentication.clone().unwrap_or_default();
     let audit = config.audit.as_ref().map(Auditor::open).transpose().map_err(MasterError::Config)?;
     let token_key = Some(config.pki.dir.join("sa.key"));
     let settings = ApiConfig { token_key, authentication, audit: audit.clone(), ..settings };
-    let api = Api::asking(quota.clone(), settings, Arc::new(webhooks));
+    let api = Api::with_webhook_client(quota.clone(), settings, Arc::new(webhooks));
 
     let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
     let memory = Arc::new(LeaderMemory::new(deadline));
-    let signs = Signs::start(&pems, memory.clone(), store.clone(), store.members())?;
+    let heartbeats = HeartbeatRelay::start(&pems, memory.clone(), store.clone(), store.members())?;
     let peers = Arc::new(Peers::new(&pems, store.members()));
-    let facts = Arc::new(Facts {
+    let member_status = Arc::new(MemberStatus {
         store: store.clone(),
         peers: peers.clone(),
         pems: pems.clone(),
         pki: config.pki.dir.clone(),
         data_dir: monitor.directory.clone(),
         quota,
-        duties: duty_status.clone(),
+        leader_status: task_status.clone(),
     });
     let router = Arc::new(Router::default());
     let mut routing = JoinSet::new();
     let route = {
         let (router, store) = (router.clone(), store.clone());
-        async move { panics::keep("node-router", || router.follow(&*store)).await }
+        async move { panic_guard::restart_on_panic("node-router", || router.follow(&*store)).await }
     };
     routing.spawn(route);
     let writer = Arc::new(ApiExecutor::new(api.clone(), None));
-    let scribe = Scribe::new(Arc::new(StoreViews(store.clone())), writer, Arc::new(SystemClock::new()));
+    let recorder = EventRecorder::new(Arc::new(StoreViews(store.clone())), writer, Arc::new(SystemClock::new()));
     let streams = Arc::new(NodeStreams {
         api: api.clone(),
-        relay: signs.relay.clone(),
-        scribe: Arc::new(scribe),
+        relay: heartbeats.relay.clone(),
+        recorder: Arc::new(recorder),
         router: router.clone(),
         cluster_id: config.cluster_id.clone(),
         masters: store.members(),
         shutdown: shutdown.child_token(),
-        work: tokio::runtime::Handle::current(),
+        runtime: tokio::runtime::Handle::current(),
     });
-    let (vip_clients, released) = (Clients::default(), CancellationToken::new());
+    let (vip_clients, released) = (ConnectedClients::default(), CancellationToken::new());
     let leader = LeaderService {
         memory: memory.clone(),
         store: store.clone(),
@@ -123,19 +127,19 @@ pub async fn run(
     };
     let services = tonic::service::Routes::default()
         .add_service(LeaderServer::new(leader))
-        .add_service(MembershipServer::new(MembershipService(facts.clone())))
+        .add_service(MembershipServer::new(MembershipService(member_status.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let mut peer_port = store
         .serve_peers(peer_listener, &peer_tls(&pems), services)
-        .map_err(|e| MasterError::Server(format!("the peer port: {e}")))?;
+        .map_err(|e| MasterError::Server(format!("failed to serve the peer port: {e}")))?;
     let ready = ReadyClient::new(&pems)?;
     let mut keys = JoinSet::new();
     let fetch = {
         let (pki, id, peers, members) = (config.pki.clone(), me.id, peers.clone(), store.members());
         move || fetch_keys(pki.clone(), id, peers.clone(), members.clone())
     };
-    keys.spawn(async { panics::keep("cluster-keys", fetch).await });
-    let duties = Duties {
+    keys.spawn(async { panic_guard::restart_on_panic("cluster-keys", fetch).await });
+    let leader_tasks = LeaderTasks {
         api: api.clone(),
         nodes: nodes.clone(),
         memory,
@@ -144,20 +148,20 @@ pub async fn run(
         members: store.members(),
         ready,
         scheduling,
-        status: duty_status,
+        status: task_status,
         backups: config.backup.clone().map(|backup| ScheduledBackups::new(backup, backup_source(&config))),
     };
     let mut leading = JoinSet::new();
-    let duties = {
-        let (duties, shutdown) = (Arc::new(duties), shutdown.child_token());
-        move || duties.clone().run(shutdown.clone())
+    let leader_tasks = {
+        let (leader_tasks, shutdown) = (Arc::new(leader_tasks), shutdown.child_token());
+        move || leader_tasks.clone().run(shutdown.clone())
     };
-    leading.spawn(async { panics::keep("leadership", duties).await });
+    leading.spawn(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
 
     let tls =
         TlsPems { ca: pems.ca.clone().into(), certificate: pems.cert.clone().into(), key: pems.key.clone().into() };
-    let changer = Changer { store: store.clone(), peers };
-    let gate = Gate { api: api.clone(), changer, facts, config: config.clone() };
+    let forwarder = ChangeForwarder { store: store.clone(), peers };
+    let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
     let members = Some(MemberOperations(gate));
     let operations = Arc::new(MasterOperations { stop, members });
@@ -173,52 +177,65 @@ pub async fn run(
     for listener in std::iter::once(api_listener).chain(loopback) {
         servers.spawn(serve_api(listener, server.clone(), serving.clone()));
     }
-    let (mut carried, mut witnessing) = (JoinSet::new(), JoinSet::new());
-    if let Some((vip, door)) = virtual_door {
-        let address = LinkAddress::new(SocketAddr::new(vip, config.ports.api), config.address, send).await;
+    let (mut vip_holder, mut conn_sync_task) = (JoinSet::new(), JoinSet::new());
+    if let Some((vip, vip_listener)) = vip_binding {
+        let address = ControlPlaneVip::new(SocketAddr::new(vip, config.ports.api), config.address, send_frame).await;
         let address = Arc::new(address.map_err(|e| MasterError::Config(e.to_string()))?);
-        // Channels of its own: a stream that breaks is not to take members' requests with it.
+        // Separate channels, so that a broken stream does not fail requests to members.
         let peers = Peers::new(&pems, store.members());
-        let witness = vip::witness::Witness {
-            me: me.id,
+        let conn_sync = vip::conn_sync::ClientTracker {
+            member_id: me.id,
             server: SocketAddr::new(vip, config.ports.api),
             address: address.clone(),
-            ask: Arc::new(move |member| vip::witness::ask(&peers, member)),
+            watch_member: Arc::new(move |member| vip::conn_sync::remote_clients(&peers, member)),
             leadership: store.leadership(),
         };
-        witnessing.spawn(async move { panics::keep("virtual-address-witness", || witness.clone().run()).await });
-        let serve: vip::Serve = Arc::new(move |listener, closing| {
-            let server = server().map_err(std::io::Error::other)?.listing_in(vip_clients.clone());
-            Ok(vip::Server { awaited: server.awaited(), running: server.run(listener, closing).map(drop).boxed() })
+        conn_sync_task.spawn(async move {
+            panic_guard::restart_on_panic("virtual-address-witness", || conn_sync.clone().run()).await
         });
-        let carry = {
+        let serve: vip::ServeFn = Arc::new(move |listener, closing| {
+            let server = server().map_err(std::io::Error::other)?.with_client_registry(vip_clients.clone());
+            Ok(vip::Server {
+                connections: server.drain_tracker(),
+                running: server.run(listener, closing).map(drop).boxed(),
+            })
+        });
+        let hold = {
             let (store, released) = (store.clone(), released.clone());
-            move || vip::carry(store.clone(), address.clone(), door.clone(), serve.clone(), released.clone())
+            move || {
+                vip::hold_while_leader(
+                    store.clone(),
+                    address.clone(),
+                    vip_listener.clone(),
+                    serve.clone(),
+                    released.clone(),
+                )
+            }
         };
-        carried.spawn(async { panics::keep("virtual-address", carry).await });
+        vip_holder.spawn(async { panic_guard::restart_on_panic("virtual-address", hold).await });
     }
     tracing::info!(master = me.name, id = me.id, address = %config.address, "serving");
 
     let mut ended = store.ended();
     let failed = tokio::select! {
-        biased; // What was told to end, or ended with the store, is not the reason.
+        biased; // Tasks that end because of a shutdown or a store failure are not the cause.
         () = shutdown.cancelled() => None,
-        Ok(error) = ended.wait_for(Option::is_some) => error.as_ref().map(|error| format!("the store ended: {error}")),
-        Some(ended) = servers.join_next() => Some(format!("the API server ended: {ended:?}")),
-        Some(ended) = leading.join_next() => Some(format!("the leader's duties ended: {ended:?}")),
-        // It ends by itself when it has them.
-        Some(Err(error)) = keys.join_next() => Some(format!("fetching the cluster's keys ended: {error}")),
-        () = signs.relay.ended() => Some("the relay of nodes' signs of life ended".to_owned()),
-        Some(ended) = carried.join_next() => Some(format!("the virtual address is carried no more: {ended:?}")),
-        reason = peer_port.ended() => Some(format!("the peer port is served no more: {reason}")),
-        never = panics::keep("store-quota", || monitor.run()) => match never {},
-        reason = panics::keep("cluster-level", || level::follow(store.clone(), me.id, own_level(&config))) => Some(reason),
+        Ok(error) = ended.wait_for(Option::is_some) => error.as_ref().map(|error| format!("the store stopped: {error}")),
+        Some(ended) = servers.join_next() => Some(format!("the API server stopped: {ended:?}")),
+        Some(ended) = leading.join_next() => Some(format!("the leader tasks stopped: {ended:?}")),
+        // This task ends normally once it has the keys.
+        Some(Err(error)) = keys.join_next() => Some(format!("failed to fetch the cluster's keys: {error}")),
+        () = heartbeats.relay.stopped() => Some("the node heartbeat relay stopped".to_owned()),
+        Some(ended) = vip_holder.join_next() => Some(format!("the virtual IP task stopped: {ended:?}")),
+        reason = peer_port.ended() => Some(format!("the peer server stopped: {reason}")),
+        never = panic_guard::restart_on_panic("store-quota", || monitor.run()) => match never {},
+        reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
     shutdown.cancel();
-    store.hand_over().await;
+    store.transfer_leadership().await;
     while leading.join_next().await.is_some() {}
     released.cancel();
-    while carried.join_next().await.is_some() {}
+    while vip_holder.join_next().await.is_some() {}
     serving.cancel();
     while servers.join_next().await.is_some() {}
     if let Some(audit) = audit {
@@ -226,7 +243,7 @@ pub async fn run(
     }
     store.shutdown().await;
     peer_port.stop().await; // Peers were served until the leadership was handed over.
-    drop(signs);
+    drop(heartbeats);
     match failed {
         Some(reason) => Err(MasterError::Server(reason)),
         None => Ok(()),
@@ -241,7 +258,7 @@ async fn serve_api(
 ) -> Result<(), ServerError> {
     let address = listener.local_addr()?;
     let mut first = Some(listener);
-    let begin = || {
+    let start = || {
         let (listener, server, serving) = (first.take(), server(), serving.clone());
         async move {
             let listener = match listener {
@@ -251,21 +268,21 @@ async fn serve_api(
             server?.run(listener, serving).await
         }
     };
-    panics::keep("api-server", begin).await
+    panic_guard::restart_on_panic("api-server", start).await
 }
 
-/// The virtual address and its door, unless this host listens on all its addresses anyway.
-fn virtual_door(config: &HostConfig) -> Result<Option<(IpAddr, Arc<vip::Door>)>, MasterError> {
+/// The virtual IP and its listener; `None` if there is none or this host listens on all addresses.
+fn bind_vip(config: &HostConfig) -> Result<Option<(IpAddr, Arc<vip::VipListener>)>, MasterError> {
     let Some(vip) = config.vip.filter(|_| !config.address.is_unspecified()) else {
         return Ok(None);
     };
     let address = SocketAddr::new(vip, config.ports.api);
-    let gate = vip::Gate::listen(address)
+    let listener = vip::SynGate::listen(address)
         .map_err(|e| MasterError::Listen { address: address.to_string(), reason: e.to_string() })?;
-    Ok(Some((vip, Arc::new(vip::Door::new(gate)))))
+    Ok(Some((vip, Arc::new(vip::VipListener::new(listener)))))
 }
 
-/// systemd has started this very process, and starts it again when it ends (systemd.exec, `$SYSTEMD_EXEC_PID`).
+/// Whether systemd started this process itself and so restarts it on exit (`$SYSTEMD_EXEC_PID` in systemd.exec).
 fn is_service() -> bool {
     std::env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid == std::process::id().to_string())
 }
@@ -277,17 +294,15 @@ async fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, MasterError> {
         .map_err(|e| MasterError::Listen { address: address.to_string(), reason: e.to_string() })
 }
 
-/// What this host does of what its program can.
+/// The binary's level, capped by `levelAtMost`.
 fn own_level(config: &HostConfig) -> u32 {
-    config.level_at_most.map_or(LEVEL, |most| LEVEL.min(most))
+    config.level_at_most.map_or(LEVEL, |max_level| LEVEL.min(max_level))
 }
 
-/// Why the store does not open.
-fn not_opened(error: &StoreError, config: &HostConfig) -> MasterError {
+fn open_error(error: &StoreError, config: &HostConfig) -> MasterError {
     match (error, config.level_at_most) {
-        (StoreError::TooOld { needed, .. }, Some(most)) if *needed <= LEVEL => MasterError::Config(format!(
-            "this program is held at level {most} (`levelAtMost` in its configuration, --level-at-most or \
-             RAFTSMAN_LEVEL_AT_MOST), less than the cluster's level, {needed}, which never falls: take the hold out"
+        (StoreError::TooOld { required, .. }, Some(max_level)) if *required <= LEVEL => MasterError::Config(format!(
+            "this binary is held at level {max_level} (`levelAtMost` in its configuration, --level-at-most or RAFTSMAN_LEVEL_AT_MOST), below the cluster's level, {required}, which cannot be lowered: remove the setting"
         )),
         _ => MasterError::Store(error.to_string()),
     }
@@ -329,33 +344,33 @@ fn store_config(config: &HostConfig, me: &MasterAddress, pems: &Pems) -> Result<
         .collect();
     let mut store = StoreConfig::new(&config.cluster_id, me.id, members, config.data_dir.join("store"), peer_tls(pems));
     store.joined = config.joined;
-    // Who loses or empties `store` has it still.
-    store.register = Some(Register::open(&config.pki.dir).map_err(|error| MasterError::Store(error.to_string()))?);
+    // Kept in the PKI directory, so that it survives the loss of `store`.
+    store.peers_file = Some(PeersFile::open(&config.pki.dir).map_err(|error| MasterError::Store(error.to_string()))?);
     store.profile = match config.timing.raft {
         RaftProfile::Lan => Profile::Lan,
         RaftProfile::Wan => Profile::Wan,
     };
     store.lease_reads = config.timing.lease_reads;
     store.level = own_level(config);
-    store.sealing = Some(Sealing {
-        keys: Arc::new(DiskKeys::of(config)),
+    store.encryption = Some(EncryptionConfig {
+        keys: Arc::new(DiskKeys::from_config(config)),
         resources: crate::encrypted::resources(&config.encryption),
     });
     Ok(store)
 }
 
-/// The servers of other API groups believe who is called a master. The certificate of a host that is a node as well calls it
-/// a node.
-fn speaker(config: &HostConfig, own: &NodeTls) -> NodeTls {
+/// The client certificate for aggregated API servers, which trust masters by name. A host that is also a node has a
+/// node's name in its own certificate, so it needs a separate one.
+fn front_proxy_identity(config: &HostConfig, own: &NodeTls) -> NodeTls {
     if !config.roles.contains(&Role::Node) {
         return own.clone();
     }
     let name = format!("raftsman:master:{}", config.name);
-    let authority = Authority::load(&config.pki.dir);
-    match authority.and_then(|authority| authority.issue_client(&name, &["raftsman:masters"])) {
-        Ok(made) => NodeTls { ca: own.ca.clone(), certificate: made.certificate.into(), key: made.key.into() },
+    let ca = CertificateAuthority::load(&config.pki.dir);
+    match ca.and_then(|ca| ca.issue_client(&name, &["raftsman:masters"])) {
+        Ok(issued) => NodeTls { ca: own.ca.clone(), certificate: issued.certificate.into(), key: issued.key.into() },
         Err(error) => {
-            tracing::warn!(%error, "servers of other API groups will not believe this master");
+            tracing::warn!(%error, "failed to issue a front proxy certificate; aggregated API servers will reject this master");
             own.clone()
         }
     }

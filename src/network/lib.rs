@@ -1,14 +1,17 @@
-//! One machine's network: pod interfaces, routes, service rules and the resolver.
+//! The node's data plane: pod interfaces, routes, Service rules and DNS. It does the work of a CNI plugin, kube-proxy
+//! and CoreDNS.
 //!
-//! What lives here: address management of the node's pod CIDR, routed veth pairs, the backends that lead to other nodes' pods, the nftables rule sets of
-//! services and of network policies (`render(desired) -> Ruleset`, then a netlink diff), masquerade, the DNS server, the control plane's
-//! virtual address. What must not: containers and
-//! namespaces' lives (`runtime`), streams to masters (`node`), `unsafe`, and any program such as nft, iptables or ip. The
-//! resolver is a process of its own: this binary run again, which outlives the agent.
+//! This crate contains IPAM for the node's pod CIDR, routed veth pairs, the backends that reach pods on other nodes,
+//! the nftables rule sets for Services and NetworkPolicies (`render(desired) -> Ruleset`, then a netlink diff),
+//! masquerading, the DNS server and the control plane's virtual IP. The DNS server is a separate process, a re-exec of
+//! this binary that outlives the agent.
+//!
+//! It must not manage containers or namespace lifetimes (`runtime`), talk to masters (`node`), use `unsafe`, or run
+//! programs such as nft, iptables or ip.
 
-pub mod border;
 mod dns;
 pub mod firewall;
+pub mod interface;
 mod links;
 mod linux;
 mod nft;
@@ -18,10 +21,10 @@ mod stub_resolver;
 mod tunnel;
 mod vip;
 
-pub use dns::{ResolverProgram, end as end_resolver, process as resolver};
-pub use links::can;
+pub use dns::{ResolverLauncher, process as resolver, stop as end_resolver};
+pub use links::check_backend_support;
 pub use linux::{LinuxConfig, LinuxNetwork};
 #[cfg(any(test, feature = "testing"))]
-pub use policy::{Connection, PolicyTrial};
+pub use policy::{Connection, PolicySimulator};
 pub use stub_resolver::redirect_stub_resolver;
-pub use vip::{LinkAddress, LinkAddresses, carry};
+pub use vip::{ControlPlaneVip, LoadBalancerVips, announcer};

@@ -1,12 +1,14 @@
-//! DNS for a network namespace that shares the machine's `/etc/resolv.conf` but not its loopback interface.
+//! Stub resolver redirection: DNS for a network namespace that shares the host's `/etc/resolv.conf` but not its
+//! loopback interface.
 //!
-//! With systemd-resolved that file names 127.0.0.53, where nobody listens in another namespace. nftables redirects queries for that
-//! address to the server behind the stub, so every resolver library works unchanged, and no mount namespace is needed.
+//! With systemd-resolved that file names 127.0.0.53, where nothing listens in another namespace. nftables redirects
+//! queries for that address to the stub's upstream server, so every resolver library works unchanged and no mount
+//! namespace is needed.
 
-use crate::border::{IpFamily, NetworkError};
+use crate::interface::{IpFamily, NetworkError};
 use crate::links::sysctl;
-use crate::nft::{Base, Expr, Family, Header, Hook, MetaKey, NftSocket, Op, Verdict, reg};
-use crate::rules::parts::{Rule, destination_in, destination_is, established, loopback, source_in};
+use crate::nft::{BaseChain, Expr, Family, Header, Hook, MetaKey, NftSocket, Op, Verdict, reg};
+use crate::rules::parts::{Rule, accept_established, destination_in, destination_is, loopback, source_in};
 use std::net::{IpAddr, Ipv4Addr};
 
 const TABLE: &str = "raftsman-stub-resolver";
@@ -59,7 +61,8 @@ fn table(stub: Ipv4Addr, upstream: Ipv4Addr) -> Vec<Op> {
         let remote = vec![Expr::Meta { dreg: reg(0), key: MetaKey::InName }, compare(false, b"lo\0")];
         [address, remote, vec![Expr::Verdict(Verdict::Drop)]].concat()
     };
-    let input = vec![established(), drop_remote(destination_in(local, true)), drop_remote(source_in(local, true))];
+    let input =
+        vec![accept_established(), drop_remote(destination_in(local, true)), drop_remote(source_in(local, true))];
     let chains = [
         ("output", "nat", Hook::Output, -100, vec![redirect(libc::IPPROTO_UDP), redirect(libc::IPPROTO_TCP)]),
         ("postrouting", "nat", Hook::Postrouting, 100, vec![masquerade]),
@@ -68,7 +71,7 @@ fn table(stub: Ipv4Addr, upstream: Ipv4Addr) -> Vec<Op> {
     // Adding first lets the deletion succeed when there is no table.
     let mut ops = vec![Op::AddTable, Op::DeleteTable, Op::AddTable];
     for (name, kind, hook, priority, rules) in chains {
-        ops.push(Op::AddChain { name: name.to_owned(), base: Some(Base { kind, hook, priority }) });
+        ops.push(Op::AddChain { name: name.to_owned(), base: Some(BaseChain { kind, hook, priority }) });
         ops.extend(rules.into_iter().map(|exprs| Op::AddRule { chain: name.to_owned(), exprs }));
     }
     ops

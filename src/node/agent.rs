@@ -1,27 +1,30 @@
-//! The agent: everything above, put together.
+//! Wires the node agent's components together and runs them.
 
-use crate::contain::{Again, blocking, caught, keep};
+use crate::conn_sync::{ConnSyncSender, ConnSyncService};
 use crate::error::AgentError;
-use crate::facts::{
-    Machine, node_object, say_directories, say_drivers, say_leaving, say_pressure, say_reach, say_unavailable, says,
+use crate::eviction::{self, EvictionManager, PressureConditions, is_system_stopping};
+use crate::fencing::{FencingMonitor, FencingService, LeaseRenewer, LeaseState, NodeFencing};
+use crate::images::{ImageGc, NodePeers, registries};
+use crate::node_status::{
+    MachineInfo, build_node, is_up_to_date, set_csi_drivers, set_directory_annotations, set_network_unavailable,
+    set_pressure_conditions, set_reachability, set_shutting_down,
 };
-use crate::images::{Collector, NodePeers, registries};
-use crate::pressure::{self, Pressure, Watch, goes_down};
-use crate::promise::{Fencing, FencingService, Monitor, PromiseState, Renewals};
-use crate::reconcile::{Carrying, Handed, MainLoop, Shared, kept_host_ports, pod_cidr, tend_directories};
-use crate::service::{AgentService, LayersService, Past, Services, StoreService, serve};
-use crate::statics::Sources;
-use crate::stream::{Cache, Client, Desired, Identity, Outbox, Told};
+use crate::object_cache::{Change, ObjectCache};
+use crate::panic_guard::{Backoff, catch_panic, restart_on_panic, run_blocking};
+use crate::reconcile::{
+    AppliedPolicies, LoadBalancerAnnouncer, MainLoop, Shared, kept_host_ports, pod_cidr, reconcile_directories,
+};
+use crate::service::{AgentService, ImageStoreService, LayersService, Services, UsageHistory, serve};
+use crate::static_pods::Sources;
+use crate::stream::{Cache, Client, DesiredState, Identity, Outbox, SyncEvent};
 use crate::tokens::TokenClient;
 use crate::volumes::KubeletDir;
-use crate::witness::{Teller, WitnessService};
-use crate::world::{Change, World};
 use jiff::Timestamp;
 use parking_lot::RwLock;
-use raftsman_api::config::{HostConfig, promise_page};
-use raftsman_network::border::{Network, SharedAddresses};
-use raftsman_network::{LinkAddresses, LinuxConfig, LinuxNetwork, ResolverProgram};
-use raftsman_runtime::border::{Images, Pods};
+use raftsman_api::config::{HostConfig, lease_page_path};
+use raftsman_network::interface::{Network, SharedAddresses};
+use raftsman_network::{LinuxConfig, LinuxNetwork, LoadBalancerVips, ResolverLauncher};
+use raftsman_runtime::interface::{Images, Pods};
 use raftsman_runtime::{ImageStore, ImageStoreConfig, LocalPods, PodsConfig};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -31,37 +34,34 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// Images come and go without a word; the node's list of them follows within this time.
-const IMAGES: Duration = Duration::from_secs(60);
-/// A report on the node that has not come back as it was said is said again after this.
-const AGAIN: Duration = Duration::from_secs(1);
-/// A node that the masters know serves while its agent begins again: the network has so long to be looked at first, for a machine
-/// that boots may take its time, and pods that were evicted for it do not come back.
-const SETTLE: Duration = Duration::from_secs(30);
+/// Interval of node status updates. Images change without notification, so the node's image list lags by up to this.
+const NODE_STATUS_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before resending a node status that the masters do not reflect yet.
+const NODE_STATUS_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a restarting agent of a registered node waits for its network before it reports status. A booting host may
+/// be slow, and pods evicted because of a premature NotReady do not come back.
+const NETWORK_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The rooms that the agent stands on.
+/// The runtime and network implementations that the agent uses.
 #[derive(Clone)]
-pub struct Doors {
-    /// Containers.
+pub struct Dependencies {
     pub pods: Arc<dyn Pods>,
-    /// Images.
     pub images: Arc<dyn Images>,
-    /// The machine's network.
     pub network: Arc<dyn Network>,
-    /// Addresses that this machine carries for a while.
+    /// Load balancer IPs that this host may announce.
     pub addresses: Arc<dyn SharedAddresses>,
-    /// Whether the machine goes down when the agent is told to end. Blocks.
-    pub goes_down: fn() -> bool,
+    /// Whether the host is shutting down when the agent is told to stop. Blocks.
+    pub is_shutting_down: fn() -> bool,
 }
 
-/// Pods of this very program need no registry. A node without that image is a node all the same.
-async fn offer_own_image(images: ImageStore) {
-    let offered = tokio::task::spawn_blocking(move || match std::env::current_exe() {
-        Ok(program) => images.offer(&program).map_err(|error| error.to_string()),
+/// Registers an image of this binary, so that its pods need no registry. A failure is not fatal.
+async fn register_own_image(images: ImageStore) {
+    let registration = tokio::task::spawn_blocking(move || match std::env::current_exe() {
+        Ok(binary) => images.register_self_image(&binary).map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),
     });
-    if let Ok(Err(error)) = offered.await {
-        tracing::warn!("there is no image of this program here: {error}");
+    if let Ok(Err(error)) = registration.await {
+        tracing::warn!("failed to register the image of the raftsman binary: {error}");
     }
 }
 
@@ -69,18 +69,18 @@ async fn offer_own_image(images: ImageStore) {
 pub struct Agent;
 
 impl Agent {
-    /// Runs on this machine's runtime and network until `shutdown`. Pods go on after it.
+    /// Runs with this host's runtime and network until `shutdown`. Pods keep running afterwards.
     ///
     /// # Errors
-    /// The machine or the configuration is not fit; says what to do.
+    /// The host or the configuration is unsuitable; the message says how to fix it.
     pub async fn run(config: HostConfig, shutdown: CancellationToken) -> Result<(), AgentError> {
-        let doors = Self::doors(&config).await?;
-        Self::run_with(config, doors, shutdown).await
+        let deps = Self::create_dependencies(&config).await?;
+        Self::run_with(config, deps, shutdown).await
     }
 
-    async fn doors(config: &HostConfig) -> Result<Doors, AgentError> {
+    async fn create_dependencies(config: &HostConfig) -> Result<Dependencies, AgentError> {
         let state = config.data_dir.join("node");
-        make(&state)?;
+        create_dir(&state)?;
         let problems = raftsman_runtime::preflight(&state);
         if !problems.is_empty() {
             return Err(AgentError::Preflight(problems.join("; ")));
@@ -88,50 +88,55 @@ impl Agent {
         let root = config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"));
         let (registries, parallel_pulls) = (registries(config)?, config.kubelet.parallel_pulls());
         let images = ImageStore::open(ImageStoreConfig { root, registries, parallel_pulls })?;
-        offer_own_image(images.clone()).await;
+        register_own_image(images.clone()).await;
         let group = config.pods_cgroup().to_owned();
-        let promise_page = promise_page(&state);
-        let mut resolver = ResolverProgram::new(state.join("names"));
-        // Beside the pods' supervisors: it stays when this process ends, as they do.
+        let lease_page = lease_page_path(&state);
+        let mut resolver = ResolverLauncher::new(state.join("names"));
+        // Run in the cgroup of the pod supervisors, so that it too outlives this process.
         resolver.arguments.push(format!("{}/supervisors", group.trim_end_matches('/')));
-        resolver.agent = Some(config.ports.node);
-        // Drivers mount below it for all, from containers.
+        resolver.agent_port = Some(config.ports.node);
+        // Shared propagation: CSI drivers mount below this directory from inside containers.
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());
-        make(kubelet.root())?;
+        create_dir(kubelet.root())?;
         raftsman_runtime::share_mounts(kubelet.root()).map_err(|error| AgentError::file(kubelet.root(), error))?;
         let log_dir = config.log_dir.clone().unwrap_or_else(|| PathBuf::from("/var/log"));
         let seccomp_dir = kubelet.root().join("seccomp");
-        let pods = PodsConfig { promise_page, log_dir, seccomp_dir, ..PodsConfig::new(state, group) };
+        let pods = PodsConfig { lease_page, log_dir, seccomp_dir, ..PodsConfig::new(state, group) };
         let pods = LocalPods::new(pods, images.clone()).await?;
         let key_file = Some(config.data_dir.join("node/network-key"));
         let network = LinuxNetwork::new(LinuxConfig { resolver, key_file, ..LinuxConfig::default() }).await?;
-        let beside = config.addresses().iter().copied().collect();
-        let addresses = LinkAddresses::new(beside, raftsman_runtime::send_frame, raftsman_runtime::ask_link).await?;
-        Ok(Doors {
+        let host_ips = config.addresses().iter().copied().collect();
+        let addresses =
+            LoadBalancerVips::new(host_ips, raftsman_runtime::send_frame, raftsman_runtime::exchange_frames).await?;
+        Ok(Dependencies {
             pods: Arc::new(pods),
             images: Arc::new(images),
             network: Arc::new(network),
             addresses: Arc::new(addresses),
-            goes_down,
+            is_shutting_down: is_system_stopping,
         })
     }
 
-    /// Runs on these rooms until `shutdown`.
+    /// Runs with the given dependencies until `shutdown`.
     ///
     /// # Errors
-    /// Certificates are missing, the port is in use.
-    pub async fn run_with(config: HostConfig, doors: Doors, shutdown: CancellationToken) -> Result<(), AgentError> {
-        let cluster = config.network.resolver().ok_or_else(|| {
+    /// Certificates are missing, or the port is in use.
+    pub async fn run_with(
+        config: HostConfig,
+        deps: Dependencies,
+        shutdown: CancellationToken,
+    ) -> Result<(), AgentError> {
+        let cluster_dns = config.network.cluster_dns_ip().ok_or_else(|| {
             AgentError::Preflight(format!(
-                "network.serviceCidr {} has no room for a resolver: make it larger",
+                "network.serviceCidr {} has no room for the cluster DNS address: make it larger",
                 config.network.service_cidr
             ))
         })?;
         let identity = Identity::load(&config.pki.dir)?;
         let state = config.data_dir.join("node");
-        make(&state)?;
-        let world = Arc::new(RwLock::new(World::default()));
-        let (teller, told) = mpsc::unbounded_channel();
+        create_dir(&state)?;
+        let cache = Arc::new(RwLock::new(ObjectCache::default()));
+        let (event_tx, events) = mpsc::unbounded_channel();
         let sources = Sources {
             directory: config.static_pod_path.clone(),
             url: config.static_pod_url.clone(),
@@ -139,43 +144,47 @@ impl Agent {
             node: config.name.clone(),
         };
         let statics = sources.load();
-        world.write().set_statics(statics.pods());
-        let statics = sources.follow(statics, teller.clone());
-        let desired = Desired::new(Cache::open(state.join("desired"))?, Arc::clone(&world), teller.clone());
+        cache.write().set_static_pods(statics.pods());
+        let statics = sources.run(statics, event_tx.clone());
+        let desired = DesiredState::new(Cache::open(state.join("desired"))?, Arc::clone(&cache), event_tx.clone());
         let outbox = Arc::new(Outbox::default());
         let masters =
             config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer).to_string());
-        let rule = Fencing::new(&config, desired.voters(), Arc::clone(&world));
+        let fencing_policy = NodeFencing::new(&config, desired.voters(), Arc::clone(&cache));
         let fencing = FencingService::new(&config.name);
-        let promise = Arc::new(PromiseState::open(&config, Arc::clone(&doors.pods), fencing.ledger()));
-        let standing = promise.standing();
-        let known: Arc<RwLock<Vec<String>>> = Arc::default();
-        let renewals = Renewals {
+        let lease = Arc::new(LeaseState::open(&config, Arc::clone(&deps.pods), fencing.ledger()));
+        let lease_epoch = lease.lease_epoch();
+        let known_masters: Arc<RwLock<Vec<String>>> = Arc::default();
+        let renewals = LeaseRenewer {
             identity: identity.clone(),
             cluster_id: config.cluster_id.clone(),
             node: config.name.clone(),
-            masters: Arc::clone(&known),
+            masters: Arc::clone(&known_masters),
             address: config.address,
-            state: Arc::clone(&promise),
+            state: Arc::clone(&lease),
         };
-        let tokens =
-            TokenClient::new(identity.clone(), config.cluster_id.clone(), config.name.clone(), Arc::clone(&known));
-        let heard = watch::Sender::new(None);
-        let synced = heard.subscribe();
-        let carrying = Carrying {
+        let tokens = TokenClient::new(
+            identity.clone(),
+            config.cluster_id.clone(),
+            config.name.clone(),
+            Arc::clone(&known_masters),
+        );
+        let last_heard = watch::Sender::new(None);
+        let synced = last_heard.subscribe();
+        let announcer = LoadBalancerAnnouncer {
             node: config.name.clone(),
-            addresses: Arc::clone(&doors.addresses),
-            carriers: desired.carriers(),
-            heard: heard.subscribe(),
+            addresses: Arc::clone(&deps.addresses),
+            assignments: desired.announcers(),
+            acked_heartbeat: last_heard.subscribe(),
         };
-        let witness = WitnessService { addresses: Arc::clone(&doors.addresses), silent: desired.silent() };
-        let witnessed = Teller {
+        let witness = ConnSyncService { addresses: Arc::clone(&deps.addresses), unresponsive: desired.silent_nodes() };
+        let conn_sync = ConnSyncSender {
             node: config.name.clone(),
             identity: identity.clone(),
-            world: Arc::clone(&world),
-            addresses: Arc::clone(&doors.addresses),
-            carriers: desired.carriers(),
-            silent: desired.silent(),
+            cache: Arc::clone(&cache),
+            addresses: Arc::clone(&deps.addresses),
+            announcers: desired.announcers(),
+            unresponsive: desired.silent_nodes(),
         };
         let client = Client {
             identity: identity.clone(),
@@ -185,141 +194,149 @@ impl Agent {
             masters: masters.collect(),
             outbox: Arc::clone(&outbox),
             desired,
-            standing: standing.clone(),
-            known,
-            heard,
+            lease_epoch: lease_epoch.clone(),
+            known_masters,
+            last_acked_heartbeat: last_heard,
         };
         let address = SocketAddr::new(config.address, config.ports.node);
         let shared = Arc::new(Shared {
-            machine: Machine::look(&state),
-            cluster_dns: cluster,
+            machine: MachineInfo::detect(&state),
+            cluster_dns,
             network_ready: watch::Sender::new(false),
             network_problem: watch::Sender::new(None),
             network_blocked: watch::Sender::new(None),
-            reach: watch::Sender::default(),
-            host_ports: watch::Sender::new(kept_host_ports(doors.pods.as_ref(), &world).await),
-            pressure: watch::Sender::new(Pressure::new()),
-            leaving: watch::Sender::new(false),
-            goes_down: doors.goes_down,
-            slots: Shared::slots(),
+            reachability: watch::Sender::default(),
+            host_ports: watch::Sender::new(kept_host_ports(deps.pods.as_ref(), &cache).await),
+            pressure: watch::Sender::new(PressureConditions::new()),
+            shutting_down: watch::Sender::new(false),
+            is_host_shutting_down: deps.is_shutting_down,
+            runtime_permits: Shared::runtime_permits(),
             tokens: Arc::new(tokens),
             volumes: Shared::volumes(&config),
-            isolated: Handed::default(),
-            own_node: Notify::new(),
-            rule,
-            standing,
-            told: watch::Sender::new(0),
-            pods: Arc::clone(&doors.pods),
-            images: Arc::clone(&doors.images),
-            network: doors.network,
-            world,
+            applied_policies: AppliedPolicies::default(),
+            node_changed: Notify::new(),
+            fencing: fencing_policy,
+            lease_epoch,
+            synced_epoch: watch::Sender::new(0),
+            pods: Arc::clone(&deps.pods),
+            images: Arc::clone(&deps.images),
+            network: deps.network,
+            cache,
             outbox,
             config,
         });
         let stop = CancellationToken::new();
-        let (meeting, known) = (Arc::default(), Arc::clone(&shared.world));
-        let peers = NodePeers::new(identity.clone(), shared.config.name.clone(), known, Arc::clone(&meeting));
-        doors.images.ask_first(Arc::new(peers));
-        let (past, pods) = (Arc::<Past>::default(), Arc::clone(&doors.pods));
+        let (rendezvous, known_masters) = (Arc::default(), Arc::clone(&shared.cache));
+        let peers =
+            NodePeers::new(identity.clone(), shared.config.name.clone(), known_masters, Arc::clone(&rendezvous));
+        deps.images.set_peers(Arc::new(peers));
+        let (past, pods) = (Arc::<UsageHistory>::default(), Arc::clone(&deps.pods));
         let services = Services {
             fencing,
             witness,
-            layers: LayersService { images: Arc::clone(&doors.images), meeting },
-            store: StoreService { images: Arc::clone(&doors.images) },
+            layers: LayersService { images: Arc::clone(&deps.images), rendezvous },
+            store: ImageStoreService { images: Arc::clone(&deps.images) },
             agent: AgentService {
-                pods: doors.pods,
-                images: doors.images,
+                pods: deps.pods,
+                images: deps.images,
                 network: Arc::clone(&shared.network),
-                past: Arc::clone(&past),
+                history: Arc::clone(&past),
                 host_ips: shared.config.addresses().iter().copied().collect(),
-                world: Arc::clone(&shared.world),
+                cache: Arc::clone(&shared.cache),
             },
         };
-        let served = serve(services, &identity, address, stop.clone()).await?;
+        let server = serve(services, &identity, address, stop.clone()).await?;
         renewals.start(stop.clone())?;
-        let (main_loop, networking) = MainLoop::new(Arc::clone(&shared), told);
+        let (main_loop, networking) = MainLoop::new(Arc::clone(&shared), events);
         let mut tasks = JoinSet::new();
-        tasks.spawn(served);
+        tasks.spawn(server);
         tasks.spawn(networking);
         tasks.spawn(async move {
-            let mut again = Again::new();
-            while let Err(panic) = caught(carrying.run()).await {
-                panic.log("", "carrying addresses of load balancers");
-                again.pause().await;
+            let mut backoff = Backoff::new();
+            while let Err(panic) = catch_panic(announcer.run()).await {
+                panic.log("", "announcing load balancer addresses");
+                backoff.wait().await;
             }
         });
-        tasks.spawn(keep(String::new(), "telling a witness of connections", move || witnessed.clone().run()));
-        let monitor = Monitor { shared: Arc::clone(&shared), promise, synced };
-        let accepted = monitor.clone().wait_unless_own_cache();
-        tasks.spawn(keep(String::new(), "monitoring fenced pods", move || monitor.clone().run()));
-        tasks.spawn(statics);
-        let (drivers, tell) = (Arc::clone(&shared.volumes.drivers), teller.clone());
-        tasks.spawn(async move {
-            let mut again = Again::new();
-            let tell = |driver: &str| drop(tell.send(Told::Changed(vec![Change::Driver(driver.to_owned())])));
-            loop {
-                match caught(drivers.follow(&tell)).await {
-                    Ok(Ok(())) => return,
-                    Ok(Err(error)) => tracing::error!(%error, "drivers of volumes cannot register with this node"),
-                    Err(panic) => drop(panic.log("", "taking up drivers of volumes")),
-                }
-                again.pause().await;
-            }
-        });
-        let all = Arc::clone(&shared);
-        tasks.spawn(keep(String::new(), "telling the masters of drivers", move || tell_drivers(Arc::clone(&all))));
-        let all = Arc::clone(&shared);
-        tasks.spawn(keep(String::new(), "tending local-path directories", move || tend_directories(Arc::clone(&all))));
-        let (devices, told) = (Arc::clone(&shared.volumes.drivers.devices), Arc::clone(&shared.outbox));
-        tasks.spawn(keep(String::new(), "telling the masters of drivers of devices", move || {
-            let (devices, told) = (Arc::clone(&devices), Arc::clone(&told));
-            async move { devices.plugins.report(|drivers| told.device_drivers(drivers)).await }
+        tasks.spawn(restart_on_panic(String::new(), "syncing load balancer connections", move || {
+            conn_sync.clone().run()
         }));
-        let (watch, leaving) = (Watch { shared: Arc::clone(&shared), tell: teller.clone() }, Arc::clone(&shared));
+        let monitor = FencingMonitor { shared: Arc::clone(&shared), lease, synced };
+        let accepted = monitor.clone().wait_unless_own_cache();
+        tasks.spawn(restart_on_panic(String::new(), "monitoring fenced pods", move || monitor.clone().run()));
+        tasks.spawn(statics);
+        let (drivers, notify) = (Arc::clone(&shared.volumes.drivers), event_tx.clone());
         tasks.spawn(async move {
-            let mut again = Again::new();
-            while let Err(panic) = caught(watch.run()).await {
-                panic.log("", "watching what the machine has left");
-                again.pause().await;
+            let mut backoff = Backoff::new();
+            let notify = |driver: &str| drop(notify.send(SyncEvent::Changed(vec![Change::Driver(driver.to_owned())])));
+            loop {
+                match catch_panic(drivers.watch_registrations(&notify)).await {
+                    Ok(Ok(())) => return,
+                    Ok(Err(error)) => tracing::error!(%error, "CSI driver registration failed"),
+                    Err(panic) => drop(panic.log("", "registering CSI drivers")),
+                }
+                backoff.wait().await;
+            }
+        });
+        let all = Arc::clone(&shared);
+        tasks.spawn(restart_on_panic(String::new(), "reporting CSI drivers", move || {
+            report_csi_drivers(Arc::clone(&all))
+        }));
+        let all = Arc::clone(&shared);
+        tasks.spawn(restart_on_panic(String::new(), "reconciling local-path directories", move || {
+            reconcile_directories(Arc::clone(&all))
+        }));
+        let (devices, events) = (Arc::clone(&shared.volumes.drivers.devices), Arc::clone(&shared.outbox));
+        tasks.spawn(restart_on_panic(String::new(), "reporting device drivers", move || {
+            let (devices, events) = (Arc::clone(&devices), Arc::clone(&events));
+            async move { devices.plugins.report(|drivers| events.device_drivers(drivers)).await }
+        }));
+        let (watch, leaving) =
+            (EvictionManager { shared: Arc::clone(&shared), sender: event_tx.clone() }, Arc::clone(&shared));
+        tasks.spawn(async move {
+            let mut backoff = Backoff::new();
+            while let Err(panic) = catch_panic(watch.run()).await {
+                panic.log("", "monitoring node pressure");
+                backoff.wait().await;
             }
         });
         tasks.spawn(async move {
-            let mut again = Again::new();
-            while let Err(panic) = caught(past.keep(pods.as_ref())).await {
-                panic.log("", "keeping what was used");
-                again.pause().await;
+            let mut backoff = Backoff::new();
+            while let Err(panic) = catch_panic(past.run(pods.as_ref())).await {
+                panic.log("", "recording resource usage");
+                backoff.wait().await;
             }
         });
-        let collector = Collector { shared: Arc::clone(&shared) };
+        let collector = ImageGc { shared: Arc::clone(&shared) };
         tasks.spawn(async move {
-            let mut again = Again::new();
-            while let Err(panic) = caught(collector.run()).await {
-                panic.log("", "looking whether images have to go");
-                again.pause().await;
+            let mut backoff = Backoff::new();
+            while let Err(panic) = catch_panic(collector.run()).await {
+                panic.log("", "collecting unused images");
+                backoff.wait().await;
             }
         });
-        let ends = stop.clone();
+        let stop_after_shutdown = stop.clone();
         tasks.spawn(async move {
             shutdown.cancelled().await;
-            // Everything goes on until the last pod has ended, if they end with the machine.
-            let _ = caught(pressure::leave(&leaving, &teller))
+            // If the host is shutting down, keep everything running until the last pod has terminated.
+            let _ = catch_panic(eviction::shut_down_pods(&leaving, &event_tx))
                 .await
-                .map_err(|panic| panic.log("", "ending with the machine"));
-            ends.cancel();
+                .map_err(|panic| panic.log("", "graceful node shutdown"));
+            stop_after_shutdown.cancel();
         });
-        let end = identity.end();
+        let end = identity.not_after();
         tasks.spawn(async move {
-            let mut again = Again::new();
-            while let Err(panic) = caught(tell_node(&shared, end)).await {
-                panic.log("", "telling the masters of this node");
-                again.pause().await;
+            let mut backoff = Backoff::new();
+            while let Err(panic) = catch_panic(report_node_status(&shared, end)).await {
+                panic.log("", "reporting node status");
+                backoff.wait().await;
             }
         });
         let stream = tokio::spawn(client.run(stop.clone()));
         if stop.run_until_cancelled(accepted).await.is_some() {
             main_loop.run(stop.clone()).await;
         }
-        // The stream first writes down where it stands.
+        // Let the stream persist its position first.
         stop.cancel();
         let _ = stream.await;
         tasks.shutdown().await;
@@ -327,92 +344,92 @@ impl Agent {
     }
 }
 
-fn make(dir: &std::path::Path) -> Result<(), AgentError> {
+fn create_dir(dir: &std::path::Path) -> Result<(), AgentError> {
     std::fs::create_dir_all(dir).map_err(|error| AgentError::file(dir, error))
 }
 
-/// Tells the masters which drivers of volumes the node has: none, at first.
-async fn tell_drivers(shared: Arc<Shared>) {
+/// Reports the node's CSI drivers to the masters; initially none.
+async fn report_csi_drivers(shared: Arc<Shared>) {
     let drivers = &shared.volumes.drivers;
-    let (mut news, mut said) = (drivers.news(), None);
-    drivers.looked_around().await;
+    let (mut changes, mut reported) = (drivers.subscribe(), None);
+    drivers.wait_for_initial_scan().await;
     loop {
-        news.mark_unchanged();
+        changes.mark_unchanged();
         let now = drivers.csi_node();
-        if said.as_ref() != Some(&now) {
+        if reported.as_ref() != Some(&now) {
             match serde_json::to_vec(&now) {
                 Ok(json) => shared.outbox.drivers(json.into()),
-                Err(error) => tracing::error!(%error, "the node's drivers cannot be written"),
+                Err(error) => tracing::error!(%error, "failed to serialize the node's CSI drivers"),
             }
-            said = Some(now);
+            reported = Some(now);
         }
-        let next = drivers.count(&shared.world).await;
-        let pause = async {
+        let next = drivers.refresh_volume_limits(&shared.cache).await;
+        let delay = async {
             match next {
                 Some(next) => tokio::time::sleep(next).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            changed = news.changed() => if changed.is_err() { return },
-            () = pause => {}
+            changed = changes.changed() => if changed.is_err() { return },
+            () = delay => {}
         }
     }
 }
 
-/// Keeps the masters' picture of this node true.
-async fn tell_node(shared: &Shared, certificate_end: Option<Timestamp>) {
+/// Keeps the Node object on the masters up to date.
+async fn report_node_status(shared: &Shared, certificate_end: Option<Timestamp>) {
     let mut network = shared.network_ready.subscribe();
     let mut problem = shared.network_problem.subscribe();
     let mut blocked = shared.network_blocked.subscribe();
-    let mut reach = shared.reach.subscribe();
-    let mut masters = shared.rule.masters();
+    let mut reach = shared.reachability.subscribe();
+    let mut masters = shared.fencing.masters();
     let drivers = &shared.volumes.drivers;
-    let mut driven = drivers.news();
-    let (mut pressure, mut leaving) = (shared.pressure.subscribe(), shared.leaving.subscribe());
-    // "Not ready", though only for a moment, would have all its pods evicted.
-    let known = shared.world.read().node(&shared.config.name).is_some_and(|node| pod_cidr(node).is_some());
-    if known {
-        let _ = tokio::time::timeout(SETTLE, network.wait_for(|ready| *ready)).await;
+    let mut driver_changes = drivers.subscribe();
+    let (mut pressure, mut leaving) = (shared.pressure.subscribe(), shared.shutting_down.subscribe());
+    // Reporting NotReady, even briefly, would get all the node's pods evicted.
+    let is_registered = shared.cache.read().node(&shared.config.name).is_some_and(|node| pod_cidr(node).is_some());
+    if is_registered {
+        let _ = tokio::time::timeout(NETWORK_STARTUP_TIMEOUT, network.wait_for(|ready| *ready)).await;
     }
     let mut since = Timestamp::now();
     let mut before = *network.borrow();
-    let (mut dropped, mut dropped_since) = (None, since);
+    let (mut blocked_reason, mut blocked_since) = (None, since);
     loop {
         let ready = *network.borrow_and_update();
         if std::mem::replace(&mut before, ready) != ready {
             since = Timestamp::now();
         }
         let images = shared.images.list().await.unwrap_or_default();
-        let why = problem.borrow_and_update().clone();
-        let network_state = if ready { Ok(()) } else { Err(why.as_deref()) };
-        let news = blocked.borrow_and_update().clone();
-        if std::mem::replace(&mut dropped, news) != dropped {
-            dropped_since = Timestamp::now();
+        let reason = problem.borrow_and_update().clone();
+        let network_state = if ready { Ok(()) } else { Err(reason.as_deref()) };
+        let current_blocked = blocked.borrow_and_update().clone();
+        if std::mem::replace(&mut blocked_reason, current_blocked) != blocked_reason {
+            blocked_since = Timestamp::now();
         }
         masters.mark_unchanged();
-        let (fencing, settled) = shared.rule.declare();
+        let (fencing, settled) = shared.fencing.declare();
         let mut node =
-            node_object(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
-        shared.rule.report_witnesses(&mut node);
-        say_unavailable(&mut node, dropped.as_deref(), dropped_since);
-        say_reach(&mut node, &reach.borrow_and_update());
-        say_pressure(&mut node, &pressure.borrow_and_update());
-        driven.mark_unchanged();
-        let driven_by = Arc::clone(drivers);
-        let in_use = blocking(move || driven_by.in_use()).await.unwrap_or_default();
-        say_drivers(&mut node, drivers.labels(), in_use);
-        say_directories(&mut node, shared.volumes.directories.orphans.lock().as_ref());
+            build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
+        shared.fencing.report_witnesses(&mut node);
+        set_network_unavailable(&mut node, blocked_reason.as_deref(), blocked_since);
+        set_reachability(&mut node, &reach.borrow_and_update());
+        set_pressure_conditions(&mut node, &pressure.borrow_and_update());
+        driver_changes.mark_unchanged();
+        let csi_drivers = Arc::clone(drivers);
+        let in_use = run_blocking(move || csi_drivers.in_use()).await.unwrap_or_default();
+        set_csi_drivers(&mut node, drivers.labels(), in_use);
+        set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
         if *leaving.borrow_and_update() {
-            say_leaving(&mut node, Timestamp::now());
+            set_shutting_down(&mut node, Timestamp::now());
         }
         match serde_json::to_vec(&node) {
             Ok(json) => shared.outbox.node(json.into()),
-            Err(error) => tracing::error!(%error, "the node's object cannot be written"),
+            Err(error) => tracing::error!(%error, "failed to serialize the Node object"),
         }
-        let held = shared.world.read().node(&shared.config.name).cloned();
-        let told = held.is_some_and(|held| says(&held, &node));
-        let pause = if told && settled { IMAGES } else { AGAIN };
+        let stored = shared.cache.read().node(&shared.config.name).cloned();
+        let is_stored = stored.is_some_and(|stored| is_up_to_date(&stored, &node));
+        let delay = if is_stored && settled { NODE_STATUS_INTERVAL } else { NODE_STATUS_RETRY_DELAY };
         tokio::select! {
             changed = network.changed() => if changed.is_err() { return },
             Ok(()) = problem.changed() => {}
@@ -420,10 +437,10 @@ async fn tell_node(shared: &Shared, certificate_end: Option<Timestamp>) {
             Ok(()) = reach.changed() => {}
             Ok(()) = masters.changed() => {}
             Ok(()) = pressure.changed() => {}
-            Ok(()) = driven.changed() => {}
+            Ok(()) = driver_changes.changed() => {}
             Ok(()) = leaving.changed() => {}
-            () = shared.own_node.notified() => {}
-            () = tokio::time::sleep(pause) => if !told { shared.outbox.node_again() },
+            () = shared.node_changed.notified() => {}
+            () = tokio::time::sleep(delay) => if !is_stored { shared.outbox.resend_node() },
         }
     }
 }

@@ -1,33 +1,20 @@
-//! Why the agent could not start or had to end.
+//! Errors that stop the agent or prevent it from starting.
 
-/// An error at the room's door.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// The configuration or the machine is not fit for a node; says what to do.
+    /// The configuration or the host is unsuitable for a node. The message says how to fix it.
     #[error("{0}")]
     Preflight(String),
     /// A file that the agent needs cannot be read or written.
     #[error("{path}: {reason}")]
-    File {
-        /// The file.
-        path: String,
-        /// What the system said.
-        reason: String,
-    },
-    /// The node's own service cannot listen.
+    File { path: String, reason: String },
+    /// The node's gRPC service cannot listen.
     #[error("cannot serve on {address}: {reason}")]
-    Listen {
-        /// Where.
-        address: String,
-        /// Why not.
-        reason: String,
-    },
-    /// The container runtime refused.
+    Listen { address: String, reason: String },
     #[error("container runtime: {0}")]
-    Runtime(#[from] raftsman_runtime::border::RuntimeError),
-    /// The network refused.
+    Runtime(#[from] raftsman_runtime::interface::RuntimeError),
     #[error("network: {0}")]
-    Network(#[from] raftsman_network::border::NetworkError),
+    Network(#[from] raftsman_network::interface::NetworkError),
 }
 
 impl AgentError {

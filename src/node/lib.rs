@@ -1,33 +1,33 @@
-//! The node agent: what one machine does with the pods that it was given.
+//! The node agent, raftsman's kubelet: runs the pods that are assigned to one node.
 //!
-//! What lives here: the stream to the masters, the pod life-cycle planner (`plan`, pure), the translation of pods into the
-//! runtime's terms (`spec`), probes, volumes, services and peers as the network room wants them, and the gRPC service that
-//! masters call for logs, exec, attach and port-forward. What must not: processes, namespaces and images themselves
-//! (`runtime`), netlink and nftables (`network`), any decision about where a pod runs, and the HTTPS API: the agent speaks
-//! to masters by its stream only.
+//! This crate holds the stream to the masters, the pod lifecycle planner (`plan`, pure), the translation of pods into
+//! runtime specs (`spec`), probes, volumes, the Services and peers for the `network` crate, and the gRPC service that
+//! masters call for logs, exec, attach and port-forward. It must not handle processes, namespaces or images
+//! (`runtime`), netlink or nftables (`network`), scheduling decisions, or the HTTPS API: the agent talks to the masters
+//! only through its stream.
 
 mod agent;
-mod contain;
+mod conn_sync;
 mod devices;
 mod error;
-mod facts;
+mod eviction;
+mod fencing;
 mod images;
+mod node_status;
+pub mod object_cache;
+mod panic_guard;
 pub mod plan;
-mod pressure;
 mod probe;
-mod promise;
 mod reconcile;
 mod service;
 pub mod spec;
-mod statics;
+mod static_pods;
 mod stream;
 mod time;
 mod tokens;
 pub mod volumes;
-mod witness;
-pub mod world;
 
-pub use agent::{Agent, Doors};
+pub use agent::{Agent, Dependencies};
 pub use error::AgentError;
 
 #[cfg(test)]

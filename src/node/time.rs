@@ -1,32 +1,32 @@
-//! Times as Kubernetes writes them: whole seconds.
+//! Time conversions and saturating arithmetic. Kubernetes timestamps have whole seconds.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::time::{Duration, SystemTime};
 
-/// A `metav1.Time`: seconds, no fraction.
-pub fn seconds(at: Timestamp) -> Time {
+/// Truncates a timestamp to a `metav1.Time`, which has whole seconds.
+pub fn to_meta_time(at: Timestamp) -> Time {
     Time(Timestamp::from_second(at.as_second()).unwrap_or(at))
 }
 
-/// A time of the system's clock; the epoch if it lies outside of what can be written.
-pub fn of_system(at: SystemTime) -> Timestamp {
+/// Converts a system time; the Unix epoch if it is out of range.
+pub fn from_system_time(at: SystemTime) -> Timestamp {
     Timestamp::try_from(at).unwrap_or(Timestamp::UNIX_EPOCH)
 }
 
-/// `at` and so much later; the last time there is if that lies beyond it.
-pub fn after(at: Timestamp, wait: Duration) -> Timestamp {
+/// `at + wait`, saturating at the maximum timestamp.
+pub fn saturating_add(at: Timestamp, wait: Duration) -> Timestamp {
     SignedDuration::try_from(wait).ok().and_then(|wait| at.checked_add(wait).ok()).unwrap_or(Timestamp::MAX)
 }
 
-/// A number of seconds that somebody gave, none if it is negative. A hundred years are as good as any more, and can be added
-/// to every clock.
-pub fn given(seconds: i64) -> Duration {
-    const MOST: u64 = 100 * 365 * 24 * 3600;
-    Duration::from_secs(u64::try_from(seconds).unwrap_or(0).min(MOST))
+/// Converts a user-supplied number of seconds. Negative values become zero, and the result is capped at 100 years,
+/// which can be added to any clock.
+pub fn duration_from_secs(seconds: i64) -> Duration {
+    const MAX_SECONDS: u64 = 100 * 365 * 24 * 3600;
+    Duration::from_secs(u64::try_from(seconds).unwrap_or(0).min(MAX_SECONDS))
 }
 
-/// How long until `at`, nothing if it has passed.
+/// Time until `at`; zero if it has passed.
 pub fn until(at: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(at.duration_since(now)).unwrap_or(Duration::ZERO)
 }

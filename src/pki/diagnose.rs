@@ -1,7 +1,7 @@
-//! Compares a host's certificate with its configuration, so that a mismatch is named at start.
+//! Checks a host's certificate against its configuration, so that mismatches are reported at startup.
 
 use crate::HostIdentity;
-use crate::request::read;
+use crate::csr::with_certificate;
 use crate::revocation::role_name;
 use raftsman_api::config::{HostConfig, Role};
 use rcgen::{KeyPair, PublicKeyData as _};
@@ -10,20 +10,21 @@ use x509_parser::prelude::X509Certificate;
 /// A certificate that expires within this many days is reported.
 const EXPIRY_WARNING_DAYS: i64 = 30;
 
-/// What is wrong with the host's certificate and key (both PEM) at `now` (Unix seconds), each with its consequence.
+/// Returns the problems of the host's certificate and key (both PEM) at `now` (Unix seconds), each with its
+/// consequence.
 pub fn diagnose(config: &HostConfig, certificate: &str, key: &str, now: i64) -> Vec<String> {
-    let problems = read(certificate, |certificate| {
-        let mut problems = Vec::from_iter(validity(certificate, now));
+    let problems = with_certificate(certificate, |certificate| {
+        let mut problems = Vec::from_iter(check_validity(certificate, now));
         if KeyPair::from_pem(key).is_ok_and(|key| key.subject_public_key_info() != certificate.public_key().raw) {
             problems.push("the certificate does not match host.key".to_owned());
         }
-        problems.extend(subject(config, &HostIdentity::from_certificate(certificate).unwrap_or_default()));
+        problems.extend(check_subject(config, &HostIdentity::from_certificate(certificate).unwrap_or_default()));
         problems
     });
     problems.unwrap_or_else(|error| vec![format!("cannot read {error}")])
 }
 
-fn validity(certificate: &X509Certificate<'_>, now: i64) -> Option<String> {
+fn check_validity(certificate: &X509Certificate<'_>, now: i64) -> Option<String> {
     let (from, until) = (certificate.validity().not_before, certificate.validity().not_after);
     if until.timestamp() < now {
         Some(format!("the certificate expired on {until}; other hosts refuse this one"))
@@ -36,7 +37,7 @@ fn validity(certificate: &X509Certificate<'_>, now: i64) -> Option<String> {
     }
 }
 
-fn subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
+fn check_subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
     let mut problems = Vec::new();
     if host.name != config.name {
         problems.push(format!("the certificate is for host {:?}, but `name` is {:?}", host.name, config.name));
@@ -45,13 +46,14 @@ fn subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
         problems.push(format!("the certificate does not grant the role {}", role_name(*role)));
     }
     if !config.address.is_unspecified() && !host.addresses.contains(&config.address) {
-        let effect = if config.is(Role::Node) { "logs, exec and port-forward" } else { "connections to this master" };
+        let effect =
+            if config.has_role(Role::Node) { "logs, exec and port-forward" } else { "connections to this master" };
         problems.push(format!(
             "the certificate names the addresses {:?}, but `address` is {}; {effect} will fail",
             host.addresses, config.address
         ));
     }
-    match config.vip.map(|vip| (vip, host.addresses.contains(&vip), config.is(Role::Master))) {
+    match config.vip.map(|vip| (vip, host.addresses.contains(&vip), config.has_role(Role::Master))) {
         Some((vip, false, true)) => problems.push(format!(
             "the certificate does not name the virtual address {vip}; clients cannot use it while this master leads"
         )),
@@ -67,10 +69,10 @@ fn subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::{Authority, HOST_DAYS, HostProfile};
+    use crate::{CertificateAuthority, HOST_VALIDITY_DAYS, HostProfile};
 
     #[test]
-    fn mismatches_between_certificate_and_configuration_are_named() {
+    fn reports_mismatches_between_certificate_and_configuration() {
         let config: HostConfig = serde_json::from_value(serde_json::json!({
             "cluster": "c", "clusterId": "c-1", "name": "n1", "roles": ["node"], "address": "192.0.2.21",
             "vip": "192.0.2.100", "dataDir": "/d", "pki": { "dir": "/d/pki" }, "masters": [],
@@ -80,19 +82,19 @@ mod tests {
             name: "n1".to_owned(),
             roles: vec![Role::Node],
             addresses: vec![config.address],
-            kubernetes: None,
+            kubernetes_service_ip: None,
             domain: "cluster.local".to_owned(),
-            extra: Vec::new(),
+            extra_sans: Vec::new(),
         };
-        let authority = Authority::generate("c").unwrap();
-        let own = authority.issue_host(&profile).unwrap();
-        let with_vip = authority.issue_host(&HostProfile { extra: vec!["192.0.2.100".to_owned()], ..profile }).unwrap();
+        let ca = CertificateAuthority::generate("c").unwrap();
+        let own = ca.issue_host(&profile).unwrap();
+        let with_vip = ca.issue_host(&HostProfile { extra_sans: vec!["192.0.2.100".to_owned()], ..profile }).unwrap();
         let (now, day) = (jiff::Timestamp::now().as_second(), 86_400);
         let at = |config: &HostConfig, time| diagnose(config, &own.certificate, &own.key, time);
         assert_eq!(at(&config, now), Vec::<String>::new());
         for (problems, expected) in [
-            (at(&config, now + (HOST_DAYS + 1) * day), "expired on"),
-            (at(&config, now + (HOST_DAYS - 10) * day), "expires on"),
+            (at(&config, now + (HOST_VALIDITY_DAYS + 1) * day), "expired on"),
+            (at(&config, now + (HOST_VALIDITY_DAYS - 10) * day), "expires on"),
             (at(&config, now - 3 * day), "clock"),
             (at(&HostConfig { address: [192, 0, 2, 150].into(), ..config.clone() }, now), "`address` is 192.0.2.150"),
             (at(&HostConfig { name: "n2".to_owned(), ..config.clone() }, now), "`name` is \"n2\""),

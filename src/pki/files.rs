@@ -1,4 +1,4 @@
-//! Files of keys and certificates: whole or not at all, keys for their owner only.
+//! Atomic writes of key and certificate files. Keys are readable by their owner only.
 
 use crate::PkiError;
 use std::io::Write;
@@ -10,7 +10,7 @@ pub fn write_private(path: &Path, content: &str) -> Result<(), PkiError> {
     write(path, content, 0o600)
 }
 
-/// Writes a file that everybody may read.
+/// Writes a world-readable file.
 pub fn write_public(path: &Path, content: &str) -> Result<(), PkiError> {
     write(path, content, 0o644)
 }
@@ -26,7 +26,7 @@ fn write(path: &Path, content: &str, mode: u32) -> Result<(), PkiError> {
         std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&name).map_err(failed)?;
     file.write_all(content.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
     std::fs::rename(&name, path).map_err(failed)?;
-    // Or a power cut may take it away again, and with it what only it opens.
+    // Sync the directory, or a power loss could lose the file and with it any data that the key protects.
     match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         Some(parent) => std::fs::File::open(parent).and_then(|parent| parent.sync_all()).map_err(failed),
         None => Ok(()),

@@ -9,7 +9,8 @@ pub const MASTERS_GROUP: &str = "raftsman:masters";
 /// Organization of nodes' certificates.
 pub const NODES_GROUP: &str = "system:nodes";
 
-/// Marks serial numbers that carry the time of issue. `notBefore` cannot serve: it is backdated against clock skew.
+/// Marks serial numbers that carry the issue time. `notBefore` is unsuitable, because it is backdated against clock
+/// skew.
 const SERIAL_MARKER: &[u8; 4] = b"rfts";
 
 /// Name, roles and age of a master's or node's certificate.

@@ -1,23 +1,23 @@
-//! Keys and certificates of a cluster: its own authority, hosts, people.
+//! Cluster PKI: the CA, and certificates for hosts and users.
 //!
-//! What lives here: making and signing them, their files, and the rules of revocation. What must not: who may have one (that is decided by whoever
-//! calls), connections, and the forms in which other programs carry credentials (kubeconfigs are `cli`'s).
+//! This crate generates and signs keys and certificates, stores their files and defines the revocation rules. It does
+//! not decide who may get a certificate (callers do), open connections, or write kubeconfigs (see `cli`).
 
-mod authority;
+mod ca;
+mod csr;
 mod diagnose;
 mod files;
 mod identity;
 mod profile;
-mod request;
 mod revocation;
 mod signer;
 
-pub use authority::{Authority, Credentials, PkiError};
+pub use ca::{CertificateAuthority, Credentials, PkiError};
+pub use csr::{HostKey, csr_key_hash, days_left, pin, pin_der};
 pub use diagnose::diagnose;
 pub use files::{write_private, write_public};
 pub use identity::{HostIdentity, MASTERS_GROUP, NODES_GROUP, group_of};
-pub use profile::{CLIENT_DAYS, HOST_DAYS, HostProfile, validate_host_name};
-pub use request::{HostKey, days_left, key_of_request, pin, pin_der};
+pub use profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile, validate_host_name};
 pub use revocation::{MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, RevocationList};
 pub use signer::Signer;
 

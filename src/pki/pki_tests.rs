@@ -10,15 +10,15 @@ fn profile(roles: &[Role]) -> HostProfile {
         name: "m1".to_owned(),
         roles: roles.to_vec(),
         addresses: vec!["10.89.0.11".parse().unwrap()],
-        kubernetes: Some("10.96.0.1".parse().unwrap()),
+        kubernetes_service_ip: Some("10.96.0.1".parse().unwrap()),
         domain: "cluster.local".to_owned(),
-        extra: vec!["api.example.org".to_owned(), "10.89.0.11".to_owned()],
+        extra_sans: vec!["api.example.org".to_owned(), "10.89.0.11".to_owned()],
     }
 }
 
 #[test]
-fn a_masters_certificate_names_what_clients_dial() {
-    let authority = Authority::generate("local").unwrap();
+fn master_certificate_has_the_api_server_sans() {
+    let authority = CertificateAuthority::generate("local").unwrap();
     let issued = authority.issue_host(&profile(&[Role::Master])).unwrap();
     let (_, pem) = parse_x509_pem(issued.certificate.as_bytes()).unwrap();
     let certificate = pem.parse_x509().unwrap();
@@ -31,7 +31,7 @@ fn a_masters_certificate_names_what_clients_dial() {
         }
     }
     names.sort();
-    let mut wanted = vec![
+    let mut expected = vec![
         "10.89.0.11",
         "10.96.0.1",
         "127.0.0.1",
@@ -43,8 +43,8 @@ fn a_masters_certificate_names_what_clients_dial() {
         "localhost",
         "m1",
     ];
-    wanted.sort_unstable();
-    assert_eq!(names, wanted);
+    expected.sort_unstable();
+    assert_eq!(names, expected);
     assert_eq!(certificate.subject().to_string(), "O=raftsman:masters, CN=raftsman:master:m1");
     let usage = certificate.extended_key_usage().unwrap().unwrap().value;
     assert!(usage.server_auth && usage.client_auth);
@@ -58,23 +58,23 @@ fn a_masters_certificate_names_what_clients_dial() {
 }
 
 #[test]
-fn a_host_that_is_both_has_two_organisations_and_the_nodes_name() {
-    let authority = Authority::generate("local").unwrap();
-    let issued = authority.issue_host(&profile(&[Role::Master, Role::Node])).unwrap();
+fn master_and_node_host_has_two_organizations_and_the_node_name() {
+    let ca = CertificateAuthority::generate("local").unwrap();
+    let issued = ca.issue_host(&profile(&[Role::Master, Role::Node])).unwrap();
     let (_, pem) = parse_x509_pem(issued.certificate.as_bytes()).unwrap();
     let certificate = pem.parse_x509().unwrap();
-    let organisations: Vec<&str> = certificate.subject().iter_organization().map(|o| o.as_str().unwrap()).collect();
-    assert_eq!(organisations, ["raftsman:masters", "system:nodes"]);
+    let organizations: Vec<&str> = certificate.subject().iter_organization().map(|o| o.as_str().unwrap()).collect();
+    assert_eq!(organizations, ["raftsman:masters", "system:nodes"]);
     assert_eq!(certificate.subject().iter_common_name().next().unwrap().as_str().unwrap(), "system:node:m1");
 }
 
 #[test]
-fn a_node_gets_no_key_that_signs_and_keys_are_private() {
+fn node_gets_no_signing_keys_and_keys_are_private() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::open(&dir.path().join("ca"), "local").unwrap();
-    let again = Authority::open(&dir.path().join("ca"), "local").unwrap();
-    assert_eq!(authority.certificate(), again.certificate());
-    authority.write_host(dir.path(), &profile(&[Role::Node])).unwrap();
+    let ca = CertificateAuthority::load_or_generate(&dir.path().join("ca"), "local").unwrap();
+    let again = CertificateAuthority::load_or_generate(&dir.path().join("ca"), "local").unwrap();
+    assert_eq!(ca.certificate(), again.certificate());
+    ca.write_host(dir.path(), &profile(&[Role::Node])).unwrap();
     assert!(!dir.path().join("ca.key").exists() && !dir.path().join("sa.key").exists());
     for key in ["host.key", "ca/ca.key", "ca/sa.key"] {
         let mode = std::fs::metadata(dir.path().join(key)).unwrap().permissions().mode();
@@ -83,34 +83,31 @@ fn a_node_gets_no_key_that_signs_and_keys_are_private() {
 }
 
 #[test]
-fn a_host_gets_a_certificate_for_its_own_key_and_no_more_than_its_due() {
-    let authority = Authority::generate("local").unwrap();
+fn signed_csr_gets_only_the_host_profile() {
+    let ca = CertificateAuthority::generate("local").unwrap();
     let host = HostKey::generate("m4").unwrap();
-    let certificate = authority.sign_host(&host.request, &profile(&[Role::Master])).unwrap();
+    let certificate = ca.sign_host(&host.request, &profile(&[Role::Master])).unwrap();
     let (_, pem) = parse_x509_pem(certificate.as_bytes()).unwrap();
     let certificate = pem.parse_x509().unwrap();
     assert_eq!(certificate.subject().to_string(), "O=raftsman:masters, CN=raftsman:master:m1");
     let usage = certificate.extended_key_usage().unwrap().unwrap().value;
     assert!(usage.server_auth && usage.client_auth && !certificate.is_ca());
     let again = HostKey::with_key("m4", &host.key).unwrap();
-    assert_eq!(key_of_request(&host.request).unwrap(), key_of_request(&again.request).unwrap());
-    assert_ne!(
-        key_of_request(&host.request).unwrap(),
-        key_of_request(&HostKey::generate("m4").unwrap().request).unwrap()
-    );
+    assert_eq!(csr_key_hash(&host.request).unwrap(), csr_key_hash(&again.request).unwrap());
+    assert_ne!(csr_key_hash(&host.request).unwrap(), csr_key_hash(&HostKey::generate("m4").unwrap().request).unwrap());
 }
 
 #[test]
-fn a_request_whose_signature_is_another_keys_is_refused() {
-    let authority = Authority::generate("local").unwrap();
+fn rejects_csr_with_invalid_signature() {
+    let ca = CertificateAuthority::generate("local").unwrap();
     let host = HostKey::generate("m4").unwrap();
     let (_, pem) = parse_x509_pem(host.request.as_bytes()).unwrap();
     let mut der = pem.contents.clone();
     let last = der.len() - 1;
     der[last] ^= 1;
     let text = pem_text(&der);
-    assert!(authority.sign_host(&text, &profile(&[Role::Master])).is_err());
-    assert!(key_of_request("nonsense").is_err());
+    assert!(ca.sign_host(&text, &profile(&[Role::Master])).is_err());
+    assert!(csr_key_hash("nonsense").is_err());
 }
 
 fn pem_text(der: &[u8]) -> String {
@@ -129,8 +126,8 @@ fn pem_text(der: &[u8]) -> String {
 }
 
 #[test]
-fn an_authority_is_known_by_its_key() {
-    let (one, other) = (Authority::generate("a").unwrap(), Authority::generate("a").unwrap());
+fn ca_pin_depends_on_its_key() {
+    let (one, other) = (CertificateAuthority::generate("a").unwrap(), CertificateAuthority::generate("a").unwrap());
     let pinned = pin(one.certificate()).unwrap();
     assert_eq!(pinned.len(), 64);
     assert_ne!(pinned, pin(other.certificate()).unwrap());
@@ -140,23 +137,23 @@ fn an_authority_is_known_by_its_key() {
 
 #[test]
 fn a_certificate_records_when_it_was_issued() {
-    let identity = |authority: &Authority| {
-        let issued = authority.issue_host(&profile(&[Role::Master, Role::Node])).unwrap();
+    let identity = |ca: &CertificateAuthority| {
+        let issued = ca.issue_host(&profile(&[Role::Master, Role::Node])).unwrap();
         HostIdentity::from_der(&parse_x509_pem(issued.certificate.as_bytes()).unwrap().1.contents).unwrap()
     };
-    let authority = Authority::generate("local").unwrap();
+    let ca = CertificateAuthority::generate("local").unwrap();
     let before = jiff::Timestamp::now().as_millisecond();
-    let host = identity(&authority);
+    let host = identity(&ca);
     assert_eq!((host.name.as_str(), host.roles), ("m1", vec![Role::Master, Role::Node]));
     assert!(host.issued_at >= before);
     let cutoff = before + 86_400_000;
-    assert_eq!(identity(&authority.issuing_after(cutoff)).issued_at, cutoff + 1);
+    assert_eq!(identity(&ca.issuing_after(cutoff)).issued_at, cutoff + 1);
 }
 
 #[test]
-fn a_node_cannot_get_the_apis_name_by_calling_itself_so() {
+fn node_name_cannot_claim_an_api_server_san() {
     let name = "kubernetes.default.svc".to_owned();
-    assert!(!HostProfile { name: name.clone(), ..profile(&[Role::Node]) }.names().contains(&name));
+    assert!(!HostProfile { name: name.clone(), ..profile(&[Role::Node]) }.subject_alt_names().contains(&name));
     assert!(validate_host_name("n1.example.org").is_ok());
     for name in ["192.0.2.100", "N1", "a..b", "", &"a".repeat(64)] {
         assert!(validate_host_name(name).is_err(), "{name}");

@@ -1,17 +1,16 @@
-//! What a host's certificate says.
+//! The subject, SANs and validity of host certificates.
 
 use raftsman_api::config::Role;
 use std::net::IpAddr;
 
-/// Days that a host's certificate is good for.
-pub const HOST_DAYS: i64 = 5 * 365;
-/// Days that a person's certificate is good for.
-pub const CLIENT_DAYS: i64 = 365;
+pub const HOST_VALIDITY_DAYS: i64 = 5 * 365;
+pub const CLIENT_VALIDITY_DAYS: i64 = 365;
 
-/// Checks a host's name: a DNS subdomain that fits into the label `kubernetes.io/hostname`.
+/// Validates a host name: a DNS subdomain that fits into the label `kubernetes.io/hostname`.
 ///
 /// # Errors
-/// What a name must look like.
+///
+/// The rule that the name violates.
 pub fn validate_host_name(name: &str) -> Result<(), &'static str> {
     if name.len() > 63 || !raftsman_api::format::dns_subdomain(name).is_empty() {
         return Err("must be a DNS name of at most 63 characters (a-z, 0-9, '-' and '.')");
@@ -19,25 +18,22 @@ pub fn validate_host_name(name: &str) -> Result<(), &'static str> {
     if name.parse::<IpAddr>().is_ok() { Err("must be a name, not an IP address") } else { Ok(()) }
 }
 
-/// A host as its certificate names it (see `raftsman_api::config::Pki`).
+/// The contents of a host certificate (see `raftsman_api::config::Pki`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostProfile {
-    /// Host name.
     pub name: String,
-    /// What it does.
     pub roles: Vec<Role>,
-    /// Its addresses.
     pub addresses: Vec<IpAddr>,
-    /// The address of the Service `kubernetes`.
-    pub kubernetes: Option<IpAddr>,
-    /// The cluster's domain.
+    /// The cluster IP of the `kubernetes` Service.
+    pub kubernetes_service_ip: Option<IpAddr>,
+    /// The cluster DNS domain.
     pub domain: String,
-    /// Further names and addresses: of a load balancer, for example.
-    pub extra: Vec<String>,
+    /// Additional names and addresses, for example of a load balancer.
+    pub extra_sans: Vec<String>,
 }
 
 impl HostProfile {
-    /// Common name: the node's where the host is one.
+    /// The node's common name if the host is a node, otherwise the master's.
     pub fn common_name(&self) -> String {
         if self.roles.contains(&Role::Node) {
             format!("system:node:{}", self.name)
@@ -46,8 +42,8 @@ impl HostProfile {
         }
     }
 
-    /// Organisations, one per role.
-    pub fn organisations(&self) -> Vec<&'static str> {
+    /// One organization per role.
+    pub fn organizations(&self) -> Vec<&'static str> {
         let mut all = Vec::new();
         if self.roles.contains(&Role::Master) {
             all.push("raftsman:masters");
@@ -58,19 +54,20 @@ impl HostProfile {
         all
     }
 
-    /// Subject alternative names, each once.
-    pub fn names(&self) -> Vec<String> {
-        // A node chooses its name when it joins, and is dialed by address. With dots in it, the name could be the API's.
-        let is_named = self.roles.contains(&Role::Master) || !self.name.contains('.');
-        let mut names = Vec::from_iter(is_named.then(|| self.name.clone()));
+    /// Subject alternative names, without duplicates.
+    pub fn subject_alt_names(&self) -> Vec<String> {
+        // A node chooses its own name when it joins, and is dialed by address. A name with dots could be one of the API
+        // server's.
+        let include_name = self.roles.contains(&Role::Master) || !self.name.contains('.');
+        let mut names = Vec::from_iter(include_name.then(|| self.name.clone()));
         names.extend(self.addresses.iter().map(IpAddr::to_string));
         names.extend(["localhost", "127.0.0.1"].map(str::to_owned));
         if self.roles.contains(&Role::Master) {
             names.extend(["kubernetes", "kubernetes.default", "kubernetes.default.svc"].map(str::to_owned));
             names.push(format!("kubernetes.default.svc.{}", self.domain));
-            names.extend(self.kubernetes.map(|ip| ip.to_string()));
+            names.extend(self.kubernetes_service_ip.map(|ip| ip.to_string()));
         }
-        names.extend(self.extra.iter().cloned());
+        names.extend(self.extra_sans.iter().cloned());
         let mut seen = std::collections::BTreeSet::new();
         names.retain(|name| seen.insert(name.clone()));
         names

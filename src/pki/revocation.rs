@@ -1,4 +1,4 @@
-//! Decides whether a host's certificate still counts. Masters and nodes apply the same rules to the same two store tables.
+//! Revocation of host certificates. Masters and nodes apply the same rules to the same two store tables.
 //!
 //! Both tables are deny lists, so a node with a stale copy never locks out a host that joined since.
 
@@ -50,8 +50,8 @@ struct MemberRecord {
 /// Why a certificate does not grant a role.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
-    /// It never did.
-    #[error("the certificate of {0} is not a {1}'s")]
+    /// The certificate was not issued for this role.
+    #[error("the certificate of {0} does not grant the {1} role")]
     WrongRole(String, &'static str),
     /// No member has this name any more.
     #[error("master {0} was removed from this cluster")]
@@ -79,7 +79,7 @@ impl RevocationList {
         }
     }
 
-    /// Forgets a record of either table.
+    /// Removes a record of either table.
     pub fn delete(&mut self, table: &str, key: &str) {
         if table == REVOCATIONS {
             self.revocations.remove(key);
@@ -88,16 +88,18 @@ impl RevocationList {
         }
     }
 
-    /// A replacement under the same name that was removed before it took over. The master that it was to replace goes on.
+    /// Whether `record` is a same-name replacement that was removed before it took over, so that the original master
+    /// stays valid.
     fn is_abandoned(&self, record: &MemberRecord) -> bool {
         let replaced = record.replaces.and_then(|id| self.members.get(&id.to_string()));
         record.wants == "gone" && replaced.is_some_and(|old| old.name == record.name && old.wants != "gone")
     }
 
-    /// Checks that the certificate grants the role now.
+    /// Checks that the certificate currently grants the role.
     ///
     /// # Errors
-    /// Why it does not.
+    ///
+    /// The reason why it does not.
     pub fn check(&self, host: &HostIdentity, role: Role) -> Result<(), Rejection> {
         if !host.roles.contains(&role) {
             return Err(Rejection::WrongRole(host.name.clone(), role_name(role)));

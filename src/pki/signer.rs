@@ -1,25 +1,24 @@
-//! What Kubernetes' own signers make of approved requests for certificates.
+//! The built-in Kubernetes signers for approved CertificateSigningRequests.
 
-use crate::{Authority, PkiError};
+use crate::{CertificateAuthority, PkiError};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType};
 use std::time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer;
 
-/// No certificate is good for longer.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
-/// So long ago a certificate begins, for clocks differ.
-const BEFORE: Duration = Duration::from_secs(5 * 60);
-/// By this group masters know each other: only joining gives it.
-const MASTERS: &str = "raftsman:masters";
-/// More of them do not fit into a certificate that this program writes.
-const GROUPS_MOST: usize = 2;
+const MAX_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Certificates are backdated to tolerate clock skew.
+const BACKDATE_PERIOD: Duration = Duration::from_secs(5 * 60);
+/// The group by which masters authenticate each other. Only joining grants it.
+const MASTERS_GROUP: &str = "raftsman:masters";
+/// The most organizations that the CA can write into one certificate.
+const MAX_GROUPS: usize = 2;
 
-/// One of them.
+/// A built-in signer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Signer {
-    /// `kubernetes.io/kube-apiserver-client`: people and programs.
+    /// `kubernetes.io/kube-apiserver-client`: users and applications.
     Client,
     /// `kubernetes.io/kube-apiserver-client-kubelet`: nodes, as clients.
     NodeClient,
@@ -33,8 +32,8 @@ struct Subject {
 }
 
 impl Signer {
-    /// By the name that requests carry.
-    pub fn named(name: &str) -> Option<Self> {
+    /// Looks up a signer by `spec.signerName`.
+    pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "kubernetes.io/kube-apiserver-client" => Some(Self::Client),
             "kubernetes.io/kube-apiserver-client-kubelet" => Some(Self::NodeClient),
@@ -43,27 +42,29 @@ impl Signer {
         }
     }
 
-    /// Signs a request (PEM) for the usages that it names, for so long: the certificate, PEM.
+    /// Signs a CSR for `usages` and returns the certificate, both in PEM. `ttl` defaults to, and is capped at, one
+    /// year.
     ///
     /// # Errors
-    /// The request is not one that this signer signs: why not.
+    ///
+    /// The CSR violates this signer's rules.
     pub fn sign(
         self,
-        authority: &Authority,
+        ca: &CertificateAuthority,
         request: &str,
         usages: &[&str],
-        good_for: Option<Duration>,
+        ttl: Option<Duration>,
         now: Duration,
     ) -> Result<String, PkiError> {
-        let subject = subject(request).map_err(refused)?;
-        let asked = crate::request::verified(&subject.name, request)?;
-        let names = asked.params.subject_alt_names.clone();
-        self.check(&subject, &names, usages).map_err(refused)?;
+        let subject = parse_subject(request).map_err(csr_error)?;
+        let csr = crate::csr::parse_and_verify(&subject.name, request)?;
+        let names = csr.params.subject_alt_names.clone();
+        self.check(&subject, &names, usages).map_err(csr_error)?;
         let mut params = CertificateParams::default();
         params.subject_alt_names = names;
         let epoch = rcgen::date_time_ymd(1970, 1, 1);
-        params.not_before = epoch + now.saturating_sub(BEFORE);
-        params.not_after = epoch + now + good_for.unwrap_or(LONGEST).min(LONGEST);
+        params.not_before = epoch + now.saturating_sub(BACKDATE_PERIOD);
+        params.not_after = epoch + now + ttl.unwrap_or(MAX_TTL).min(MAX_TTL);
         params.extended_key_usages = vec![match self {
             Self::NodeServing => ExtendedKeyUsagePurpose::ServerAuth,
             Self::Client | Self::NodeClient => ExtendedKeyUsagePurpose::ClientAuth,
@@ -73,7 +74,7 @@ impl Signer {
             params.key_usages.push(KeyUsagePurpose::KeyEncipherment);
         }
         let groups: Vec<&str> = subject.groups.iter().map(String::as_str).collect();
-        authority.issue(&subject.name, params, &subject.name, &groups, &asked.public_key)
+        ca.issue(&subject.name, params, &subject.name, &groups, &csr.public_key)
     }
 
     fn check(self, subject: &Subject, names: &[SanType], usages: &[&str]) -> Result<(), String> {
@@ -85,17 +86,17 @@ impl Signer {
         if subject.name.is_empty() {
             return Err("the subject has no common name".to_owned());
         }
-        let few = subject.groups.len() <= GROUPS_MOST;
-        if !few {
-            return Err(format!("the subject names more than {GROUPS_MOST} organizations"));
+        let within_limit = subject.groups.len() <= MAX_GROUPS;
+        if !within_limit {
+            return Err(format!("the subject names more than {MAX_GROUPS} organizations"));
         }
-        if subject.groups.iter().any(|group| group == MASTERS) || subject.name.starts_with("raftsman:master:") {
-            return Err(format!("{MASTERS} is for masters, which get it by joining"));
+        if subject.groups.iter().any(|group| group == MASTERS_GROUP) || subject.name.starts_with("raftsman:master:") {
+            return Err(format!("{MASTERS_GROUP} is for masters, which get it by joining"));
         }
         if self == Self::Client {
-            let free = subject.groups.iter().all(|group| group != "system:masters");
-            let refusal = "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed";
-            return if free { Ok(()) } else { Err(refusal.to_owned()) };
+            let allowed = subject.groups.iter().all(|group| group != "system:masters");
+            let message = "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed";
+            return if allowed { Ok(()) } else { Err(message.to_owned()) };
         }
         if subject.groups != ["system:nodes"] {
             return Err("subject organization is not system:nodes".to_owned());
@@ -103,22 +104,22 @@ impl Signer {
         if !subject.name.starts_with("system:node:") {
             return Err("subject common name does not begin with system:node:".to_owned());
         }
-        let odd = names.iter().any(|name| !matches!(name, SanType::DnsName(_) | SanType::IpAddress(_)));
+        let has_other_sans = names.iter().any(|name| !matches!(name, SanType::DnsName(_) | SanType::IpAddress(_)));
         match self {
             Self::NodeClient if !names.is_empty() => Err("DNS and IP subjectAltNames are not allowed".to_owned()),
             Self::NodeServing if names.is_empty() => Err("DNS or IP subjectAltName is required".to_owned()),
-            _ if odd => Err("only DNS and IP subjectAltNames are allowed".to_owned()),
+            _ if has_other_sans => Err("only DNS and IP subjectAltNames are allowed".to_owned()),
             _ => Ok(()),
         }
     }
 }
 
-fn refused(reason: String) -> PkiError {
+fn csr_error(reason: String) -> PkiError {
     PkiError::Certificate { subject: "the request".to_owned(), reason }
 }
 
-/// Common name and all organizations; the library that signs keeps one of these.
-fn subject(request: &str) -> Result<Subject, String> {
+/// Parses the common name and all organizations; rcgen keeps only one organization.
+fn parse_subject(request: &str) -> Result<Subject, String> {
     let (_, pem) = parse_x509_pem(request.as_bytes()).map_err(|error| error.to_string())?;
     let (_, request) = X509CertificationRequest::from_der(&pem.contents).map_err(|error| error.to_string())?;
     let subject = &request.certification_request_info.subject;
@@ -144,8 +145,8 @@ mod tests {
     }
 
     #[test]
-    fn a_person_gets_a_certificate_of_the_time_that_was_asked_for() {
-        let authority = Authority::generate("local").unwrap();
+    fn client_certificate_has_the_requested_duration() {
+        let authority = CertificateAuthority::generate("local").unwrap();
         let hour = Duration::from_secs(3600);
         let now = Duration::from_secs(1_800_000_000);
         let request = request("jane", "dev", &[]);
@@ -159,10 +160,10 @@ mod tests {
     }
 
     #[test]
-    fn signers_refuse_what_is_not_theirs() {
-        let authority = Authority::generate("local").unwrap();
+    fn signers_reject_requests_outside_their_rules() {
+        let ca = CertificateAuthority::generate("local").unwrap();
         let sign = |signer: Signer, request: &str, usages: &[&str]| {
-            signer.sign(&authority, request, usages, None, Duration::ZERO).map(drop).map_err(|error| error.to_string())
+            signer.sign(&ca, request, usages, None, Duration::ZERO).map(drop).map_err(|error| error.to_string())
         };
         let node = request("system:node:n1", "system:nodes", &[]);
         assert_eq!(sign(Signer::NodeClient, &node, &["client auth", "digital signature"]), Ok(()));
@@ -170,7 +171,7 @@ mod tests {
             sign(Signer::NodeServing, &node, &["server auth"]).unwrap_err().ends_with("subjectAltName is required")
         );
         assert!(sign(Signer::Client, &node, &["server auth"]).unwrap_err().contains("usages must be"));
-        let master = request("raftsman:master:m1", MASTERS, &[]);
+        let master = request("raftsman:master:m1", MASTERS_GROUP, &[]);
         assert!(sign(Signer::Client, &master, &["client auth"]).unwrap_err().contains("get it by joining"));
         let jane = request("jane", "dev", &[]);
         assert!(sign(Signer::NodeClient, &jane, &["client auth"]).unwrap_err().contains("is not system:nodes"));

@@ -1,4 +1,4 @@
-//! Compiles the contracts without protoc.
+//! Compiles the `.proto` files with protox, so that protoc is not needed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let own = ["node", "agent", "images", "leader", "raft", "membership", "witness"]

@@ -1,21 +1,20 @@
-//! The gRPC contracts of `proto/` and their generated code.
+//! Generated gRPC code for the definitions in `proto/`.
 //!
-//! What lives here: nothing but what the compiler of `proto/` makes. What must not: conversions to and from
-//! other rooms' types; those stand where they are used.
+//! This crate holds only generated code. Conversions to and from other crates' types live where they are used.
 
-/// Version 1 of the contracts.
+/// Version 1 of raftsman's own services.
 #[allow(missing_docs, clippy::all)]
 pub mod v1 {
     tonic::include_proto!("raftsman.v1");
 }
 
-/// Drivers of volumes, as the Container Storage Interface has them.
+/// The Container Storage Interface (CSI).
 #[allow(missing_docs, clippy::all)]
 pub mod csi {
     tonic::include_proto!("csi.v1");
 }
 
-/// Drivers of devices, as Dynamic Resource Allocation has them.
+/// The kubelet plugin API of Dynamic Resource Allocation (DRA).
 #[allow(missing_docs, clippy::all)]
 pub mod dra {
     pub mod v1 {
@@ -27,7 +26,7 @@ pub mod dra {
     }
 }
 
-/// How drivers of both kinds make themselves known to a node.
+/// The kubelet plugin registration API, used by CSI and DRA drivers.
 #[allow(missing_docs, clippy::all)]
 pub mod registration {
     tonic::include_proto!("pluginregistration");

@@ -1,9 +1,9 @@
-//! `raftsman gateway`; `raftsman proxy` is kubectl's.
+//! The `raftsman gateway` command. It is not called `proxy` because that is a kubectl verb.
 
-use crate::plan::world::{Name, Settings};
-use crate::serve::{AccessLog, Entrance, Log, Proxy, Shared};
-use crate::status::Status;
-use crate::watch::{self, Cluster};
+use crate::plan::cache::{NamespacedName, Settings};
+use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedState};
+use crate::status::StatusServer;
+use crate::watch::{self, ClusterState};
 use anyhow::Context as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -12,134 +12,146 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What the proxy is told.
+/// Command-line options of the gateway.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Serve HTTP to clients of PORT, and listen at LISTEN for it
+    /// Serve HTTP for the client-facing PORT, listening on LISTEN
     #[arg(long, value_name = "PORT[:LISTEN]", default_value = "80:8080", value_delimiter = ',')]
-    pub http: Vec<Ports>,
-    /// The same with TLS
+    pub http: Vec<PortMapping>,
+    /// Serve HTTPS for the client-facing PORT, listening on LISTEN
     #[arg(long, value_name = "PORT[:LISTEN]", default_value = "443:8443", value_delimiter = ',')]
-    pub https: Vec<Ports>,
-    /// The port of /metrics, /healthz and /readyz
+    pub https: Vec<PortMapping>,
+    /// Port for /metrics, /healthz and /readyz
     #[arg(long, value_name = "PORT", default_value_t = 10254)]
     pub status_port: u16,
-    /// The Service before the proxies, whose addresses Ingresses and Gateways get [default: gateway in the pod's namespace]
+    /// Service in front of the proxies, whose addresses are published in Ingress and Gateway status [default: gateway
+    /// in the pod's namespace]
     #[arg(long, value_name = "NAMESPACE/NAME")]
     pub service: Option<String>,
-    /// How requests are logged to the standard output
+    /// Format of the access log on standard output
     #[arg(long, value_enum, default_value = "combined")]
-    pub access_log: AccessLog,
-    /// Threads that serve [default: one a processor]
+    pub access_log: AccessLogFormat,
+    /// Number of worker threads [default: one per CPU]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub workers: Option<u16>,
-    /// Another proxy is before this one: believe its X-Forwarded headers
+    /// Trust the X-Forwarded headers of another proxy in front of this one
     #[arg(long)]
     pub behind_proxy: bool,
-    /// Go on serving for so many seconds after SIGTERM, until every node has forgotten this pod
+    /// Seconds to keep serving after SIGTERM, so that every node can remove this pod's endpoint
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     pub linger: u64,
-    /// Take Ingresses, Services, EndpointSlices and the like from this file, and ask no cluster
+    /// Read Ingresses, Services, EndpointSlices and other objects from this file instead of a cluster
     #[arg(long, value_name = "FILE")]
     pub objects: Option<PathBuf>,
-    /// Print the objects that make a cluster run this, for `kubectl apply -f -`, and do nothing else
+    /// Print the manifest that deploys the gateway, for `kubectl apply -f -`, and exit
     #[arg(long)]
     pub manifest: bool,
 }
 
-/// A port as clients see it, and the one that is listened at.
+/// A client-facing port and the local port that the proxy listens on for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ports {
-    seen: u16,
-    own: u16,
+pub struct PortMapping {
+    public: u16,
+    listen: u16,
 }
 
-impl FromStr for Ports {
+impl FromStr for PortMapping {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let port = |text: &str| text.parse::<u16>().map_err(|_| format!("{text:?} is no port"));
-        let (seen, own) = text.split_once(':').unwrap_or((text, text));
-        Ok(Self { seen: port(seen)?, own: port(own)? })
+        let port = |text: &str| text.parse::<u16>().map_err(|_| format!("invalid port {text:?}"));
+        let (public, listen) = text.split_once(':').unwrap_or((text, text));
+        Ok(Self { public: port(public)?, listen: port(listen)? })
     }
 }
 
 const MANIFEST: &str = include_str!("../../cluster-configs/samples/ingress.yaml");
 
-/// When a request takes longer than this, it is cut as the proxy ends.
-const PATIENCE: Duration = Duration::from_secs(40);
+/// How long in-flight requests may run during shutdown before they are aborted.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Serves until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// A port is not free, or there are no credentials for the cluster.
+///
+/// Fails if a port is in use or there are no cluster credentials.
 pub async fn run(options: Options) -> anyhow::Result<()> {
     if options.manifest {
         use std::io::Write as _;
         return Ok(std::io::stdout().lock().write_all(MANIFEST.as_bytes())?);
     }
-    // A second installation is refused, and the first is as good.
+    // This only fails if a provider is already installed, which works as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
-    let workers = options.workers.map_or_else(processors, usize::from);
-    let log = Log::start(options.access_log, workers).context("the access log")?;
-    let ip = own_address();
-    let entrance =
-        |tls| move |ports: &Ports| Entrance { port: ports.seen, address: SocketAddr::new(ip, ports.own), tls };
-    let plain = options.http.iter().map(entrance(false));
-    let entrances: Vec<Entrance> = plain.chain(options.https.iter().map(entrance(true))).collect();
-    let proxy = Proxy::start(Shared::new(log, options.behind_proxy, workers), &entrances).context("listen")?;
-    let status = Arc::new(Status::new(Arc::clone(&proxy.shared)));
+    let cpus = || std::thread::available_parallelism().map_or(1, usize::from);
+    let workers = options.workers.map_or_else(cpus, usize::from);
+    let log = AccessLogger::start(options.access_log, workers).context("failed to start the access log")?;
+    let ip = wildcard_address();
+    let listener_config = |tls| {
+        move |ports: &PortMapping| ListenerConfig {
+            port: ports.public,
+            address: SocketAddr::new(ip, ports.listen),
+            tls,
+        }
+    };
+    let plain = options.http.iter().map(listener_config(false));
+    let listeners: Vec<ListenerConfig> = plain.chain(options.https.iter().map(listener_config(true))).collect();
+    let proxy =
+        Proxy::start(SharedState::new(log, options.behind_proxy, workers), &listeners).context("failed to listen")?;
+    let status = Arc::new(StatusServer::new(Arc::clone(&proxy.shared)));
     let listener = tokio::net::TcpListener::bind((ip, options.status_port)).await;
-    let listener = listener.with_context(|| format!("listen at port {}, for --status-port", options.status_port))?;
+    let listener =
+        listener.with_context(|| format!("failed to listen on port {} (--status-port)", options.status_port))?;
     tokio::spawn(Arc::clone(&status).serve(listener));
 
-    let ports = |ports: &[Ports]| ports.iter().map(|ports| ports.seen).collect();
-    let settings = Settings { plain: ports(&options.http), tls: ports(&options.https), ..Settings::default() };
+    let ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
+    let settings =
+        Settings { http_ports: ports(&options.http), https_ports: ports(&options.https), ..Settings::default() };
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     match &options.objects {
         Some(file) => {
-            let cluster = Cluster::new(settings, Arc::clone(&proxy.shared));
+            let cluster = ClusterState::new(settings, Arc::clone(&proxy.shared));
             watch::read_file(&cluster, file)?;
-            status.ready(true);
+            status.set_ready(true);
         }
         None => {
-            let mut config = kube::Config::infer().await.context("this is neither a pod nor is there a kubeconfig")?;
-            // A master whose machine is gone is left for another one.
+            let mut config = kube::Config::infer().await.context("not running in a pod, and no kubeconfig found")?;
+            // Short timeouts, to fail over quickly when a master's machine is down.
             config.connect_timeout = Some(Duration::from_secs(3));
             config.read_timeout = Some(Duration::from_secs(25));
-            let client = kube::Client::try_from(config).context("the cluster's credentials")?;
+            let client = kube::Client::try_from(config).context("invalid cluster credentials")?;
             let service = match options.service.as_deref().map(|service| service.split_once('/')) {
-                Some(Some((namespace, name))) => Name::new(namespace, name),
-                Some(None) => anyhow::bail!("--service: say NAMESPACE/NAME"),
-                None => Name::new(client.default_namespace(), "gateway"),
+                Some(Some((namespace, name))) => NamespacedName::new(namespace, name),
+                Some(None) => anyhow::bail!("--service: expected NAMESPACE/NAME"),
+                None => NamespacedName::new(client.default_namespace(), "gateway"),
             };
             let settings = Settings { service: Some(service), ..settings };
-            let cluster = Arc::new(Cluster::new(settings, Arc::clone(&proxy.shared)));
+            let cluster = Arc::new(ClusterState::new(settings, Arc::clone(&proxy.shared)));
             let ready = Arc::clone(&status);
-            tokio::spawn(async move { watch::run(client, cluster, own_name(), move || ready.ready(true)).await });
+            tokio::spawn(
+                async move { watch::run(client, cluster, holder_identity(), move || ready.set_ready(true)).await },
+            );
         }
     }
-    let lingers = tokio::select! {
+    let linger = tokio::select! {
         _ = terminate.recv() => Duration::from_secs(options.linger),
         _ = interrupt.recv() => Duration::ZERO,
     };
-    status.end();
-    tokio::time::sleep(lingers).await;
-    proxy.stop(PATIENCE).await;
+    status.begin_shutdown();
+    tokio::time::sleep(linger).await;
+    proxy.stop(SHUTDOWN_TIMEOUT).await;
     Ok(())
 }
 
-/// Both families, where there are both.
-fn own_address() -> IpAddr {
+/// The dual-stack wildcard address, or IPv4's if IPv6 is unavailable.
+fn wildcard_address() -> IpAddr {
     match std::net::TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)) {
         Ok(_) => Ipv6Addr::UNSPECIFIED.into(),
         Err(_) => Ipv4Addr::UNSPECIFIED.into(),
     }
 }
 
-/// Unique among the proxies: a pod's host name is its own.
-fn own_name() -> String {
+/// Identifies this proxy among the replicas: a pod's host name is unique.
+fn holder_identity() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     format!("{}-{}", name.trim(), std::process::id())
 }
@@ -147,10 +159,10 @@ fn own_name() -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::{MANIFEST, Ports};
+    use super::{MANIFEST, PortMapping};
 
     #[test]
-    fn the_manifest_starts_this_program() {
+    fn manifest_runs_gateway_command() {
         use serde::Deserialize as _;
         let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(serde_json::Value::deserialize);
         let objects: Vec<serde_json::Value> = objects.collect::<Result<_, _>>().unwrap();
@@ -162,7 +174,8 @@ mod tests {
         );
     }
 
-    /// A schema that keeps unknown fields lets `match:` pass for `matches:`. One that lacks a field prunes it without a word.
+    /// A schema that preserves unknown fields accepts `match:` for `matches:`. A schema that lacks a field prunes it
+    /// silently.
     #[test]
     fn the_crds_reject_misspelled_fields_and_keep_those_that_restrict_access() {
         use serde::Deserialize as _;
@@ -203,9 +216,9 @@ mod tests {
     }
 
     #[test]
-    fn ports_may_be_others_than_those_that_clients_see() {
-        assert_eq!("80:8080".parse(), Ok(Ports { seen: 80, own: 8080 }));
-        assert_eq!("81".parse(), Ok(Ports { seen: 81, own: 81 }));
-        assert_eq!("80:x".parse::<Ports>(), Err("\"x\" is no port".to_owned()));
+    fn parses_port_mappings() {
+        assert_eq!("80:8080".parse(), Ok(PortMapping { public: 80, listen: 8080 }));
+        assert_eq!("81".parse(), Ok(PortMapping { public: 81, listen: 81 }));
+        assert_eq!("80:x".parse::<PortMapping>(), Err("invalid port \"x\"".to_owned()));
     }
 }

@@ -1,9 +1,11 @@
-//! The built-in proxy: Ingresses and the Gateway API's HTTPRoutes, served by an ordinary pod.
+//! The built-in reverse proxy for Ingresses and Gateway API HTTPRoutes. It runs as an ordinary pod.
 //!
-//! What lives here: [`plan`], a pure function from the cluster's objects to one immutable routing table and to the statuses that
-//! belong on them; [`serve`], the data plane that carries the table out; [`watch`], a client of the API like any other. What must
-//! not: anything that needs the rights of a node or of a master. The data plane is hyper's, which the API server speaks too: pingora
-//! would bring a second TLS library, a second server and a hundred crates for what is here a few files.
+//! [`plan`] is a pure function from the cluster's objects to an immutable routing table and their statuses, [`serve`]
+//! is the data plane, and [`watch`] is an ordinary API client. Nothing here may need the privileges of a node or
+//! master.
+//!
+//! The data plane uses hyper, like the API server: pingora would add a second TLS library, a second server and a
+//! hundred crates to replace a few files.
 
 pub mod certificate;
 mod command;

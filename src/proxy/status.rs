@@ -1,6 +1,6 @@
-//! The proxy's own port: whether it is well, and what it has counted.
+//! Status server: health checks and metrics.
 
-use crate::serve::Shared;
+use crate::serve::SharedState;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
@@ -13,44 +13,44 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
 
-/// How the proxy is.
+/// Readiness state and metrics of the proxy.
 #[derive(Debug)]
-pub struct Status {
-    shared: Arc<Shared>,
+pub struct StatusServer {
+    shared: Arc<SharedState>,
     ready: AtomicBool,
-    ending: AtomicBool,
+    shutting_down: AtomicBool,
 }
 
-impl Status {
-    /// Not ready yet.
-    pub fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, ready: AtomicBool::new(false), ending: AtomicBool::new(false) }
+impl StatusServer {
+    pub fn new(shared: Arc<SharedState>) -> Self {
+        Self { shared, ready: AtomicBool::new(false), shutting_down: AtomicBool::new(false) }
     }
 
-    /// It has a table, or none.
-    pub fn ready(&self, ready: bool) {
+    /// The proxy is ready once it has a routing table.
+    pub fn set_ready(&self, ready: bool) {
         self.ready.store(ready, Ordering::Relaxed);
     }
 
-    /// It takes no more clients soon.
-    pub fn end(&self) {
-        self.ending.store(true, Ordering::Relaxed);
+    /// Makes `/readyz` fail, ahead of closing the listeners.
+    pub fn begin_shutdown(&self) {
+        self.shutting_down.store(true, Ordering::Relaxed);
     }
 
-    fn answer(&self, path: &str) -> (StatusCode, String) {
-        let ready = self.ready.load(Ordering::Relaxed) && !self.ending.load(Ordering::Relaxed);
+    fn respond(&self, path: &str) -> (StatusCode, String) {
+        let ready = self.ready.load(Ordering::Relaxed) && !self.shutting_down.load(Ordering::Relaxed);
         match path {
             "/healthz" | "/livez" => (StatusCode::OK, "ok\n".to_owned()),
             "/readyz" if ready => (StatusCode::OK, "ok\n".to_owned()),
-            "/readyz" => {
-                (StatusCode::SERVICE_UNAVAILABLE, "the cluster's objects are not known yet, or this ends\n".to_owned())
-            }
-            "/metrics" => (StatusCode::OK, self.shared.metrics.text()),
-            _ => (StatusCode::NOT_FOUND, "there are /metrics, /healthz and /readyz\n".to_owned()),
+            "/readyz" => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "caches are not synced yet, or the proxy is shutting down\n".to_owned(),
+            ),
+            "/metrics" => (StatusCode::OK, self.shared.metrics.render()),
+            _ => (StatusCode::NOT_FOUND, "not found; available paths: /metrics, /healthz, /readyz\n".to_owned()),
         }
     }
 
-    /// Answers for as long as the process runs.
+    /// Serves until the process exits.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
         loop {
             let Ok((stream, _)) = listener.accept().await else {
@@ -59,7 +59,7 @@ impl Status {
             };
             let status = Arc::clone(&self);
             let service = service_fn(move |request: Request<Incoming>| {
-                let (code, text) = status.answer(request.uri().path());
+                let (code, text) = status.respond(request.uri().path());
                 let mut response = Response::new(Full::new(Bytes::from(text)));
                 *response.status_mut() = code;
                 std::future::ready(Ok::<_, Infallible>(response))

@@ -1,95 +1,97 @@
-//! Containers on one machine: images, pod supervisors, libcontainer, cgroups, logs and streams.
+//! The container runtime: images, pod supervisors, libcontainer, cgroups, logs and streams.
 //!
-//! What lives here: everything that touches a container's processes, root file system, cgroup or log, the pod
-//! supervisor (this binary run again, one single-threaded process per pod) and all `unsafe` and fork handling of
-//! raftsman. What must not: Kubernetes objects (the agent in `node` translates them into [`border`]'s types),
-//! addresses and interfaces (`network`), and any decision about *whether* something should run: the agent plans,
-//! this room executes.
+//! This crate owns everything that touches a container's processes, root file system, cgroup or log; the pod supervisor
+//! (this binary re-executed, one single-threaded process per pod); and all of raftsman's `unsafe` code and fork
+//! handling.
+//!
+//! It does not handle Kubernetes objects (the agent in `node` translates them into [`interface`]'s types), addresses
+//! and interfaces (`network`), or decisions about *whether* something should run: the agent plans, this crate executes.
 
-pub mod border;
 mod cgroup;
-mod contained;
+mod confined;
 mod hex;
 mod images;
-mod parts;
+pub mod interface;
 mod pods;
 mod preflight;
 mod remote;
 mod stats;
+mod subpath;
 pub mod supervisor;
 mod sys;
 mod watch;
 
-pub use contained::{NOT_FOUND, WORKPLACE, contained};
-pub use images::{ImageStore, ImageStoreConfig, OWN_IMAGE};
-pub use parts::{mount_part, read_part};
+pub use confined::{EXIT_NOT_FOUND, WORK_DIR, confined_command};
+pub use images::{ImageStore, ImageStoreConfig, SELF_IMAGE};
 pub use pods::{LocalPods, PodsConfig, has_app_armor, purge};
-pub use preflight::{has_user_namespaces, old_kernel, preflight};
+pub use preflight::{check_kernel, has_user_namespaces, preflight};
 pub use remote::{RemoteMount, mount_remote};
-pub use sys::{ask_link, mounts_below, private_directory, resend_soon, send_frame};
+pub use subpath::{mount_subpath, read_subpath};
+pub use sys::{cap_tcp_rto, ensure_private_dir, exchange_frames, mounts_below, send_frame};
 pub use watch::DirectoryWatch;
 
-/// Time since the machine was started, on CLOCK_BOOTTIME: what promises are measured by.
+/// Time since boot (`CLOCK_BOOTTIME`), the clock of fencing leases.
 pub fn boottime() -> std::time::Duration {
     sys::boottime()
 }
 
-/// Makes a directory a mount of its own, if it is none, and one that is shared: what is mounted below it in one mount namespace
-/// is there in all that have it.
+/// Makes a directory a shared mount, bind-mounting it onto itself if needed, so that mounts below it propagate to all
+/// mount namespaces that have it.
 ///
 /// # Errors
-/// The kernel refuses.
+/// A mount call fails.
 pub fn share_mounts(directory: &std::path::Path) -> std::io::Result<()> {
     sys::self_bind(directory)?;
     sys::make_shared(directory)
 }
 
-/// Something is mounted exactly there. A file server that does not answer is not asked.
+/// Whether `path` is a mount point. Does not block on an unresponsive file server.
 pub fn is_mounted(path: &std::path::Path) -> bool {
     sys::is_mount_point(path)
 }
 
-/// Unmounts what is mounted at a path, whether it answers or not: who uses it keeps it to the end.
+/// Lazily unmounts `path`, even if the file system is unresponsive. Existing users keep it until they are done.
 ///
 /// # Errors
-/// The kernel refuses.
+/// The unmount call fails.
 pub fn unmount(path: &std::path::Path) -> std::io::Result<()> {
     sys::detach(path)
 }
 
-/// Moves this process into a control group that is there, in every hierarchy.
+/// Moves this process into an existing cgroup, in every hierarchy.
 ///
 /// # Errors
-/// There is no such group, or this process may not.
-pub fn enter_group(group: &str) -> std::io::Result<()> {
+/// The cgroup does not exist, or permission is denied.
+pub fn enter_cgroup(group: &str) -> std::io::Result<()> {
     cgroup::Hierarchies::detect()?.enter(group, std::process::id() as i32)
 }
 
-/// Freed memory stays with this process for a second, and not for the hundredth of one that is usual: for a program that frees
-/// objects by the thousand and needs as much again at once. Where the system takes it back each time and gives it anew, that is a
-/// tenth of a busy master's time.
-pub fn keep_freed_memory() {
-    sys::keep_freed(1000);
+/// Makes the allocator keep freed memory for 1 s instead of the default 10 ms. A process that frees thousands of
+/// objects and allocates as many again otherwise keeps returning pages to the kernel, which costs a busy master a tenth
+/// of its time.
+pub fn delay_memory_purge() {
+    sys::set_purge_delay(1000);
 }
 
-/// In a program that carries its own C library, host names are looked up in `/etc/hosts` and by DNS alone: what `/etc/nsswitch.conf`
-/// may name besides are modules for the machine's library. Before anything else looks for a host.
-pub fn resolve_without_modules() {
-    sys::resolve_without_modules();
+/// In a statically linked binary, restricts host name lookups to `/etc/hosts` and DNS: other NSS modules in
+/// `/etc/nsswitch.conf` are built for the host's C library. Call it before any lookup.
+pub fn disable_nss_modules() {
+    sys::disable_nss_modules();
 }
 
-/// Puts the calling thread before everything ordinary on the machine, where this process may. For a thread on which a
-/// promise depends, and that never works for long.
-pub fn hurry_this_thread() {
-    sys::hurry(-15);
+/// Lowers the calling thread's nice value, if permitted. For threads that a fencing lease depends on and that never run
+/// for long.
+pub fn raise_thread_priority() {
+    sys::set_nice(-15);
 }
 
-/// Puts a thread of this process, by the kernel's number, before all that is not scheduled in real time, or back among ordinary
-/// ones, where it interrupts nobody; if this process may.
-/// For a thread on which elections depend, while niceness does not do: a kernel that groups by session or control group weighs
-/// it only within the group. Corosync schedules its own heartbeats the same way.
-pub fn urge_thread(thread: i32, urgent: bool) {
-    if let Err(error) = sys::real_time(thread, urgent) {
-        tracing::debug!(%error, thread, "this thread cannot be put first");
+/// Switches a thread of this process (by kernel thread ID) to real-time scheduling, or back to normal scheduling where
+/// it preempts no other thread, if permitted.
+///
+/// For threads that elections depend on. Niceness is not enough: a kernel that groups tasks by session or cgroup
+/// applies it only within the group. Corosync schedules its heartbeats the same way.
+pub fn set_thread_realtime(thread: i32, realtime: bool) {
+    if let Err(error) = sys::set_real_time(thread, realtime) {
+        tracing::debug!(%error, thread, "failed to change the thread's scheduling policy");
     }
 }

@@ -1,4 +1,4 @@
-//! What this machine lacks for running containers, said before anything is tried.
+//! Preflight checks: reports what the host lacks for running containers.
 
 use crate::cgroup::Hierarchies;
 use crate::sys;
@@ -6,16 +6,16 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::fs;
 use std::path::Path;
 
-/// Looks for what containers need: root, the system calls by which they are made, overlayfs (tried in `directory`, where images and pods are to live) and the
-/// cgroup controllers for memory, cpu and pids. Gives one line per thing that is missing, with what to do; empty if all
-/// is there.
+/// Checks the requirements for containers: root, the necessary system calls, overlayfs (tested in `directory`, which
+/// will hold images and pods), and the memory, cpu and pids cgroup controllers. Returns one message, with a remedy, for
+/// each unmet requirement.
 pub fn preflight(directory: &Path) -> Vec<String> {
     let mut missing = Vec::new();
     if !nix::unistd::geteuid().is_root() {
         missing.push("must run as root (try sudo)".to_owned());
         return missing;
     }
-    missing.extend(old_kernel());
+    missing.extend(check_kernel());
     if let Err(error) = try_overlay(directory) {
         missing.push(format!(
             "overlayfs does not work in {}: {error}; load the kernel module (modprobe overlay), or choose a directory \
@@ -24,8 +24,8 @@ pub fn preflight(directory: &Path) -> Vec<String> {
         ));
     }
     match Hierarchies::detect() {
-        Ok(hierarchies) => missing.extend(controllers(&hierarchies)),
-        Err(error) => missing.push(format!("cgroups cannot be read: {error}")),
+        Ok(hierarchies) => missing.extend(check_controllers(&hierarchies)),
+        Err(error) => missing.push(format!("failed to read cgroups: {error}")),
     }
     if !Path::new("/proc/self/ns/pid").exists() {
         missing.push("the kernel has no namespaces (/proc/self/ns/pid is missing)".to_owned());
@@ -33,27 +33,27 @@ pub fn preflight(directory: &Path) -> Vec<String> {
     missing
 }
 
-/// Says what to do if this machine's kernel lacks a system call that every container needs.
-pub fn old_kernel() -> Option<String> {
-    too_old(&sys::missing_calls())
+/// Returns an error message if the kernel lacks a system call that every container needs.
+pub fn check_kernel() -> Option<String> {
+    old_kernel_message(&sys::missing_syscalls())
 }
 
-/// Whether pods may have user namespaces on this machine. Whether their file systems map ids shows when they are mounted.
+/// Whether the host supports user namespaces for pods. Support for ID-mapped mounts is only detected at mount time.
 pub fn has_user_namespaces() -> bool {
-    fs::read_to_string("/proc/sys/user/max_user_namespaces").is_ok_and(|most| most.trim() != "0")
+    fs::read_to_string("/proc/sys/user/max_user_namespaces").is_ok_and(|limit| limit.trim() != "0")
         && Path::new("/proc/self/ns/user").exists()
 }
 
-fn too_old(calls: &[&str]) -> Option<String> {
+fn old_kernel_message(calls: &[&str]) -> Option<String> {
     (!calls.is_empty()).then(|| {
         format!(
-            "the kernel is too old: it has no {}, without which no container can be made; use Linux 5.12 or newer",
+            "the kernel is too old: it has no {}, which containers require; use Linux 5.12 or newer",
             calls.join(", ")
         )
     })
 }
 
-fn controllers(hierarchies: &Hierarchies) -> Vec<String> {
+fn check_controllers(hierarchies: &Hierarchies) -> Vec<String> {
     let needed = ["memory", "cpu", "pids"];
     let absent = needed.into_iter().filter(|name| hierarchies.controller(name).is_none());
     let mut missing: Vec<String> = absent
@@ -64,12 +64,10 @@ fn controllers(hierarchies: &Hierarchies) -> Vec<String> {
             )
         })
         .collect();
-    let apart = hierarchies.out_of_reach(&needed).join(",");
-    if !apart.is_empty() {
+    let v2_only = hierarchies.unusable_controllers(&needed).join(",");
+    if !v2_only.is_empty() {
         missing.push(format!(
-            "the cgroup controllers {apart} are in v2 and others in v1, so containers cannot have all their limits; have \
-             them in one version: all in v2 (kernel command line systemd.unified_cgroup_hierarchy=1), or all in v1 (take \
-             {apart} out of cgroup_no_v1=)"
+            "the cgroup controllers {v2_only} are in v2 and others in v1, so not all container limits can be applied; move all to v2 (kernel command line systemd.unified_cgroup_hierarchy=1) or all to v1 (remove {v2_only} from cgroup_no_v1=)"
         ));
     }
     missing
@@ -92,25 +90,25 @@ fn try_overlay(directory: &Path) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cgroup::fake::{Fake, Kind};
+    use crate::cgroup::fake::{CgroupMode, FakeCgroups};
 
     #[test]
-    fn an_old_kernel_is_told_by_the_calls_that_it_lacks() {
-        assert_eq!(old_kernel(), None, "this one runs containers");
-        let said = too_old(&["openat2", "mount_setattr"]).unwrap_or_default();
-        assert!(said.contains("no openat2, mount_setattr,") && said.contains("Linux 5.12"), "{said}");
-        // Asked for by a number that is no call's.
-        assert!(!sys::has_call(100_000));
+    fn old_kernel_message_lists_missing_syscalls() {
+        assert_eq!(check_kernel(), None, "the test host must be able to run containers");
+        let message = old_kernel_message(&["openat2", "mount_setattr"]).unwrap_or_default();
+        assert!(message.contains("no openat2, mount_setattr,") && message.contains("Linux 5.12"), "{message}");
+        // No system call has this number.
+        assert!(!sys::has_syscall(100_000));
     }
 
     #[test]
     fn limits_must_be_in_one_version() {
-        for kind in [Kind::V1, Kind::V2] {
-            assert_eq!(controllers(&Fake::new(kind).hierarchies), Vec::<String>::new(), "{kind:?}");
+        for kind in [CgroupMode::V1, CgroupMode::V2] {
+            assert_eq!(check_controllers(&FakeCgroups::new(kind).hierarchies), Vec::<String>::new(), "{kind:?}");
         }
-        let said = controllers(&Fake::new(Kind::Hybrid).hierarchies);
-        assert!(said.len() == 1 && said[0].contains("controllers memory,pids are in v2"), "{said:?}");
-        let said = controllers(&Hierarchies::default());
-        assert!(said.len() == 3 && said[0].contains("no memory cgroup controller"), "{said:?}");
+        let problems = check_controllers(&FakeCgroups::new(CgroupMode::Hybrid).hierarchies);
+        assert!(problems.len() == 1 && problems[0].contains("controllers memory,pids are in v2"), "{problems:?}");
+        let problems = check_controllers(&Hierarchies::default());
+        assert!(problems.len() == 3 && problems[0].contains("no memory cgroup controller"), "{problems:?}");
     }
 }

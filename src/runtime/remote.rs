@@ -1,5 +1,5 @@
-//! Mounts of file servers. One that does not answer holds up who mounts it for as long as it likes: that is a process of its own, which
-//! can be given up.
+//! Network file system mounts (NFS). mount(2) can block indefinitely on an unresponsive server, so it runs in a child
+//! process that can be abandoned.
 
 use crate::supervisor;
 use nix::mount::{MsFlags, mount};
@@ -10,25 +10,25 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;
 
-/// What stands on the supervisor's command line in the place of a pod's directory.
-pub(crate) const WORD: &str = "mount";
+/// Re-exec argument that takes the place of the pod directory on the supervisor command line.
+pub(crate) const SUBCOMMAND: &str = "mount";
 
-/// A file system of another machine, as mount(2) takes it.
+/// The mount(2) arguments for a network file system.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteMount {
-    /// `nfs`.
+    /// File system type, such as `nfs`.
     pub kind: String,
     /// `server:/path`.
     pub source: String,
-    /// A directory that is there.
+    /// An existing directory.
     pub target: PathBuf,
-    /// Options that the kernel has for all file systems, by the names of mount(8); others are passed over.
+    /// File-system-independent options, named as in mount(8). Unknown names are ignored.
     pub flags: Vec<String>,
-    /// Options of this one, separated by commas.
+    /// Comma-separated options specific to the file system.
     pub data: String,
 }
 
-fn flag(name: &str) -> MsFlags {
+fn parse_flag(name: &str) -> MsFlags {
     match name {
         "ro" => MsFlags::MS_RDONLY,
         "nosuid" => MsFlags::MS_NOSUID,
@@ -45,44 +45,44 @@ fn flag(name: &str) -> MsFlags {
 }
 
 impl RemoteMount {
-    /// The names that [`RemoteMount::flags`] takes.
+    /// The names accepted in [`RemoteMount::flags`].
     pub const FLAGS: [&str; 10] =
         ["ro", "nosuid", "nodev", "noexec", "sync", "dirsync", "noatime", "nodiratime", "relatime", "strictatime"];
 
-    fn here(&self) -> io::Result<()> {
-        let flags = self.flags.iter().map(|name| flag(name)).fold(MsFlags::empty(), |all, one| all | one);
+    fn mount_in_process(&self) -> io::Result<()> {
+        let flags = self.flags.iter().map(|name| parse_flag(name)).fold(MsFlags::empty(), |flags, bit| flags | bit);
         let (source, kind, data) = (self.source.as_str(), self.kind.as_str(), self.data.as_str());
         mount(Some(source), &self.target, Some(kind), flags, Some(data)).map_err(io::Error::from)
     }
 }
 
-/// Mounts it, or gives it up after `patience`: what then comes of it is the kernel's matter, and nobody waits for it.
+/// Mounts the file system, giving up after `timeout`. An abandoned mount may still complete in the kernel.
 ///
 /// # Errors
-/// What the kernel said, with its number, or that nothing came.
-pub async fn mount_remote(wanted: &RemoteMount, patience: Duration) -> io::Result<()> {
-    let json = serde_json::to_string(wanted)?;
+/// The errno of mount(2), or a timeout.
+pub async fn mount_remote(request: &RemoteMount, timeout: Duration) -> io::Result<()> {
+    let json = serde_json::to_string(request)?;
     let mut command = Command::new("/proc/self/exe");
-    command.args([supervisor::COMMAND, WORD, &json]);
+    command.args([supervisor::COMMAND, SUBCOMMAND, &json]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
-    let Ok(ended) = tokio::time::timeout(patience, command.output()).await else {
-        let told = format!("{} has not answered within {patience:?}", wanted.source);
-        return Err(io::Error::new(io::ErrorKind::TimedOut, told));
+    let Ok(output) = tokio::time::timeout(timeout, command.output()).await else {
+        let message = format!("{} did not respond within {timeout:?}", request.source);
+        return Err(io::Error::new(io::ErrorKind::TimedOut, message));
     };
-    let ended = ended?;
-    if ended.status.success() {
+    let output = output?;
+    if output.status.success() {
         return Ok(());
     }
-    match String::from_utf8_lossy(&ended.stdout).trim().parse() {
-        Ok(number) => Err(io::Error::from_raw_os_error(number)),
-        Err(_) => Err(io::Error::other(format!("mounting {} ended with {}", wanted.source, ended.status))),
+    match String::from_utf8_lossy(&output.stdout).trim().parse() {
+        Ok(errno) => Err(io::Error::from_raw_os_error(errno)),
+        Err(_) => Err(io::Error::other(format!("mounting {} failed: {}", request.source, output.status))),
     }
 }
 
-/// The process of its own.
+/// Entry point of the child process.
 pub(crate) fn run(args: &[String]) -> i32 {
-    let wanted = args.first().and_then(|json| serde_json::from_str::<RemoteMount>(json).ok());
-    match wanted.map(|wanted| wanted.here()) {
+    let request = args.first().and_then(|json| serde_json::from_str::<RemoteMount>(json).ok());
+    match request.map(|request| request.mount_in_process()) {
         Some(Ok(())) => 0,
         Some(Err(error)) => {
             supervisor::report(&error.raw_os_error().unwrap_or(0).to_string());
@@ -98,16 +98,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_flag_that_is_named_means_something() {
+    fn every_listed_flag_is_recognized() {
         for name in RemoteMount::FLAGS {
-            assert_ne!(flag(name), MsFlags::empty(), "{name}");
+            assert_ne!(parse_flag(name), MsFlags::empty(), "{name}");
         }
     }
 
     #[test]
-    fn the_kernel_s_word_is_an_error_with_its_number() {
+    fn mount_failure_keeps_errno() {
         let dir = tempfile::tempdir().unwrap();
-        let wanted = RemoteMount { kind: "no-such-fs".into(), target: dir.path().into(), ..RemoteMount::default() };
-        assert_eq!(wanted.here().unwrap_err().raw_os_error(), Some(libc::ENODEV));
+        let request = RemoteMount { kind: "no-such-fs".into(), target: dir.path().into(), ..RemoteMount::default() };
+        assert_eq!(request.mount_in_process().unwrap_err().raw_os_error(), Some(libc::ENODEV));
     }
 }

@@ -1,4 +1,4 @@
-//! Tells when something in a directory changes.
+//! Directory change notifications (inotify).
 
 use crate::sys::{self, Inotify};
 use std::io;
@@ -6,24 +6,23 @@ use std::path::Path;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// One directory that is watched.
 pub struct DirectoryWatch(AsyncFd<Inotify>);
 
 impl DirectoryWatch {
-    /// From now on. Inside a Tokio runtime.
+    /// Starts watching. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// There is no such directory, or the system has no watches left.
+    /// The directory does not exist, or the inotify watch limit is reached.
     pub fn new(directory: &Path) -> io::Result<Self> {
         let inotify = Inotify::new()?;
         inotify.watch(directory)?;
         sys::register(inotify, Interest::READABLE).map(Self)
     }
 
-    /// Something was written, made, moved or removed since the last call.
+    /// Waits until an entry has been written, created, moved or removed since the last call.
     ///
     /// # Errors
-    /// The system refused.
+    /// Reading from inotify failed.
     pub async fn changed(&self) -> io::Result<()> {
         loop {
             let mut ready = self.0.readable().await?;

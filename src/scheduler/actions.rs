@@ -1,6 +1,6 @@
-//! What decisions come to as writes.
+//! The writes and Events that carry out scheduling decisions.
 
-use crate::opinions::{Ask, Question};
+use crate::extender::{ExtenderCall, ExtenderRequest};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::kind::Subresource;
@@ -9,54 +9,52 @@ use raftsman_controllers::{Action, Now, objects, pods};
 use raftsman_state::Object;
 use serde_json::{Value, json};
 
-/// The pod gets its node.
 pub fn bind(object: &Object, node: &str) -> Action {
     Action::Bind { pod: object.key.clone(), uid: object.meta.uid.clone(), node: node.into() }
 }
 
-/// Extenders are asked about the pod.
-pub fn ask(object: &Object, extenders: Vec<usize>, ask: Ask) -> Action {
-    let question = Question { uid: object.meta.uid.clone(), extenders, ask };
-    // It is plain data: nothing of it cannot be written.
-    Action::Ask { about: object.key.clone(), question: serde_json::to_value(question).unwrap_or_default() }
+/// Sends a request about the pod to these extenders.
+pub fn request(object: &Object, extenders: Vec<usize>, request: ExtenderCall) -> Action {
+    let query = ExtenderRequest { uid: object.meta.uid.clone(), extenders, ask: request };
+    // Serializing plain data cannot fail.
+    Action::Query { about: object.key.clone(), request: serde_json::to_value(query).unwrap_or_default() }
 }
 
-/// The pod has its node.
-pub fn bound(object: &Object, node: &str) -> Action {
+pub fn scheduled_event(object: &Object, node: &str) -> Action {
     let message = format!("Successfully assigned {}/{} to {node}", object.key.namespace(), object.key.name());
     objects::event(object, ("v1", "Pod"), true, "Scheduled", message)
 }
 
-/// Tells a claim which node its first consumer is to run on.
-pub fn tell(claim: &Object, node: &str) -> Action {
+/// Annotates a claim with the node selected for its first consumer.
+pub fn set_selected_node(claim: &Object, node: &str) -> Action {
     Action::Patch {
         key: claim.key.clone(),
         uid: claim.meta.uid.clone(),
         revision: Some(claim.revision),
         patch: json!({ "metadata": { "annotations": { SELECTED_NODE: node } } }),
-        part: None,
+        subresource: None,
     }
 }
 
-fn status(object: &Object, status: Value) -> Action {
+fn patch_status(object: &Object, fields: Value) -> Action {
     Action::Patch {
         key: object.key.clone(),
         uid: object.meta.uid.clone(),
         revision: Some(object.revision),
-        patch: json!({ "status": status }),
-        part: Some(Subresource::Status),
+        patch: json!({ "status": fields }),
+        subresource: Some(Subresource::Status),
     }
 }
 
-/// All conditions of a pod with this one in place of the one of its type.
-fn with(pod: &Pod, condition: PodCondition) -> Vec<PodCondition> {
+/// A pod's conditions with this one set.
+fn with_condition(pod: &Pod, condition: PodCondition) -> Vec<PodCondition> {
     let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone());
     raftsman_api::conditions::set(&mut conditions, condition);
     conditions.unwrap_or_default()
 }
 
-/// The pod says why it has no node, and for which one it waits, unless it says so already.
-pub fn waits(
+/// Sets `PodScheduled=False` and the nominated node; `None` if the status has them already.
+pub fn mark_unschedulable(
     object: &Object,
     pod: &Pod,
     (reason, message): (&str, &str),
@@ -65,7 +63,7 @@ pub fn waits(
 ) -> Option<Action> {
     let old = pods::condition(pod, "PodScheduled").filter(|old| old.status == "False");
     let same = old.is_some_and(|old| old.reason.as_deref() == Some(reason) && old.message.as_deref() == Some(message));
-    if same && nominee(pod) == nominated {
+    if same && nominated_node(pod) == nominated {
         return None;
     }
     let condition = PodCondition {
@@ -77,21 +75,19 @@ pub fn waits(
         observed_generation: pod.metadata.generation,
         ..PodCondition::default()
     };
-    Some(status(object, json!({ "conditions": with(pod, condition), "nominatedNodeName": nominated })))
+    Some(patch_status(object, json!({ "conditions": with_condition(pod, condition), "nominatedNodeName": nominated })))
 }
 
-/// The node that a pod says it waits for.
-pub fn nominee(pod: &Pod) -> Option<&str> {
+pub fn nominated_node(pod: &Pod) -> Option<&str> {
     pod.status.as_ref()?.nominated_node_name.as_deref().filter(|node| !node.is_empty())
 }
 
-/// A pod must look for another node than the one that it waits for.
-pub fn forget_node(object: &Object) -> Action {
-    status(object, json!({ "nominatedNodeName": null }))
+pub fn clear_nomination(object: &Object) -> Action {
+    patch_status(object, json!({ "nominatedNodeName": null }))
 }
 
-/// The pod ends to make room for a more important one.
-pub fn evict(victim: &Object, pod: &Pod, preemptor: &Object, node: &str, now: &Now) -> Vec<Action> {
+/// Deletes a victim to make room for a higher-priority pod.
+pub fn preempt(victim: &Object, pod: &Pod, preemptor: &Object, node: &str, now: &Now) -> Vec<Action> {
     let condition = PodCondition {
         type_: "DisruptionTarget".to_owned(),
         status: "True".to_owned(),
@@ -102,7 +98,7 @@ pub fn evict(victim: &Object, pod: &Pod, preemptor: &Object, node: &str, now: &N
     };
     let (key, uid) = (victim.key.clone(), victim.meta.uid.clone());
     vec![
-        status(victim, json!({ "conditions": with(pod, condition) })),
+        patch_status(victim, json!({ "conditions": with_condition(pod, condition) })),
         Action::Delete { key, uid, revision: None, grace: None, propagation: None },
         objects::event(
             victim,

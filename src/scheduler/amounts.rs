@@ -1,13 +1,13 @@
-//! Amounts of resources, as a node offers and a pod asks for them.
+//! Resource amounts: a node's allocatable and a pod's requests (upstream's `framework.Resource`).
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// One amount per resource: cpu in thousandths, everything else in whole units (bytes, devices, pods).
+/// One amount per resource: CPU in millicores, everything else in whole units (bytes, devices, pods).
 ///
-/// Each quantity fits 64 bits. Sums have 128, so that what is added can be taken away again, however large it was. What every
-/// node has stands in fields of its own: nodes are judged by it thousands of times for one pod.
+/// Each quantity fits 64 bits. Sums use 128, so that whatever is added can be subtracted again exactly. The standard
+/// resources have their own fields, because they are read thousands of times per pod.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Amounts {
     cpu: i128,
@@ -18,7 +18,7 @@ pub struct Amounts {
     others: BTreeMap<Arc<str>, i128>,
 }
 
-/// The resource that is counted in thousandths.
+/// Counted in millicores.
 pub const CPU: &str = "cpu";
 /// Bytes of memory.
 pub const MEMORY: &str = "memory";
@@ -27,24 +27,19 @@ pub const STORAGE: &str = "ephemeral-storage";
 /// Number of pods.
 pub const PODS: &str = "pods";
 
-/// A resource by where its amount stands: scores ask thousands of nodes for it.
+/// A parsed resource name, so that scoring thousands of nodes does not compare strings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Which {
-    /// [`CPU`].
+pub enum ResourceName {
     Cpu,
-    /// [`MEMORY`].
     Memory,
-    /// [`STORAGE`].
     Storage,
-    /// [`PODS`].
     Pods,
     /// An extended resource, or huge pages.
     Other(Arc<str>),
 }
 
-impl Which {
-    /// By its name.
-    pub fn named(name: &str) -> Self {
+impl ResourceName {
+    pub fn from_name(name: &str) -> Self {
         match name {
             CPU => Self::Cpu,
             MEMORY => Self::Memory,
@@ -55,17 +50,17 @@ impl Which {
     }
 }
 
-/// So many hundredths of the whole, rounded down.
-pub fn percent(part: i128, whole: i128) -> i64 {
-    // Divisions of 128 bits take ten times as long, and hardly any amount needs them.
-    match (i64::try_from(part.saturating_mul(100)), i64::try_from(whole)) {
+/// `part` as a percentage of `total`, rounded down.
+pub fn percent(part: i128, total: i128) -> i64 {
+    // 128-bit division takes ten times as long, and few amounts need it.
+    match (i64::try_from(part.saturating_mul(100)), i64::try_from(total)) {
         (_, Ok(0)) => 0,
-        (Ok(part), Ok(whole)) => part / whole,
-        _ => i64::try_from(part.saturating_mul(100) / whole).unwrap_or(i64::MAX),
+        (Ok(part), Ok(total)) => part / total,
+        _ => i64::try_from(part.saturating_mul(100) / total).unwrap_or(i64::MAX),
     }
 }
 
-/// A quantity as an amount; what is no quantity counts as zero.
+/// A quantity as an amount; an invalid one counts as zero.
 pub fn amount(name: &str, quantity: &Quantity) -> i128 {
     let quantity: raftsman_api::quantity::Quantity = quantity.0.parse().unwrap_or_default();
     if name == CPU { quantity.milli_value() } else { quantity.value() }.into()
@@ -73,13 +68,13 @@ pub fn amount(name: &str, quantity: &Quantity) -> i128 {
 
 impl Amounts {
     /// From a `ResourceList`.
-    pub fn of(list: Option<&BTreeMap<String, Quantity>>) -> Self {
+    pub fn from_list(list: Option<&BTreeMap<String, Quantity>>) -> Self {
         let mut amounts = Self::default();
         list.into_iter().flatten().for_each(|(name, quantity)| amounts.set(name, amount(name, quantity)));
         amounts
     }
 
-    /// The amount of a resource, zero if it is not named.
+    /// The amount of a resource; zero if it is absent.
     pub fn get(&self, name: &str) -> i128 {
         match name {
             CPU => self.cpu,
@@ -90,18 +85,17 @@ impl Amounts {
         }
     }
 
-    /// The same.
-    pub fn at(&self, which: &Which) -> i128 {
-        match which {
-            Which::Cpu => self.cpu,
-            Which::Memory => self.memory,
-            Which::Storage => self.storage,
-            Which::Pods => self.pods,
-            Which::Other(name) => self.others.get(name).copied().unwrap_or(0),
+    /// Like [`Self::get`], for a parsed name.
+    pub fn get_by(&self, resource: &ResourceName) -> i128 {
+        match resource {
+            ResourceName::Cpu => self.cpu,
+            ResourceName::Memory => self.memory,
+            ResourceName::Storage => self.storage,
+            ResourceName::Pods => self.pods,
+            ResourceName::Other(name) => self.others.get(name).copied().unwrap_or(0),
         }
     }
 
-    /// Sets an amount.
     pub fn set(&mut self, name: &str, amount: i128) {
         match name {
             CPU => self.cpu = amount,
@@ -135,41 +129,42 @@ impl Amounts {
         rest
     }
 
-    /// Adds another's amounts.
     pub fn add(&mut self, other: &Self) {
-        self.combine(other, |held, more| held + more);
+        self.combine(other, |current, more| current + more);
     }
 
-    /// Takes another's amounts away.
     pub fn subtract(&mut self, other: &Self) {
-        self.combine(other, |held, less| held - less);
+        self.combine(other, |current, less| current - less);
     }
 
-    /// Raises every amount to another's.
-    pub fn raise(&mut self, other: &Self) {
+    /// Sets each amount to the maximum of both.
+    pub fn max_assign(&mut self, other: &Self) {
         self.combine(other, i128::max);
     }
 
-    /// Whether what is left of what there is suffices: what most nodes are asked, and nothing else of them.
-    pub fn fits(&self, has: &Self, used: &Self) -> bool {
-        let fits = |asked: i128, has: i128, used: i128| asked <= 0 || asked <= has - used;
-        fits(self.pods, has.pods, used.pods)
-            && fits(self.cpu, has.cpu, used.cpu)
-            && fits(self.memory, has.memory, used.memory)
-            && fits(self.storage, has.storage, used.storage)
-            && self.others.iter().all(|(name, asked)| fits(*asked, has.get(name), used.get(name)))
+    /// Whether these requests fit into `allocatable` minus `used`. For most nodes this is the only check.
+    pub fn fits(&self, allocatable: &Self, used: &Self) -> bool {
+        let fits = |requested: i128, allocatable: i128, used: i128| requested <= 0 || requested <= allocatable - used;
+        fits(self.pods, allocatable.pods, used.pods)
+            && fits(self.cpu, allocatable.cpu, used.cpu)
+            && fits(self.memory, allocatable.memory, used.memory)
+            && fits(self.storage, allocatable.storage, used.storage)
+            && self.others.iter().all(|(name, requested)| fits(*requested, allocatable.get(name), used.get(name)))
     }
 
-    /// The resources of which more is asked here than is left of what there is.
-    pub fn missing(&self, has: &Self, used: &Self) -> Vec<&str> {
+    /// The resources whose request exceeds `allocatable` minus `used`.
+    pub fn is_insufficient(&self, allocatable: &Self, used: &Self) -> Vec<&str> {
         let common = [
-            (PODS, self.pods, has.pods, used.pods),
-            (CPU, self.cpu, has.cpu, used.cpu),
-            (MEMORY, self.memory, has.memory, used.memory),
-            (STORAGE, self.storage, has.storage, used.storage),
+            (PODS, self.pods, allocatable.pods, used.pods),
+            (CPU, self.cpu, allocatable.cpu, used.cpu),
+            (MEMORY, self.memory, allocatable.memory, used.memory),
+            (STORAGE, self.storage, allocatable.storage, used.storage),
         ];
-        let others = self.others.iter().map(|(name, asked)| (&**name, *asked, has.get(name), used.get(name)));
-        let missing = |(_, asked, has, used): &(&str, i128, i128, i128)| *asked > 0 && *asked > has - used;
-        common.into_iter().chain(others).filter(missing).map(|(name, ..)| name).collect()
+        let others =
+            self.others.iter().map(|(name, requested)| (&**name, *requested, allocatable.get(name), used.get(name)));
+        let is_insufficient = |(_, requested, allocatable, used): &(&str, i128, i128, i128)| {
+            *requested > 0 && *requested > allocatable - used
+        };
+        common.into_iter().chain(others).filter(is_insufficient).map(|(name, ..)| name).collect()
     }
 }

@@ -8,12 +8,12 @@ use raftsman_state::Meta;
 
 /// How evenly pods are to be spread over the values of a node label.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Constraint {
+pub struct SpreadConstraint {
     /// `topologyKey`, and the pods of the same namespace that are counted.
     pub term: Term,
     /// `maxSkew`.
     pub max_skew: i64,
-    /// `minDomains`: with fewer domains than that, the emptiest counts as empty.
+    /// `minDomains`: with fewer domains than this, the global minimum is zero.
     pub min_domains: i64,
     /// `whenUnsatisfiable: DoNotSchedule`.
     pub required: bool,
@@ -23,13 +23,14 @@ pub struct Constraint {
     pub honors_taints: bool,
 }
 
-impl Constraint {
-    /// A pod's own.
-    pub fn of(constraint: &TopologySpreadConstraint, pod: &Key, meta: &Meta) -> Self {
-        let own = |selector| term::with_own_labels(selector, constraint.match_label_keys.as_ref(), meta, Operator::In);
-        let selector = term::selector(constraint.label_selector.as_ref()).map(own);
+impl SpreadConstraint {
+    /// Compiles one of a pod's constraints.
+    pub fn new(constraint: &TopologySpreadConstraint, pod: &Key, meta: &Meta) -> Self {
+        let with_pod_labels =
+            |selector| term::with_own_labels(selector, constraint.match_label_keys.as_ref(), meta, Operator::In);
+        let selector = term::selector(constraint.label_selector.as_ref()).map(with_pod_labels);
         Self {
-            term: Term::within(pod.namespace(), selector, &constraint.topology_key),
+            term: Term::in_namespace(pod.namespace(), selector, &constraint.topology_key),
             max_skew: constraint.max_skew.into(),
             min_domains: constraint.min_domains.unwrap_or(1).into(),
             required: constraint.when_unsatisfiable == "DoNotSchedule",
@@ -38,8 +39,8 @@ impl Constraint {
         }
     }
 
-    /// Upstream's for pods without any.
-    pub fn usual() -> [TopologySpreadConstraint; 2] {
+    /// Upstream's default constraints for pods that have none.
+    pub fn system_defaults() -> [TopologySpreadConstraint; 2] {
         let preference = |key: &str, max_skew| TopologySpreadConstraint {
             topology_key: key.to_owned(),
             max_skew,
@@ -49,26 +50,23 @@ impl Constraint {
         [preference(HOSTNAME, 3), preference(ZONE, 5)]
     }
 
-    /// The same for pods that are selected together.
-    pub fn selecting(mut self, selector: &Selector) -> Self {
+    /// The constraint with this pod selector.
+    pub fn with_selector(mut self, selector: &Selector) -> Self {
         self.term.selector = Some(selector.clone());
         self
     }
 
-    /// The node label whose values are told apart.
+    /// The topology key.
     pub fn key(&self) -> &str {
         &self.term.topology_key
     }
 
-    /// Whether it counts a pod of its namespace.
+    /// Whether the constraint counts a pod of its namespace.
     pub fn selects(&self, meta: &Meta) -> bool {
         self.term.selector.as_ref().is_some_and(|selector| selector.matches(|key| meta.label(key)))
     }
 }
 
-/// The label that tells nodes apart.
 pub const HOSTNAME: &str = raftsman_api::volumes::HOSTNAME;
-/// The label of a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-/// The label of a node's region.
 pub const REGION: &str = "topology.kubernetes.io/region";

@@ -1,26 +1,25 @@
-//! Disks that pods mount without a claim, and that only one of them may write.
+//! Inline disks (GCE PD, AWS EBS, iSCSI, RBD), which only one pod on a node may mount read-write.
 
 use k8s_openapi::api::core::v1::PodSpec;
 
-/// A disk, as one pod mounts it.
+/// One pod's mount of a disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Disk {
     id: String,
-    /// It may be there beside others that only read, too.
-    shared: bool,
+    /// Read-only mounts can share a node with other read-only mounts.
+    read_only: bool,
 }
 
 impl Disk {
-    /// Both cannot be on one node.
+    /// Whether the two mounts cannot be on the same node.
     pub fn conflicts(&self, other: &Self) -> bool {
-        self.id == other.id && !(self.shared && other.shared)
+        self.id == other.id && !(self.read_only && other.read_only)
     }
 }
 
-/// All such disks of a pod.
-pub fn all(spec: &PodSpec) -> Vec<Disk> {
+pub fn inline_disks(spec: &PodSpec) -> Vec<Disk> {
     let mut disks = Vec::new();
-    let mut add = |id: String, read_only: Option<bool>| disks.push(Disk { id, shared: read_only == Some(true) });
+    let mut add = |id: String, read_only: Option<bool>| disks.push(Disk { id, read_only: read_only == Some(true) });
     for volume in spec.volumes.iter().flatten() {
         if let Some(disk) = &volume.gce_persistent_disk {
             add(format!("gce {}", disk.pd_name), disk.read_only);
@@ -30,8 +29,10 @@ pub fn all(spec: &PodSpec) -> Vec<Disk> {
             add(format!("iscsi {}", disk.iqn), disk.read_only);
         } else if let Some(disk) = &volume.rbd {
             let pool = disk.pool.as_deref().unwrap_or("rbd");
-            // Two that have a monitor in common speak of the same cluster.
-            disk.monitors.iter().for_each(|at| add(format!("rbd {at} {pool} {}", disk.image), disk.read_only));
+            // Volumes with a monitor in common belong to the same Ceph cluster.
+            disk.monitors
+                .iter()
+                .for_each(|monitor| add(format!("rbd {monitor} {pool} {}", disk.image), disk.read_only));
         }
     }
     disks

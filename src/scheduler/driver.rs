@@ -1,66 +1,66 @@
-//! Decisions as plans: the scheduler among the leader's controllers.
+//! Runs the scheduler as one of the leader's controllers and turns its decisions into plans.
 
+use crate::batch::Batch;
 use crate::config::{Configuration, Extender};
-use crate::devices::{self, Step};
+use crate::devices::{self, ClaimWrites};
+use crate::extender::{ExtenderCall, ExtenderInput, ExtenderResponse, ExtenderResults};
 use crate::index::CSI_NODES;
-use crate::opinions::{Answer, Ask, Opinions, Outside};
-use crate::pending::{Pending, Terms};
+use crate::plugins::PluginMask;
 use crate::preemption::Preemption;
-use crate::row::Row;
-use crate::rules::RuleSet;
-use crate::supply::CAPACITIES;
-use crate::{Decision, Demand, Index, Scheduler, VolumeDemand, actions};
+use crate::queue::{QueueConfig, SchedulingQueue};
+use crate::volume_supply::CAPACITIES;
+use crate::{Decision, Index, PodInfo, Scheduler, VolumeRequirements, actions};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
-use raftsman_controllers::{Action, Controller, Key, Now, Plan, WorkKey, objects, panics};
+use raftsman_controllers::{Action, Controller, Key, Now, Plan, WorkKey, objects, panic_guard};
 use raftsman_state::{Change, Object, View};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-/// Pods decided in one plan at most, and told that they were.
-const BATCH: usize = 256;
-/// So many may wait to be told.
-const UNTOLD: usize = 20_000;
+/// Maximum number of pods scheduled, and of deferred `Scheduled` Events emitted, per plan.
+const MAX_PODS_PER_PLAN: usize = 256;
+/// Maximum backlog of deferred `Scheduled` Events.
+const MAX_DEFERRED_EVENTS: usize = 20_000;
 
-/// Schedules pending pods. One key stands for all of them, so that no two decisions are made beside each other; within a
-/// plan every decision counts what those before it have taken.
+/// Schedules pending pods. All pods share one work key, so decisions never run concurrently. Within a plan, each
+/// decision accounts for the earlier ones.
 pub struct SchedulerDriver {
     schedulers: Schedulers,
-    opinions: Arc<Opinions>,
+    extender_results: Arc<ExtenderResults>,
     state: Mutex<State>,
 }
 
-/// A scheduler for each profile, and who else has a say.
+/// One scheduler per profile, and the extenders.
 struct Schedulers {
     profiles: HashMap<Arc<str>, Scheduler>,
-    /// For pods whose profile is gone.
-    usual: Scheduler,
+    /// For pods whose profile no longer exists.
+    fallback: Scheduler,
     extenders: Vec<Extender>,
-    terms: Terms,
+    queue_config: QueueConfig,
 }
 
-/// What it knows.
+/// State kept between plans.
 struct State {
     index: Index,
-    pending: Pending,
-    /// Pods that got a node while others waited for theirs: they are told of it when there is time.
-    untold: VecDeque<(Arc<Object>, Arc<str>)>,
+    queue: SchedulingQueue,
+    /// Pods bound while the queue was busy, with their nodes. Their `Scheduled` Events are emitted later.
+    deferred_events: VecDeque<(Arc<Object>, Arc<str>)>,
 }
 
-/// One plan that is being made.
-struct Planning<'a> {
+/// Builds one plan.
+struct Planner<'a> {
     schedulers: &'a Schedulers,
-    opinions: &'a Opinions,
+    extender_results: &'a ExtenderResults,
     state: State,
     now: &'a Now,
     plan: Plan,
-    /// More pods are ready than one plan decides.
+    /// More pods are ready than fit in one plan.
     busy: bool,
-    /// Extenders must be heard, or claims be written, before some pods are decided.
-    asking: bool,
-    row: Row,
-    /// Pods that fitted nowhere, and what was said: others that ask for the same need not be judged again.
-    refused: Vec<(Arc<Demand>, Decision)>,
+    /// Some pods need an extender response or a claim write before they can be scheduled.
+    needs_replan: bool,
+    batch: Batch,
+    /// Unschedulable pods and their decisions, reused for equivalent pods.
+    rejected: Vec<(Arc<PodInfo>, Decision)>,
 }
 
 impl Default for SchedulerDriver {
@@ -70,34 +70,38 @@ impl Default for SchedulerDriver {
 }
 
 impl SchedulerDriver {
-    /// By a configuration; what extenders say comes to `opinions`.
-    pub fn new(config: &Configuration, opinions: Arc<Opinions>) -> Self {
-        let profiles = config.profiles.iter().map(|profile| (profile.name.clone(), Scheduler::of(profile))).collect();
-        let (usual, terms) = (Scheduler::default(), Terms::of(config));
-        let schedulers = Schedulers { profiles, usual, extenders: config.extenders.clone(), terms };
-        Self { state: Mutex::new(schedulers.begin()), schedulers, opinions }
+    /// Extender responses are read from `extender_results`.
+    pub fn new(config: &Configuration, extender_results: Arc<ExtenderResults>) -> Self {
+        let profiles =
+            config.profiles.iter().map(|profile| (profile.name.clone(), Scheduler::from_profile(profile))).collect();
+        let (fallback, queue_config) = (Scheduler::default(), QueueConfig::from_config(config));
+        let schedulers = Schedulers { profiles, fallback, extenders: config.extenders.clone(), queue_config };
+        Self { state: Mutex::new(schedulers.new_state()), schedulers, extender_results }
     }
 }
 
 impl Schedulers {
-    fn begin(&self) -> State {
-        State { index: Index::default(), pending: Pending::new(self.terms.clone()), untold: VecDeque::new() }
+    fn new_state(&self) -> State {
+        State {
+            index: Index::default(),
+            queue: SchedulingQueue::new(self.queue_config.clone()),
+            deferred_events: VecDeque::new(),
+        }
     }
 
-    /// The scheduler of a pod.
-    fn of(&self, pod: &Demand) -> &Scheduler {
-        let named = pod.choice.as_ref().and_then(|choice| self.profiles.get(&choice.scheduler));
-        named.unwrap_or(&self.usual)
+    fn for_pod(&self, pod: &PodInfo) -> &Scheduler {
+        let profile = pod.placement.as_ref().and_then(|placement| self.profiles.get(&placement.scheduler));
+        profile.unwrap_or(&self.fallback)
     }
 
-    /// The extenders that want to hear of a pod and have a verb.
-    fn asked(&self, pod: &Pod, verb: impl Fn(&Extender) -> bool) -> Vec<usize> {
+    /// Indexes of the extenders that are interested in the pod and implement the verb.
+    fn interested_extenders(&self, pod: &Pod, verb: impl Fn(&Extender) -> bool) -> Vec<usize> {
         let interested = |(_, extender): &(usize, &Extender)| verb(extender) && extender.is_interested(pod);
-        self.extenders.iter().enumerate().filter(interested).map(|(at, _)| at).collect()
+        self.extenders.iter().enumerate().filter(interested).map(|(position, _)| position).collect()
     }
 }
 
-fn queue() -> WorkKey {
+fn queue_key() -> WorkKey {
     Key::new(&objects::PODS, "", "")
 }
 
@@ -110,9 +114,9 @@ impl Controller for SchedulerDriver {
         true
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
-        let concerning = [
+        let watched = [
             &objects::PODS,
             &objects::NODES,
             &objects::CLAIMS,
@@ -125,265 +129,301 @@ impl Controller for SchedulerDriver {
             &objects::DEVICE_CLASSES,
             &objects::DEVICE_SLICES,
         ];
-        let concerns = concerning.iter().any(|known| *resource == ***known);
-        if concerns { vec![queue()] } else { Vec::new() }
+        let is_watched = watched.iter().any(|known| *resource == ***known);
+        if is_watched { vec![queue_key()] } else { Vec::new() }
     }
 
-    fn all(&self, _view: &View) -> Vec<WorkKey> {
-        vec![queue()]
+    fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
+        vec![queue_key()]
     }
 
     fn plan(&self, view: &View, _key: &WorkKey, now: &Now) -> Plan {
-        let mut held = self.state.lock();
-        // Taken out until the plan is made: should that panic, the index is built anew and not found half changed.
-        let State { mut index, mut pending, untold } = std::mem::replace(&mut *held, self.schedulers.begin());
-        let news = index.sync(view, &mut pending);
-        if !news.is_empty() {
-            pending.help(|refused, pod| self.schedulers.of(pod).helps(&news, refused, pod, &index));
+        let mut guard = self.state.lock();
+        // Take the state out while planning, so that after a panic the index is rebuilt instead of left half updated.
+        let State { mut index, mut queue, deferred_events } =
+            std::mem::replace(&mut *guard, self.schedulers.new_state());
+        let events = index.sync(view, &mut queue);
+        if !events.is_empty() {
+            queue
+                .requeue_matching(|rejected, pod| self.schedulers.for_pod(pod).matches(&events, rejected, pod, &index));
         }
-        let (ready, busy) = pending.ready(now.mono, BATCH);
-        let state = State { index, pending, untold };
-        let (plan, refused) = (Plan::none(), Vec::new());
-        let (schedulers, opinions) = (&self.schedulers, &*self.opinions);
-        let mut planning =
-            Planning { schedulers, opinions, state, now, plan, busy, asking: false, row: Row::default(), refused };
-        planning.tell();
+        let (ready, busy) = queue.ready(now.mono, MAX_PODS_PER_PLAN);
+        let state = State { index, queue, deferred_events };
+        let (plan, rejected) = (Plan::none(), Vec::new());
+        let (schedulers, extender_results) = (&self.schedulers, &*self.extender_results);
+        let mut planner = Planner {
+            schedulers,
+            extender_results,
+            state,
+            now,
+            plan,
+            busy,
+            needs_replan: false,
+            batch: Batch::default(),
+            rejected,
+        };
+        planner.emit_deferred_events();
         for key in ready {
-            if panics::contain(self.name(), &key, || planning.decide(&key)).is_none() {
-                // The others need not wait for it.
-                planning.state.pending.tried(&key, now.mono, None);
+            if panic_guard::catch(self.name(), &key, || planner.schedule_one(&key)).is_none() {
+                // Back this pod off and continue with the others.
+                planner.state.queue.record_attempt(&key, now.mono, None);
             }
         }
-        let Planning { mut state, mut plan, asking, .. } = planning;
-        if busy || asking || !state.untold.is_empty() {
+        let Planner { mut state, mut plan, needs_replan, .. } = planner;
+        if busy || needs_replan || !state.deferred_events.is_empty() {
             plan.requeue(std::time::Duration::ZERO);
-        } else if let Some(delay) = state.pending.next_due(now.mono) {
+        } else if let Some(delay) = state.queue.next_due(now.mono) {
             plan.requeue(delay);
         }
-        // An old snapshot would keep all that has changed since.
+        // Drop the snapshot, which would otherwise pin all objects replaced since.
         state.index.view = View::default();
-        *held = state;
+        *guard = state;
         plan
     }
 }
 
-impl Planning<'_> {
-    /// Tells pods of earlier plans that they have their node, if they do. Those that have none yet go first.
-    fn tell(&mut self) {
-        let State { index, untold, .. } = &mut self.state;
-        let count = if self.busy { untold.len().saturating_sub(UNTOLD) } else { untold.len().min(BATCH) };
-        for (object, node) in untold.drain(..count) {
-            let held = index.view.get(&object.key).filter(|held| held.meta.uid == object.meta.uid);
-            if held.is_some_and(|held| held.meta.field("spec.nodeName") == Some(&*node)) {
-                self.plan.push(actions::bound(&object, &node));
+impl Planner<'_> {
+    /// Emits `Scheduled` Events for pods that earlier plans bound successfully. Pending pods take priority.
+    fn emit_deferred_events(&mut self) {
+        let State { index, deferred_events, .. } = &mut self.state;
+        let count = if self.busy {
+            deferred_events.len().saturating_sub(MAX_DEFERRED_EVENTS)
+        } else {
+            deferred_events.len().min(MAX_PODS_PER_PLAN)
+        };
+        for (object, node) in deferred_events.drain(..count) {
+            let stored = index.view.get(&object.key).filter(|stored| stored.meta.uid == object.meta.uid);
+            if stored.is_some_and(|stored| stored.meta.field("spec.nodeName") == Some(&*node)) {
+                self.plan.push(actions::scheduled_event(&object, &node));
             }
         }
     }
 
-    fn decide(&mut self, key: &Key) {
+    fn schedule_one(&mut self, key: &Key) {
         let before = self.state.index.release(key);
         if before.is_some() {
-            self.row.end();
+            self.batch.reset();
         }
-        self.place(key);
+        self.try_schedule(key);
         if let Some(before) = before {
-            self.state.index.released(before);
+            self.state.index.finish_release(before);
         }
     }
 
-    fn place(&mut self, key: &Key) {
-        let (index, pending, now) = (&mut self.state.index, &mut self.state.pending, self.now);
-        let Some(waiting) = pending.get(key) else {
+    fn try_schedule(&mut self, key: &Key) {
+        let (index, queue, now) = (&mut self.state.index, &mut self.state.queue, self.now);
+        let Some(queued) = queue.get(key) else {
             return;
         };
-        let (object, mut demand, gated) = (waiting.object.clone(), waiting.demand.clone(), waiting.gated);
+        let (object, mut info, gated) = (queued.object.clone(), queued.info.clone(), queued.gated);
         let Some(pod) = objects::decode::<Pod>(&object) else {
-            return pending.hold(key);
+            return queue.gate(key);
         };
         if gated {
-            let why = ("SchedulingGated", "Scheduling is blocked due to non-empty scheduling gates");
-            self.plan.chain(actions::waits(&object, &pod, why, None, now).into_iter().collect());
-            return pending.hold(key);
+            let reason = ("SchedulingGated", "Scheduling is blocked due to non-empty scheduling gates");
+            self.plan.chain(actions::mark_unschedulable(&object, &pod, reason, None, now).into_iter().collect());
+            return queue.gate(key);
         }
-        let (schedulers, opinions) = (self.schedulers, self.opinions);
-        let scheduler = schedulers.of(&demand);
-        let has_devices = !demand.device_claims().is_empty() && scheduler.filters(devices::RULE);
-        if has_devices && index.devices.is_writing(&demand) {
-            // It stays ready.
-            self.asking = true;
+        let (schedulers, extender_results) = (self.schedulers, self.extender_results);
+        let scheduler = schedulers.for_pod(&info);
+        let has_devices = !info.device_claims().is_empty() && scheduler.has_filter(devices::PLUGIN_NAME);
+        if has_devices && index.devices.has_pending_write(&info) {
+            // The pod stays ready.
+            self.needs_replan = true;
             return;
         }
-        if has_devices && index.devices.is_spent() {
-            return pending.tried(key, now.mono, None);
+        if has_devices && index.devices.is_over_budget() {
+            return queue.record_attempt(key, now.mono, None);
         }
-        if has_devices && devices::is_being_made(&index.view, &demand) && !pending.has_waited(key) {
-            return pending.waits(key, now.mono, scheduler.rule(devices::RULE));
+        if has_devices && devices::awaits_generated_claims(&index.view, &info) && !queue.has_waited(key) {
+            return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
         }
-        if !demand.claims.is_empty() {
-            let volumes = VolumeDemand::of(&index.view, &object, &pod);
-            if volumes.waiting && volumes.refused.is_none() {
-                // Its claims know the node; their volumes are about to be there.
-                self.row.end();
-                if let Some(node) = &volumes.told {
-                    index.assume(&demand, node, true);
+        if !info.claims.is_empty() {
+            let volumes = VolumeRequirements::from_pod(&index.view, &object, &pod);
+            if volumes.waiting && volumes.error.is_none() {
+                // The PVCs already have a selected node and wait for their volumes.
+                self.batch.reset();
+                if let Some(node) = &volumes.selected_node {
+                    index.assume(&info, node, true);
                 }
-                return pending.waits(key, now.mono, scheduler.rule("VolumeBinding"));
+                return queue.wait_for(key, now.mono, scheduler.plugin_mask("VolumeBinding"));
             }
-            demand = Arc::new(with_volumes(&demand, volumes));
+            info = Arc::new(with_volumes(&info, volumes));
         }
-        let others = |verb: fn(&Extender) -> bool| {
-            if schedulers.extenders.is_empty() { Vec::new() } else { schedulers.asked(&pod, verb) }
+        let extenders_with = |verb: fn(&Extender) -> bool| {
+            if schedulers.extenders.is_empty() { Vec::new() } else { schedulers.interested_extenders(&pod, verb) }
         };
-        let (judges, preempting) = (others(Extender::judges), others(|extender| !extender.preempt_verb.is_empty()));
-        let said = opinions.take(key, &object.meta.uid);
-        if let Some(Answer::Silence(why)) = said {
-            let (by, preemption) = (RuleSet::ALL, Preemption::NotNow(String::new()));
-            return self.refuse(&object, &pod, &demand, (why, by, preemption));
+        let (node_extenders, preempting) =
+            (extenders_with(Extender::checks_nodes), extenders_with(|extender| !extender.preempt_verb.is_empty()));
+        let response = extender_results.take(key, &object.meta.uid);
+        if let Some(ExtenderResponse::Failed(reason)) = response {
+            let (plugins, preemption) = (PluginMask::ALL, Preemption::NotEligible(String::new()));
+            return self.mark_unschedulable(&object, &pod, &info, (reason, plugins, preemption));
         }
-        let outside = Outside { nodes: !judges.is_empty(), victims: !preempting.is_empty(), said: said.as_ref() };
-        // The room that is reserved for a nominated pod is closed to others: their refusal says nothing about it.
-        let reusable = !outside.nodes && index.nomination(key).is_none();
-        let known = self.refused.iter().find(|(other, _)| reusable && asks_the_same(other, &demand));
-        let decision = known.map(|(_, decision)| decision.clone());
-        match decision.unwrap_or_else(|| self.row.schedule(scheduler, index, &demand, outside)) {
-            // It stays ready: the next plan is made when this one is carried out, and finds the answer.
-            Decision::Ask(ask) => {
-                let extenders = if matches!(ask, Ask::Victims(_)) { preempting } else { judges };
-                self.plan.push(actions::ask(&object, extenders, ask));
-                self.asking = true;
+        let extender_input = ExtenderInput {
+            checks_nodes: !node_extenders.is_empty(),
+            checks_victims: !preempting.is_empty(),
+            response: response.as_ref(),
+        };
+        // Capacity reserved for a nominated pod is unavailable to others, so their rejections do not apply to it.
+        let reusable = !extender_input.checks_nodes && index.nomination(key).is_none();
+        let cached = self.rejected.iter().find(|(other, _)| reusable && is_equivalent(other, &info));
+        let decision = cached.map(|(_, decision)| decision.clone());
+        match decision.unwrap_or_else(|| self.batch.schedule(scheduler, index, &info, extender_input)) {
+            // The pod stays ready: the next plan runs after this one is executed and finds the response.
+            Decision::CallExtenders(ask) => {
+                let extenders = if matches!(ask, ExtenderCall::Victims(_)) { preempting } else { node_extenders };
+                self.plan.push(actions::request(&object, extenders, ask));
+                self.needs_replan = true;
             }
             Decision::Bind(node) => {
-                let step = has_devices.then(|| devices::reserve(index, &demand, &node)).transpose();
+                let step = has_devices.then(|| devices::reserve(index, &info, &node)).transpose();
                 let mut chain = match step {
                     Ok(None) => Vec::new(),
-                    Ok(Some(Step::Reserve(writes))) => writes,
-                    Ok(Some(Step::Protect(writes))) => {
+                    Ok(Some(ClaimWrites::Reserve(writes))) => writes,
+                    Ok(Some(ClaimWrites::AddFinalizers(writes))) => {
                         self.plan.chain(writes);
-                        if pending.has_waited(key) {
-                            let why = "the pod's ResourceClaims could not be given their finalizer: the leading master's log says why";
-                            let (by, preemption) = (scheduler.rule(devices::RULE), Preemption::NotNow(String::new()));
-                            return self.refuse(&object, &pod, &demand, (why.to_owned(), by, preemption));
+                        if queue.has_waited(key) {
+                            let reason =
+                                "failed to add the finalizer to the pod's ResourceClaims: see the leader's log";
+                            let (plugins, preemption) =
+                                (scheduler.plugin_mask(devices::PLUGIN_NAME), Preemption::NotEligible(String::new()));
+                            return self.mark_unschedulable(
+                                &object,
+                                &pod,
+                                &info,
+                                (reason.to_owned(), plugins, preemption),
+                            );
                         }
-                        index.assume(&demand, &node, true);
-                        return pending.waits(key, now.mono, scheduler.rule(devices::RULE));
+                        index.assume(&info, &node, true);
+                        return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
                     }
-                    Err(why) => {
-                        let (by, preemption) = (scheduler.rule(devices::RULE), Preemption::NotNow(String::new()));
-                        return self.refuse(&object, &pod, &demand, (why, by, preemption));
+                    Err(reason) => {
+                        let (plugins, preemption) =
+                            (scheduler.plugin_mask(devices::PLUGIN_NAME), Preemption::NotEligible(String::new()));
+                        return self.mark_unschedulable(&object, &pod, &info, (reason, plugins, preemption));
                     }
                 };
-                let untold = demand.choice.as_ref().map(|choice| &choice.volumes.untold[..]).unwrap_or_default();
-                untold.iter().for_each(|claim| self.plan.push(actions::tell(claim, &node)));
-                index.assume(&demand, &node, !untold.is_empty());
-                if untold.is_empty() {
-                    let binder = others(|extender| !extender.bind_verb.is_empty());
+                let unselected =
+                    info.placement.as_ref().map(|placement| &placement.volumes.unselected[..]).unwrap_or_default();
+                unselected.iter().for_each(|claim| self.plan.push(actions::set_selected_node(claim, &node)));
+                index.assume(&info, &node, !unselected.is_empty());
+                if unselected.is_empty() {
+                    let binder = extenders_with(|extender| !extender.bind_verb.is_empty());
                     chain.push(match &binder[..] {
                         [] => actions::bind(&object, &node),
-                        _ => actions::ask(&object, binder, Ask::Bind(node.clone())),
+                        _ => actions::request(&object, binder, ExtenderCall::Bind(node.clone())),
                     });
                     if self.busy {
-                        self.state.untold.push_back((object, node));
+                        self.state.deferred_events.push_back((object, node));
                     } else {
-                        chain.push(actions::bound(&object, &node));
+                        chain.push(actions::scheduled_event(&object, &node));
                     }
                     self.plan.chain(chain);
-                    pending.tried(key, now.mono, None);
+                    queue.record_attempt(key, now.mono, None);
                 } else {
                     self.plan.chain(chain);
-                    pending.waits(key, now.mono, scheduler.rule("VolumeBinding"));
+                    queue.wait_for(key, now.mono, scheduler.plugin_mask("VolumeBinding"));
                 }
             }
-            Decision::Unschedulable { message, by, preemption } => {
-                if has_devices && matches!(preemption, Preemption::Hopeless(_)) {
-                    self.plan.chain(devices::give_up(index, &demand).into_iter().collect());
+            Decision::Unschedulable { message, plugins, preemption } => {
+                if has_devices && matches!(preemption, Preemption::NotHelpful(_)) {
+                    self.plan.chain(devices::deallocate_stale(index, &info).into_iter().collect());
                 }
-                self.refuse(&object, &pod, &demand, (message, by, preemption));
+                self.mark_unschedulable(&object, &pod, &info, (message, plugins, preemption));
             }
         }
     }
 
-    /// The pod waits. Others may have to make room for it.
-    fn refuse(&mut self, object: &Object, pod: &Pod, demand: &Arc<Demand>, why: (String, RuleSet, Preemption)) {
-        let (message, by, preemption) = why;
+    /// Records that the pod is unschedulable, and starts preemption if there are victims.
+    fn mark_unschedulable(
+        &mut self,
+        object: &Object,
+        pod: &Pod,
+        info: &Arc<PodInfo>,
+        failure: (String, PluginMask, Preemption),
+    ) {
+        let (message, plugins, preemption) = failure;
         let key = &object.key;
         let nominated = match &preemption {
             Preemption::Victims { node, victims } => {
-                self.clear(object, demand, node, victims);
+                self.preempt(object, info, node, victims);
                 Some(node.clone())
             }
-            Preemption::NotNow(_) => self.state.index.nomination(key).cloned(),
-            Preemption::Hopeless(_) => {
-                self.state.index.withdraw(key);
+            Preemption::NotEligible(_) => self.state.index.nomination(key).cloned(),
+            Preemption::NotHelpful(_) => {
+                self.state.index.withdraw_nomination(key);
                 None
             }
         };
-        let says = actions::waits(object, pod, ("Unschedulable", &message), nominated.as_deref(), self.now);
-        let mut chain: Vec<Action> = says.into_iter().collect();
+        let status_update =
+            actions::mark_unschedulable(object, pod, ("Unschedulable", &message), nominated.as_deref(), self.now);
+        let mut chain: Vec<Action> = status_update.into_iter().collect();
         chain.push(objects::event(object, ("v1", "Pod"), false, "FailedScheduling", message.clone()));
         self.plan.chain(chain);
         if nominated.is_some() {
-            self.state.pending.waits(key, self.now.mono, by);
+            self.state.queue.wait_for(key, self.now.mono, plugins);
         } else {
-            self.state.pending.tried(key, self.now.mono, Some(by));
-            self.refused.push((demand.clone(), Decision::Unschedulable { message, by, preemption }));
+            self.state.queue.record_attempt(key, self.now.mono, Some(plugins));
+            self.rejected.push((info.clone(), Decision::Unschedulable { message, plugins, preemption }));
         }
     }
 
-    /// Has the victims end, and keeps their room for the pod.
-    fn clear(&mut self, object: &Object, demand: &Arc<Demand>, node: &str, victims: &[Arc<Demand>]) {
-        let State { index, pending, .. } = &mut self.state;
+    /// Evicts the victims and nominates the pod for their node.
+    fn preempt(&mut self, object: &Object, info: &Arc<PodInfo>, node: &str, victims: &[Arc<PodInfo>]) {
+        let State { index, queue, .. } = &mut self.state;
         for victim in victims {
             let typed =
-                index.view.get(&victim.key).and_then(|held| Some((held.clone(), objects::decode::<Pod>(held)?)));
-            if let Some((held, pod)) = typed {
-                self.plan.chain(actions::evict(&held, &pod, object, node, self.now));
+                index.view.get(&victim.key).and_then(|stored| Some((stored.clone(), objects::decode::<Pod>(stored)?)));
+            if let Some((stored, pod)) = typed {
+                self.plan.chain(actions::preempt(&stored, &pod, object, node, self.now));
             }
-            index.doom(&victim.key);
+            index.mark_preempted(&victim.key);
         }
-        // Less important ones that wait for the same node look for another.
-        let lower = index.nominees(node).iter().filter(|other| other.priority < demand.priority);
+        // Lower-priority pods lose their nomination for this node and are requeued.
+        let lower = index.nominees(node).iter().filter(|other| other.priority < info.priority);
         for other in lower.cloned().collect::<Vec<_>>() {
-            index.withdraw(&other.key);
-            if let Some(waiting) = pending.get(&other.key) {
-                self.plan.push(actions::forget_node(&waiting.object));
+            index.withdraw_nomination(&other.key);
+            if let Some(queued) = queue.get(&other.key) {
+                self.plan.push(actions::clear_nomination(&queued.object));
             }
-            pending.wake(&other.key);
+            queue.requeue(&other.key);
         }
-        index.nominate(demand, node);
+        index.nominate(info, node);
     }
 }
 
-fn with_volumes(demand: &Demand, volumes: VolumeDemand) -> Demand {
-    let mut demand = demand.clone();
-    if let Some(choice) = &mut demand.choice {
-        choice.volumes = volumes;
+fn with_volumes(info: &PodInfo, volumes: VolumeRequirements) -> PodInfo {
+    let mut info = info.clone();
+    if let Some(placement) = &mut info.placement {
+        placement.volumes = volumes;
     }
-    demand
+    info
 }
 
-/// Whether what was refused to one pod is refused to another, as long as room is only taken.
-fn asks_the_same(refused: &Demand, pod: &Demand) -> bool {
-    // The pods that have come since may help those that look for others.
-    let alone = |pod: &Demand| {
+/// Whether one pod's rejection also applies to another, provided that no capacity was freed in between.
+fn is_equivalent(rejected: &PodInfo, pod: &PodInfo) -> bool {
+    // Pods placed in between may help a pod that depends on other pods.
+    let is_independent = |pod: &PodInfo| {
         pod.terms.is_empty()
             && pod.claims.is_empty()
             && pod.device_claims().is_empty()
-            && pod.choice.as_ref().is_some_and(|choice| choice.spread.is_empty())
+            && pod.placement.as_ref().is_some_and(|placement| placement.spread.is_empty())
     };
-    let (Some(theirs), Some(own)) = (&refused.choice, &pod.choice) else { return false };
-    alone(refused)
-        && alone(pod)
-        && refused.key.namespace() == pod.key.namespace()
-        && refused.meta.labels == pod.meta.labels
-        && refused.priority == pod.priority
-        && refused.requests == pod.requests
-        && refused.ports == pod.ports
-        && refused.disks == pod.disks
-        && theirs.scheduler == own.scheduler
-        && theirs.node_selector == own.node_selector
-        && theirs.affinity == own.affinity
-        && theirs.tolerations == own.tolerations
-        && theirs.never_preempts == own.never_preempts
+    let (Some(other_placement), Some(placement)) = (&rejected.placement, &pod.placement) else { return false };
+    is_independent(rejected)
+        && is_independent(pod)
+        && rejected.key.namespace() == pod.key.namespace()
+        && rejected.meta.labels == pod.meta.labels
+        && rejected.priority == pod.priority
+        && rejected.requests == pod.requests
+        && rejected.ports == pod.ports
+        && rejected.disks == pod.disks
+        && other_placement.scheduler == placement.scheduler
+        && other_placement.node_selector == placement.node_selector
+        && other_placement.affinity == placement.affinity
+        && other_placement.tolerations == placement.tolerations
+        && other_placement.never_preempts == placement.never_preempts
 }
 
 #[cfg(test)]

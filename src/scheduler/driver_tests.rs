@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
-use crate::config::USUAL;
-use crate::{News, Prepared, Rule, testing};
+use crate::config::DEFAULT_SCHEDULER_NAME;
+use crate::{ClusterEvent, Plugin, PreFilterResult, testing};
 use proptest::prelude::*;
 use raftsman_api::value::{At, set};
 use raftsman_api::volumes::SELECTED_NODE;
@@ -30,16 +30,16 @@ fn key(name: &str) -> Key {
     Key::new(&objects::PODS, "x", name)
 }
 
-fn placed(cluster: &Cluster, name: &str) -> String {
+fn node_of(cluster: &Cluster, name: &str) -> String {
     cluster.json(&key(name)).text("spec.nodeName").to_owned()
 }
 
 fn step(cluster: &mut Cluster, driver: &SchedulerDriver) -> Plan {
-    cluster.step(driver, &queue())
+    cluster.step(driver, &queue_key())
 }
 
 #[test]
-fn a_pod_is_bound_and_told_of() {
+fn binds_pod_and_emits_event() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "4"));
     cluster.put(pod("a", "1"));
@@ -48,11 +48,11 @@ fn a_pod_is_bound_and_told_of() {
         text.starts_with("bind pods x/a to n1\nevent pods x/a Normal Scheduled: Successfully assigned x/a to n1\n"),
         "{text}"
     );
-    assert_eq!(placed(&cluster, "a"), "n1");
+    assert_eq!(node_of(&cluster, "a"), "n1");
 }
 
 #[test]
-fn decisions_of_one_plan_count_each_other() {
+fn decisions_in_one_plan_account_for_each_other() {
     let mut cluster = Cluster::default();
     for name in ["n1", "n2"] {
         cluster.put(node(name, "1"));
@@ -61,13 +61,13 @@ fn decisions_of_one_plan_count_each_other() {
         cluster.put(pod(name, "800m"));
     }
     step(&mut cluster, &SchedulerDriver::default());
-    let mut nodes: Vec<String> = ["a", "b", "c"].iter().map(|name| placed(&cluster, name)).collect();
+    let mut nodes: Vec<String> = ["a", "b", "c"].iter().map(|name| node_of(&cluster, name)).collect();
     nodes.sort();
     assert_eq!(nodes, ["", "n1", "n2"]);
 }
 
 #[test]
-fn what_fits_nowhere_says_so_once_and_waits_for_what_helps() {
+fn unschedulable_pod_is_reported_once_and_waits_for_a_relevant_event() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "1"));
     let mut big = pod("big", "2");
@@ -79,20 +79,20 @@ fn what_fits_nowhere_says_so_once_and_waits_for_what_helps() {
                    helpful for scheduling.";
     let json = cluster.json(&key("big"));
     let condition = raftsman_api::meta::condition(&json, "PodScheduled").unwrap();
-    let told = (condition.text("status"), condition.text("reason"), condition.text("message"));
-    assert_eq!(told, ("False", "Unschedulable", message));
+    let actual = (condition.text("status"), condition.text("reason"), condition.text("message"));
+    assert_eq!(actual, ("False", "Unschedulable", message));
     assert_eq!(condition.int("observedGeneration"), Some(1));
     let event = cluster.view().list(&objects::EVENTS, None).next().map(|event| cluster.json(&event.key)).unwrap();
     assert_eq!((event.text("reason"), event.text("message")), ("FailedScheduling", message));
-    cluster.pass(5);
-    assert!(step(&mut cluster, &driver).is_empty(), "nothing happened that helps");
+    cluster.advance(5);
+    assert!(step(&mut cluster, &driver).is_empty(), "no relevant event occurred");
     cluster.edit(&Key::new(&objects::NODES, "", "n1"), |node| set(node, "status.allocatable.cpu", "2"));
     step(&mut cluster, &driver);
-    assert_eq!(placed(&cluster, "big"), "n1");
+    assert_eq!(node_of(&cluster, "big"), "n1");
 }
 
 #[test]
-fn a_pod_that_leaves_makes_room_after_the_back_off() {
+fn freed_capacity_is_used_after_backoff() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "1"));
     cluster.put(pod("first", "1"));
@@ -103,13 +103,13 @@ fn a_pod_that_leaves_makes_room_after_the_back_off() {
     cluster.edit(&key("first"), |pod| set(pod, "status.phase", "Succeeded"));
     let plan = step(&mut cluster, &driver);
     assert!(plan.is_empty() && plan.requeue_after == Some(Duration::from_millis(250)), "{plan}");
-    cluster.pass(1);
+    cluster.advance(1);
     step(&mut cluster, &driver);
-    assert_eq!(placed(&cluster, "second"), "n1");
+    assert_eq!(node_of(&cluster, "second"), "n1");
 }
 
 #[test]
-fn the_more_important_goes_first_and_gates_and_other_schedulers_are_respected() {
+fn respects_priority_gates_and_scheduler_name() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "1"));
     for (name, field, value) in [
@@ -123,7 +123,7 @@ fn the_more_important_goes_first_and_gates_and_other_schedulers_are_respected() 
         cluster.put(object);
     }
     step(&mut cluster, &SchedulerDriver::default());
-    let nodes = ["a-low", "b-high", "c-gated", "d-other"].map(|name| placed(&cluster, name));
+    let nodes = ["a-low", "b-high", "c-gated", "d-other"].map(|name| node_of(&cluster, name));
     assert_eq!(nodes, ["", "n1", "", ""]);
     let json = cluster.json(&key("c-gated"));
     assert_eq!(raftsman_api::meta::condition(&json, "PodScheduled").unwrap().text("reason"), "SchedulingGated");
@@ -131,19 +131,19 @@ fn the_more_important_goes_first_and_gates_and_other_schedulers_are_respected() 
 }
 
 #[test]
-fn a_binding_that_failed_takes_nothing() {
+fn failed_binding_holds_no_resources() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "1"));
     cluster.put(pod("a", "1"));
     let driver = SchedulerDriver::default();
     let now = cluster.now();
-    let plan = driver.plan(&cluster.view(), &queue(), &now);
+    let plan = driver.plan(&cluster.view(), &queue_key(), &now);
     assert_eq!(plan.actions().next().unwrap().verb(), "bind");
-    // It was never carried out, and the pod is gone.
+    // The plan is never executed, and the pod is deleted.
     cluster.remove(&key("a"));
     cluster.put(pod("b", "1"));
     step(&mut cluster, &driver);
-    assert_eq!(placed(&cluster, "b"), "n1");
+    assert_eq!(node_of(&cluster, "b"), "n1");
 }
 
 #[derive(Debug, Clone)]
@@ -169,52 +169,52 @@ fn any_step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
-    /// However changes and decisions interleave: no binding takes more than its node had left, the index kept from changes
-    /// is the one made from scratch, and nothing is left waiting that fits.
+    /// For any interleaving of changes and decisions: no binding overcommits a node, the incrementally updated index
+    /// equals a rebuilt one, and no pod that fits stays pending.
     #[test]
-    fn never_too_much_and_never_idle(steps in prop::collection::vec(any_step(), 0..80)) {
+    fn never_overcommits_or_leaves_a_fitting_pod_pending(steps in prop::collection::vec(any_step(), 0..80)) {
         let mut cluster = Cluster::default();
         let driver = SchedulerDriver::default();
         let name = |kind: char, number: u8| format!("{kind}{number}");
         for step_ in steps {
-            cluster.pass(20);
+            cluster.advance(20);
             match step_ {
-                Step::Add(at, cpu) => if cluster.view().get(&key(&name('p', at))).is_none() {
-                    cluster.put(pod(&name('p', at), &format!("{cpu}m")));
+                Step::Add(number, cpu) => if cluster.view().get(&key(&name('p', number))).is_none() {
+                    cluster.put(pod(&name('p', number), &format!("{cpu}m")));
                 },
-                Step::Remove(at) => cluster.remove(&key(&name('p', at))),
-                Step::Finish(at) => if cluster.view().get(&key(&name('p', at))).is_some() {
-                    cluster.edit(&key(&name('p', at)), |pod| set(pod, "status.phase", "Succeeded"));
+                Step::Remove(number) => cluster.remove(&key(&name('p', number))),
+                Step::Finish(number) => if cluster.view().get(&key(&name('p', number))).is_some() {
+                    cluster.edit(&key(&name('p', number)), |pod| set(pod, "status.phase", "Succeeded"));
                 },
-                Step::Node(at, cpu) => { cluster.put(node(&name('n', at), &format!("{cpu}m"))); }
-                Step::NodeGone(at) => cluster.remove(&Key::new(&objects::NODES, "", &name('n', at))),
+                Step::Node(number, cpu) => { cluster.put(node(&name('n', number), &format!("{cpu}m"))); }
+                Step::NodeGone(number) => cluster.remove(&Key::new(&objects::NODES, "", &name('n', number))),
                 Step::Schedule => schedule(&mut cluster, &driver)?,
             }
         }
-        cluster.pass(120);
+        cluster.advance(120);
         schedule(&mut cluster, &driver)?;
         let fresh = testing::index(&cluster);
         {
-            let mut kept = driver.state.lock();
-            let State { index, pending, .. } = &mut *kept;
-            index.sync(&cluster.view(), pending);
+            let mut state = driver.state.lock();
+            let State { index, queue, .. } = &mut *state;
+            index.sync(&cluster.view(), queue);
             let used = |index: &Index| -> BTreeMap<Arc<str>, i128> {
                 index.nodes.iter().map(|node| (node.name.clone(), node.used.get("cpu"))).collect()
             };
             prop_assert_eq!(used(index), used(&fresh));
         }
         for object in cluster.view().list(&objects::PODS, None) {
-            let pod: Arc<Pod> = object.typed(raftsman_api::kind::read).unwrap();
+            let pod: Arc<Pod> = object.typed(raftsman_api::kind::decoded).unwrap();
             if pods::node_name(&pod).is_none() && !pods::is_terminal(&pod) {
-                let decision = Scheduler::default().schedule(&fresh, &Demand::of(object, &pod), Outside::default());
+                let decision = Scheduler::default().schedule(&fresh, &PodInfo::for_pending(object, &pod), ExtenderInput::default());
                 let waits = matches!(decision, Decision::Unschedulable { .. });
-                prop_assert!(waits, "{} fits and waits", object.key);
+                prop_assert!(waits, "{} fits but is still pending", object.key);
             }
         }
     }
 }
 
-/// One plan; every node that it binds to has room for all that it then holds.
+/// Runs one plan and checks that no node it binds to is overcommitted.
 fn schedule(cluster: &mut Cluster, driver: &SchedulerDriver) -> Result<(), TestCaseError> {
     let plan = step(cluster, driver);
     let index = testing::index(cluster);
@@ -270,7 +270,7 @@ fn storage_cluster() -> Cluster {
 }
 
 #[test]
-fn a_claim_is_told_its_node_and_the_pod_follows_when_it_is_bound() {
+fn selects_node_for_claim_and_binds_pod_once_the_claim_is_bound() {
     let mut cluster = storage_cluster();
     let driver = SchedulerDriver::default();
     cluster.put(with_claim("a", "data"));
@@ -278,20 +278,20 @@ fn a_claim_is_told_its_node_and_the_pod_follows_when_it_is_bound() {
     assert!(text.contains("0/2 nodes are available: persistentvolumeclaim \"data\" not found."), "{text}");
     cluster.put(class("local", raftsman_api::volumes::LOCAL_PATH, "WaitForFirstConsumer"));
     let data = cluster.put(claim("data", "local")).key.clone();
-    cluster.pass(1);
+    cluster.advance(1);
     step(&mut cluster, &driver);
-    assert_eq!(placed(&cluster, "a"), "", "its volume is not there yet");
-    let told = cluster.json(&data).at("metadata.annotations")[SELECTED_NODE].as_str().unwrap().to_owned();
-    assert!(step(&mut cluster, &driver).is_empty(), "told once");
-    // The volume is made, on the other node for the test's sake: the pod goes where the volume is.
-    let other = if told == "n1" { "n2" } else { "n1" };
+    assert_eq!(node_of(&cluster, "a"), "", "the volume does not exist yet");
+    let selected_node = cluster.json(&data).at("metadata.annotations")[SELECTED_NODE].as_str().unwrap().to_owned();
+    assert!(step(&mut cluster, &driver).is_empty(), "the node is selected only once");
+    // Provision the volume on the other node: the pod must follow the volume.
+    let other = if selected_node == "n1" { "n2" } else { "n1" };
     cluster.put(volume_on("v", other, "local"));
     cluster.edit(&data, |claim| {
         set(claim, "spec.volumeName", "v");
         set(claim, "status.phase", "Bound");
     });
     step(&mut cluster, &driver);
-    assert_eq!(placed(&cluster, "a"), other);
+    assert_eq!(node_of(&cluster, "a"), other);
 }
 
 #[test]
@@ -306,16 +306,16 @@ fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
     set(&mut db, "spec.volumes", json!([{"name": "data", "ephemeral": {}}]));
     let uid = cluster.put(db).meta.uid.to_string();
     let text = step(&mut cluster, &driver).to_string();
-    assert!(text.contains("pod is not owner") && placed(&cluster, "db").is_empty(), "{text}");
+    assert!(text.contains("pod is not owner") && node_of(&cluster, "db").is_empty(), "{text}");
     let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "db", "uid": uid, "controller": true}]);
     cluster.edit(&existing, |claim| set(claim, "metadata.ownerReferences", owner));
-    cluster.pass(1);
+    cluster.advance(1);
     step(&mut cluster, &driver);
-    assert_eq!(placed(&cluster, "db"), "n1");
+    assert_eq!(node_of(&cluster, "db"), "n1");
 }
 
 #[test]
-fn a_local_path_class_keeps_to_its_allowed_topologies() {
+fn local_path_class_respects_allowed_topologies() {
     for allowed in ["n1", "n2"] {
         let mut cluster = storage_cluster();
         let mut local = class("local", raftsman_api::volumes::LOCAL_PATH, "WaitForFirstConsumer");
@@ -330,7 +330,7 @@ fn a_local_path_class_keeps_to_its_allowed_topologies() {
 }
 
 #[test]
-fn volumes_made_by_hand_say_where_their_first_consumer_runs() {
+fn static_volumes_determine_the_node_of_their_first_consumer() {
     let mut cluster = storage_cluster();
     let driver = SchedulerDriver::default();
     cluster.put(class("hand", "kubernetes.io/no-provisioner", "WaitForFirstConsumer"));
@@ -343,16 +343,16 @@ fn volumes_made_by_hand_say_where_their_first_consumer_runs() {
     assert!(text.contains("2 node(s) didn't find available persistent volumes to bind"), "{text}");
     assert!(text.contains("pod has unbound immediate PersistentVolumeClaims"), "{text}");
     cluster.put(volume_on("v", "n2", "hand"));
-    cluster.pass(1);
+    cluster.advance(1);
     step(&mut cluster, &driver);
     assert_eq!(cluster.json(&data).at("metadata.annotations")[SELECTED_NODE], "n2");
-    // Bound to where the pod cannot be: it says so.
+    // The claim is bound to a volume on a nonexistent node.
     cluster.put(volume_on("w", "n9", "hand"));
     cluster.edit(&data, |claim| {
         set(claim, "spec.volumeName", "w");
         set(claim, "status.phase", "Bound");
     });
-    cluster.pass(1);
+    cluster.advance(1);
     let text = step(&mut cluster, &driver).to_string();
     assert!(
         text.contains("0/2 nodes are available: 2 node(s) didn't match PersistentVolume's node affinity."),
@@ -360,103 +360,102 @@ fn volumes_made_by_hand_say_where_their_first_consumer_runs() {
     );
 }
 
-/// A rule with a fault.
-struct Clumsy;
+/// Panics for the pod named `wrong`.
+struct PanickingPlugin;
 
-impl Rule for Clumsy {
+impl Plugin for PanickingPlugin {
     fn name(&self) -> &'static str {
-        "Clumsy"
+        "Panicking"
     }
 
-    fn prepare<'a>(&'a self, pod: &'a Demand, _index: &'a Index) -> Prepared<'a> {
-        assert_ne!(pod.key.name(), "wrong", "as the test wants it");
-        Prepared::Silent
+    fn pre_filter<'a>(&'a self, pod: &'a PodInfo, _index: &'a Index) -> PreFilterResult<'a> {
+        assert_ne!(pod.key.name(), "wrong", "intentional panic");
+        PreFilterResult::Skip
     }
 
-    fn helps(&self, _pod: &Demand, _news: &News, _index: &Index) -> bool {
+    fn should_requeue(&self, _pod: &PodInfo, _event: &ClusterEvent, _index: &Index) -> bool {
         false
     }
 }
 
 #[test]
-fn a_pod_over_which_a_rule_panics_keeps_no_other_from_its_node() {
+fn plugin_panic_does_not_block_other_pods() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "4"));
     for name in ["a", "wrong", "z"] {
         cluster.put(pod(name, "1"));
     }
     let mut driver = SchedulerDriver::default();
-    driver.schedulers.profiles.insert(USUAL.into(), Scheduler::with(Box::new(Clumsy)));
+    driver.schedulers.profiles.insert(DEFAULT_SCHEDULER_NAME.into(), Scheduler::with_plugin(Box::new(PanickingPlugin)));
     let plan = step(&mut cluster, &driver);
-    assert_eq!([placed(&cluster, "a"), placed(&cluster, "wrong"), placed(&cluster, "z")], ["n1", "", "n1"]);
-    assert!(plan.requeue_after.is_some_and(|again| again > Duration::ZERO), "tried again, but not at once");
+    assert_eq!([node_of(&cluster, "a"), node_of(&cluster, "wrong"), node_of(&cluster, "z")], ["n1", "", "n1"]);
+    assert!(plan.requeue_after.is_some_and(|delay| delay > Duration::ZERO), "retried after a delay");
 }
 
-/// A pod of a priority.
-fn important(name: &str, priority: i32, cpu: &str) -> Value {
+fn pod_with_priority(name: &str, priority: i32, cpu: &str) -> Value {
     let mut pod = pod(name, cpu);
     set(&mut pod, "spec.priority", priority);
     pod
 }
 
 #[test]
-fn less_important_pods_make_room_and_it_is_kept() {
+fn preempts_lower_priority_pods_and_reserves_the_capacity() {
     let mut cluster = Cluster::default();
     let driver = SchedulerDriver::default();
     cluster.put(node("n1", "2"));
     for name in ["low-1", "low-2"] {
-        cluster.put(important(name, 1, "1"));
+        cluster.put(pod_with_priority(name, 1, "1"));
     }
     step(&mut cluster, &driver);
-    cluster.put(important("high", 10, "1"));
-    cluster.put(important("also", 9, "1"));
+    cluster.put(pod_with_priority("high", 10, "1"));
+    cluster.put(pod_with_priority("also", 9, "1"));
     let text = step(&mut cluster, &driver).to_string();
     assert!(text.contains("Normal Preempted: Preempted by pod u"), "{text}");
     let json = cluster.json(&key("high"));
     assert_eq!(json.text("status.nominatedNodeName"), "n1");
-    // Each of them has its own victim: nobody counts on the same room.
+    // Each preemptor has its own victim.
     for name in ["low-1", "low-2"] {
         let json = cluster.json(&key(name));
         let target = raftsman_api::meta::condition(&json, "DisruptionTarget").unwrap();
         assert_eq!((target.text("status"), target.text("reason")), ("True", "PreemptionByScheduler"));
         assert!(json.has("metadata.deletionTimestamp"), "{json}");
     }
-    // What comes while they end is not given the room, and drives nobody else away.
-    cluster.put(important("late", 5, "1"));
-    cluster.pass(1);
+    // A pod that arrives while the victims terminate neither gets their capacity nor preempts more pods.
+    cluster.put(pod_with_priority("late", 5, "1"));
+    cluster.advance(1);
     let text = step(&mut cluster, &driver).to_string();
     assert!(!text.contains("delete"), "{text}");
     cluster.remove(&key("low-1"));
     step(&mut cluster, &driver);
-    assert_eq!([placed(&cluster, "high"), placed(&cluster, "late")], ["n1", ""]);
+    assert_eq!([node_of(&cluster, "high"), node_of(&cluster, "late")], ["n1", ""]);
     cluster.remove(&key("low-2"));
-    cluster.pass(1);
+    cluster.advance(1);
     step(&mut cluster, &driver);
-    assert_eq!([placed(&cluster, "also"), placed(&cluster, "late")], ["n1", ""]);
+    assert_eq!([node_of(&cluster, "also"), node_of(&cluster, "late")], ["n1", ""]);
 }
 
 #[test]
-fn a_more_important_pod_takes_the_room_that_another_waits_for() {
+fn higher_priority_pod_takes_over_a_nomination() {
     let mut cluster = Cluster::default();
     let driver = SchedulerDriver::default();
     cluster.put(node("n1", "1"));
-    cluster.put(important("low", 1, "1"));
+    cluster.put(pod_with_priority("low", 1, "1"));
     step(&mut cluster, &driver);
-    cluster.put(important("mid", 5, "1"));
+    cluster.put(pod_with_priority("mid", 5, "1"));
     step(&mut cluster, &driver);
     assert_eq!(cluster.json(&key("mid")).text("status.nominatedNodeName"), "n1");
-    cluster.put(important("high", 10, "1"));
+    cluster.put(pod_with_priority("high", 10, "1"));
     step(&mut cluster, &driver);
     let nominated = ["mid", "high"].map(|name| cluster.json(&key(name)).text("status.nominatedNodeName").to_owned());
     assert_eq!(nominated, ["", "n1"]);
     cluster.remove(&key("low"));
-    cluster.pass(1);
+    cluster.advance(1);
     step(&mut cluster, &driver);
-    assert_eq!([placed(&cluster, "high"), placed(&cluster, "mid")], ["n1", ""]);
+    assert_eq!([node_of(&cluster, "high"), node_of(&cluster, "mid")], ["n1", ""]);
 }
 
 #[test]
-fn a_pod_waits_for_the_event_that_helps_its_rule() {
+fn pod_is_requeued_only_by_events_relevant_to_its_plugin() {
     let mut cluster = Cluster::default();
     let driver = SchedulerDriver::default();
     cluster.put(node("n1", "4"));
@@ -466,7 +465,7 @@ fn a_pod_waits_for_the_event_that_helps_its_rule() {
     set(&mut web, "spec.affinity.podAffinity", json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]}));
     cluster.put(web);
     step(&mut cluster, &driver);
-    cluster.pass(5);
+    cluster.advance(5);
     let labelled = |name: &str, app: &str| {
         let mut pod = pod(name, "1");
         set(&mut pod, "metadata.labels", json!({"app": app}));
@@ -477,11 +476,11 @@ fn a_pod_waits_for_the_event_that_helps_its_rule() {
     assert!(step(&mut cluster, &driver).is_empty(), "another pod does not help");
     cluster.put(labelled("db", "db"));
     step(&mut cluster, &driver);
-    assert_eq!(placed(&cluster, "web"), "n1");
+    assert_eq!(node_of(&cluster, "web"), "n1");
 }
 
 #[test]
-fn many_pods_that_ask_for_the_same_are_refused_alike() {
+fn equivalent_pods_get_the_same_rejection() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "1"));
     for n in 0..300 {
@@ -489,79 +488,79 @@ fn many_pods_that_ask_for_the_same_are_refused_alike() {
     }
     let driver = SchedulerDriver::default();
     let first = step(&mut cluster, &driver);
-    assert!(!first.to_string().contains("Scheduled:"), "others have waited longer than this news can");
+    assert!(!first.to_string().contains("Scheduled:"), "Scheduled Events are deferred while pods are pending");
     let second = step(&mut cluster, &driver).to_string();
     assert_eq!(second.matches("Normal Scheduled: Successfully assigned").count(), 1, "{second}");
     let pods = cluster.view().list(&objects::PODS, None).map(|pod| cluster.json(&pod.key)).collect::<Vec<_>>();
-    let placed = pods.iter().filter(|pod| pod.has("spec.nodeName")).count();
-    let told = |pod: &&Value| {
+    let node_of = pods.iter().filter(|pod| pod.has("spec.nodeName")).count();
+    let is_rejected = |pod: &&Value| {
         raftsman_api::meta::condition(pod, "PodScheduled")
-            .is_some_and(|told| told.text("message").contains("Insufficient cpu"))
+            .is_some_and(|is_rejected| is_rejected.text("message").contains("Insufficient cpu"))
     };
-    assert_eq!((placed, pods.iter().filter(told).count()), (1, 299));
+    assert_eq!((node_of, pods.iter().filter(is_rejected).count()), (1, 299));
 }
 
 #[derive(Debug, Clone)]
-enum Turn {
-    /// A pod of an application and a priority that keeps away from its like.
+enum Op {
+    /// Adds a pod (number, app, priority) with anti-affinity to its own app.
     Add(u8, u8, u8),
     Remove(u8),
     Cordon(u8, bool),
     Schedule,
 }
 
-fn any_turn() -> impl Strategy<Value = Turn> {
+fn any_op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        5 => (0..20_u8, 0..3_u8, 0..3_u8).prop_map(|(pod, app, priority)| Turn::Add(pod, app, priority)),
-        2 => (0..20_u8).prop_map(Turn::Remove),
-        1 => (0..4_u8, any::<bool>()).prop_map(|(node, closed)| Turn::Cordon(node, closed)),
-        4 => Just(Turn::Schedule),
+        5 => (0..20_u8, 0..3_u8, 0..3_u8).prop_map(|(pod, app, priority)| Op::Add(pod, app, priority)),
+        2 => (0..20_u8).prop_map(Op::Remove),
+        1 => (0..4_u8, any::<bool>()).prop_map(|(node, cordoned)| Op::Cordon(node, cordoned)),
+        4 => Just(Op::Schedule),
     ]
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
-    /// Whoever comes, goes and is driven away: pods that keep away from each other never share a node, no node is overfull,
-    /// and none waits for ever for a node that it was promised.
+    /// For any sequence of creations, deletions and preemptions: pods with anti-affinity never share a node, no node is
+    /// overcommitted, and every nominated pod is eventually bound.
     #[test]
-    fn pods_that_keep_apart_stay_apart(turns in prop::collection::vec(any_turn(), 0..60)) {
+    fn anti_affinity_is_never_violated(ops in prop::collection::vec(any_op(), 0..60)) {
         let mut cluster = testing::cluster((0..4).map(|n| node(&format!("n{n}"), "2")).collect());
         for n in 0..4 {
             let key = Key::new(&objects::NODES, "", &format!("n{n}"));
             cluster.edit(&key, |node| set(node, "metadata.labels", json!({"host": n.to_string()})));
         }
         let driver = SchedulerDriver::default();
-        for turn in turns.into_iter().chain([Turn::Schedule, Turn::Schedule]) {
-            cluster.pass(11);
-            match turn {
-                Turn::Add(at, app, priority) => if cluster.view().get(&key(&format!("p{at}"))).is_none() {
-                    let mut pod = important(&format!("p{at}"), priority.into(), "1");
+        for op in ops.into_iter().chain([Op::Schedule, Op::Schedule]) {
+            cluster.advance(11);
+            match op {
+                Op::Add(number, app, priority) => if cluster.view().get(&key(&format!("p{number}"))).is_none() {
+                    let mut pod = pod_with_priority(&format!("p{number}"), priority.into(), "1");
                     let term = json!({"topologyKey": "host", "labelSelector": {"matchLabels": {"app": app.to_string()}}});
                     set(&mut pod, "metadata.labels", json!({"app": app.to_string()}));
                     set(&mut pod, "spec.affinity.podAntiAffinity", json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]}));
                     cluster.put(pod);
                 },
-                Turn::Remove(at) => cluster.remove(&key(&format!("p{at}"))),
-                Turn::Cordon(at, closed) => {
-                    let key = Key::new(&objects::NODES, "", &format!("n{at}"));
-                    cluster.edit(&key, |node| set(node, "spec.unschedulable", closed));
+                Op::Remove(number) => cluster.remove(&key(&format!("p{number}"))),
+                Op::Cordon(number, cordoned) => {
+                    let key = Key::new(&objects::NODES, "", &format!("n{number}"));
+                    cluster.edit(&key, |node| set(node, "spec.unschedulable", cordoned));
                 }
-                Turn::Schedule => {
+                Op::Schedule => {
                     schedule(&mut cluster, &driver)?;
                     let mut held = std::collections::BTreeSet::new();
                     for pod in cluster.view().list(&objects::PODS, None).map(|pod| cluster.json(&pod.key)) {
                         let (node, app) = (pod.text("spec.nodeName").to_owned(), pod.text("metadata.labels.app").to_owned());
-                        prop_assert!(node.is_empty() || held.insert((node, app)), "two of a kind on one node: {pod}");
+                        prop_assert!(node.is_empty() || held.insert((node, app)), "two pods of one app share a node: {pod}");
                     }
-                    // Those that are to end do so.
+                    // Finish terminating pods.
                     let view = cluster.view();
                     view.list(&objects::PODS, None).filter(|pod| pod.meta.deleting).for_each(|pod| cluster.remove(&pod.key));
                 }
             }
         }
-        // Nobody comes any more: whoever has a promise gets the node.
+        // With no new pods, every nominated pod gets its node.
         for _ in 0..3 {
-            cluster.pass(61);
+            cluster.advance(61);
             schedule(&mut cluster, &driver)?;
             let view = cluster.view();
             view.list(&objects::PODS, None).filter(|pod| pod.meta.deleting).for_each(|pod| cluster.remove(&pod.key));
@@ -573,7 +572,7 @@ proptest! {
 }
 
 #[test]
-fn extenders_are_heard_between_two_plans() {
+fn extenders_are_called_between_plans() {
     let config = json!({
         "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
         "extenders": [{
@@ -581,8 +580,8 @@ fn extenders_are_heard_between_two_plans() {
             "managedResources": [{"name": "example.com/coffee", "ignoredByScheduler": true}],
         }],
     });
-    let opinions = Arc::new(Opinions::default());
-    let driver = SchedulerDriver::new(&Configuration::read(&config).unwrap(), opinions.clone());
+    let extender_results = Arc::new(ExtenderResults::default());
+    let driver = SchedulerDriver::new(&Configuration::parse(&config).unwrap(), extender_results.clone());
     let mut cluster = Cluster::default();
     for name in ["n1", "n2", "n3"] {
         cluster.put(node(name, "4"));
@@ -596,38 +595,42 @@ fn extenders_are_heard_between_two_plans() {
     );
     let uid = cluster.put(thirsty).meta.uid.clone();
     let plan = step(&mut cluster, &driver);
-    assert!(!placed(&cluster, "plain").is_empty(), "nobody else has a say about it");
+    assert!(!node_of(&cluster, "plain").is_empty(), "no extender is interested in this pod");
     assert_eq!(plan.requeue_after, Some(Duration::ZERO));
-    let asked = |plan: &Plan| {
-        let question = |action: &Action| match action {
-            Action::Ask { question, .. } => serde_json::from_value::<crate::Question>(question.clone()).ok(),
+    let extender_call = |plan: &Plan| {
+        let request = |action: &Action| match action {
+            Action::Query { request, .. } => serde_json::from_value::<crate::ExtenderRequest>(request.clone()).ok(),
             _ => None,
         };
-        plan.actions().find_map(question).map(|question| question.ask)
+        plan.actions().find_map(request).map(|request| request.ask)
     };
-    let Some(Ask::Nodes(mut nodes)) = asked(&plan) else { panic!("nobody is asked: {plan}") };
+    let Some(ExtenderCall::Nodes(mut nodes)) = extender_call(&plan) else { panic!("no extender call: {plan}") };
     nodes.sort_unstable();
     assert_eq!(nodes, ["n1", "n2", "n3"].map(Arc::from));
 
-    let refused = [("n3".into(), ("no beans".to_owned(), true))].into();
-    let said = crate::Said { points: [("n1".into(), 0), ("n2".into(), 1000)].into(), refused };
-    opinions.put(&key("thirsty"), uid.clone(), Answer::Nodes(said));
+    let rejected = [("n3".into(), ("no beans".to_owned(), true))].into();
+    let response = crate::NodeResults { scores: [("n1".into(), 0), ("n2".into(), 1000)].into(), rejected };
+    extender_results.put(&key("thirsty"), uid.clone(), ExtenderResponse::Nodes(response));
     let plan = step(&mut cluster, &driver);
-    assert_eq!(asked(&plan), Some(Ask::Bind("n2".into())), "it binds by itself");
+    assert_eq!(extender_call(&plan), Some(ExtenderCall::Bind("n2".into())), "the extender does the binding");
 
-    opinions.put(&key("thirsty"), uid, Answer::Silence("extender http://extender/filter: gone".to_owned()));
-    cluster.pass(20);
+    extender_results.put(
+        &key("thirsty"),
+        uid,
+        ExtenderResponse::Failed("extender http://extender/filter: gone".to_owned()),
+    );
+    cluster.advance(20);
     let text = step(&mut cluster, &driver).to_string();
     assert!(text.contains("FailedScheduling: extender http://extender/filter: gone"), "{text}");
 }
 
 #[test]
-fn pods_of_other_schedulers_are_left_to_them() {
+fn ignores_pods_of_other_schedulers() {
     let config = json!({
         "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
         "profiles": [{"schedulerName": "one"}, {"schedulerName": "two"}],
     });
-    let driver = SchedulerDriver::new(&Configuration::read(&config).unwrap(), Arc::default());
+    let driver = SchedulerDriver::new(&Configuration::parse(&config).unwrap(), Arc::default());
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "4"));
     for scheduler in ["one", "two", "three", ""] {
@@ -636,5 +639,5 @@ fn pods_of_other_schedulers_are_left_to_them() {
         cluster.put(pod);
     }
     step(&mut cluster, &driver);
-    assert_eq!(["pone", "ptwo", "pthree", "p"].map(|name| placed(&cluster, name)), ["n1", "n1", "", ""]);
+    assert_eq!(["pone", "ptwo", "pthree", "p"].map(|name| node_of(&cluster, name)), ["n1", "n1", "", ""]);
 }

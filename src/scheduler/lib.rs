@@ -1,48 +1,49 @@
-//! The scheduler: which node runs which pod.
+//! The scheduler: assigns pods to nodes, like kube-scheduler.
 //!
-//! What lives here: an index of nodes and pods kept from changes, the rules (one file or folder each), the queue of pending
-//! pods, preemption, the configuration of all that, and the driver that turns decisions into plans. Everything is pure. What must
-//! not: I/O, clocks, randomness, and anything that moves pods which have a node already, but for those that make room for more
-//! important ones.
+//! This crate holds the incrementally maintained index of nodes and pods, the plugins (one file or directory each), the
+//! queue of pending pods, preemption, the configuration, and the driver that turns decisions into plans. It is pure: no
+//! I/O, clocks or randomness. It never moves bound pods, except for preemption.
 
 mod actions;
 mod amounts;
+mod batch;
 mod config;
 mod constraint;
-mod demand;
+mod cycle_state;
 mod devices;
 mod disk;
 mod driver;
+mod events;
+mod extender;
 #[cfg(test)]
 mod extremes_tests;
 mod index;
-mod news;
-mod opinions;
-mod panel;
-mod pending;
+mod plugins;
+mod pod_info;
 mod preemption;
+mod queue;
 mod reasons;
 #[cfg(test)]
 mod reservation_tests;
-mod row;
-mod rules;
 mod scheduler;
-mod supply;
 mod term;
 #[cfg(test)]
 mod testing;
+mod volume_supply;
 mod volumes;
 
 pub use amounts::Amounts;
 pub use config::{Configuration, Extender, ExtenderTls};
-pub use constraint::Constraint;
-pub use demand::{Choice, Demand};
+pub use constraint::SpreadConstraint;
 pub use driver::SchedulerDriver;
+pub use events::{ClusterEvent, ClusterEvents};
+pub use extender::{
+    ExtenderCall, ExtenderRequest, ExtenderResponse, ExtenderResults, NodeResults, NodeVictims, Victim,
+};
 pub use index::{Index, NodeInfo};
-pub use news::{AllNews, News};
-pub use opinions::{Answer, Ask, Clearing, Opinions, Question, Said, Victim};
-pub use pending::Pending;
+pub use plugins::{NodeEvaluator, Plugin, PluginMask, PreFilterResult, Rejection};
+pub use pod_info::{Placement, PodInfo};
 pub use preemption::Preemption;
-pub use rules::{Judge, Prepared, Refusal, Rule, RuleSet};
+pub use queue::SchedulingQueue;
 pub use scheduler::{Decision, Scheduler};
-pub use volumes::VolumeDemand;
+pub use volumes::VolumeRequirements;

@@ -1,7 +1,7 @@
-//! Room that a pod holds without its spec saying so: after a preemption, and during an in-place resize.
+//! Tests of capacity that a pod holds beyond its spec: after a preemption, and during an in-place resize.
 
 use crate::SchedulerDriver;
-use crate::testing::{cluster, node, pod, told};
+use crate::testing::{cluster, node, outcome, pod};
 use raftsman_api::value::At;
 use raftsman_controllers::{Key, objects};
 use serde_json::{Value, json};
@@ -10,16 +10,16 @@ fn container(name: &str, cpu: &str) -> Value {
     json!({"name": name, "resources": {"requests": {"cpu": cpu}}})
 }
 
-/// Whether a pod that requests 2 CPUs fits on a node with 4 beside this one.
+/// Whether a pod that requests 2 CPUs fits beside the given pod on a node with 4.
 fn fits_beside(mut spec: Value, status: Value) -> bool {
     spec["nodeName"] = "n1".into();
     let running = pod("running", json!({"spec": spec, "status": status}));
-    told(vec![node("n1", json!({})), running], pod("new", json!({"spec": {"containers": [container("c", "2")]}})))
+    outcome(vec![node("n1", json!({})), running], pod("new", json!({"spec": {"containers": [container("c", "2")]}})))
         == "n1"
 }
 
 #[test]
-fn an_infeasible_resize_does_not_close_the_node() {
+fn infeasible_resize_does_not_block_the_node() {
     let pending = |reason: &str| {
         let conditions = json!([{"type": "PodResizePending", "status": "True", "reason": reason}]);
         json!({"conditions": conditions, "containerStatuses": [container("c", "1")]})
@@ -29,7 +29,7 @@ fn an_infeasible_resize_does_not_close_the_node() {
 }
 
 #[test]
-fn a_shrinking_sidecar_and_an_allocation_hold_their_room() {
+fn shrinking_sidecar_and_allocated_resources_hold_capacity() {
     let mut sidecar = container("s", "1");
     sidecar["restartPolicy"] = "Always".into();
     let spec = json!({"initContainers": [sidecar]});
@@ -41,7 +41,7 @@ fn a_shrinking_sidecar_and_an_allocation_hold_their_room() {
 }
 
 #[test]
-fn a_nominated_pod_gets_its_node_although_an_identical_pod_was_refused() {
+fn nominated_pod_is_bound_although_an_identical_pod_was_rejected() {
     let replica = |name: &str, status: Value| {
         pod(name, json!({"spec": {"priority": 10, "containers": [container("c", "4")]}, "status": status}))
     };

@@ -5,8 +5,8 @@ use crate::testing::{self, merged, node, pod};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// What all pods of a row ask for.
-fn asking(kind: u8) -> Value {
+/// The spec shared by all pods of a batch.
+fn pod_spec(kind: u8) -> Value {
     let cpu = |cpu: &str| json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu, "memory": "100Mi"}}}]}});
     let preferred = json!([{"weight": 9, "preference": {"matchExpressions": [{"key": "disk", "operator": "Exists"}]}}]);
     match kind {
@@ -23,13 +23,13 @@ fn asking(kind: u8) -> Value {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
-    /// Each of a row goes to a node than which none is better for it, as if nobody had come before it.
+    /// Each pod of a batch gets a node with the best score that a full search would find.
     #[test]
-    fn nobody_in_a_row_does_worse_than_alone(
+    fn batched_pods_score_as_well_as_unbatched(
         nodes in prop::collection::vec((1..9_u8, any::<bool>(), any::<bool>()), 1..12),
         kinds in prop::collection::vec(0..5_u8, 1..4),
     ) {
-        let mut cluster = testing::cluster(nodes.iter().enumerate().map(|(at, (cpus, ssd, soft))| {
+        let mut cluster = testing::cluster(nodes.iter().enumerate().map(|(position, (cpus, ssd, soft))| {
             let mut change = json!({"status": {"allocatable": {"cpu": cpus.to_string()}}});
             if *ssd {
                 change["metadata"]["labels"]["disk"] = "ssd".into();
@@ -37,24 +37,24 @@ proptest! {
             if *soft {
                 change["spec"]["taints"] = json!([{"key": "k", "effect": "PreferNoSchedule"}]);
             }
-            node(&format!("n{at}"), change)
+            node(&format!("n{position}"), change)
         }).collect());
         let mut index = testing::index(&cluster);
-        let (scheduler, mut row) = (Scheduler::default(), Row::default());
-        for (turn, kind) in kinds.iter().enumerate() {
+        let (scheduler, mut batch) = (Scheduler::default(), Batch::default());
+        for (round, kind) in kinds.iter().enumerate() {
             for number in 0..15 {
-                let name = format!("p{turn}-{number}");
-                cluster.put(pod(&name, asking(*kind)));
-                let demand = testing::demand(&cluster, &name);
-                let (alone, found) = scheduler.search(&index, &demand, Outside::default());
-                match row.schedule(&scheduler, &index, &demand, Outside::default()) {
+                let name = format!("p{round}-{number}");
+                cluster.put(pod(&name, pod_spec(*kind)));
+                let info = testing::pod_info(&cluster, &name);
+                let (unbatched, scores) = scheduler.search(&index, &info, ExtenderInput::default());
+                match batch.schedule(&scheduler, &index, &info, ExtenderInput::default()) {
                     Decision::Bind(node) => {
-                        let points = |id: NodeId| found.iter().find(|one| one.node == id).map(|one| one.points);
-                        let best = found.iter().map(|one| one.points).max();
-                        prop_assert_eq!(points(index.nodes.find(&node).unwrap().id), best, "{} to {}", name, node);
-                        index.assume(&demand, &node, false);
+                        let score_of = |id: NodeId| scores.iter().find(|score| score.node == id).map(|score| score.total);
+                        let best = scores.iter().map(|score| score.total).max();
+                        prop_assert_eq!(score_of(index.nodes.find(&node).unwrap().id), best, "{} to {}", name, node);
+                        index.assume(&info, &node, false);
                     }
-                    _ => prop_assert!(matches!(alone, Decision::Unschedulable { .. }), "{} fits", name),
+                    _ => prop_assert!(matches!(unbatched, Decision::Unschedulable { .. }), "{} fits", name),
                 }
             }
         }

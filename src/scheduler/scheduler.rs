@@ -1,218 +1,230 @@
-//! One decision: which node runs a pod, or what has to happen first.
+//! One scheduling cycle: filter, score and, if no node fits, preemption.
 
-use crate::config::{Candidates, Part, Profile};
-use crate::news::{AllNews, News};
-use crate::opinions::{Answer, Ask, Outside};
-use crate::panel::Panel;
+use crate::batch::NodeScore;
+use crate::config::{CandidateLimits, PluginSettings, Profile};
+use crate::cycle_state::CycleState;
+use crate::events::{ClusterEvent, ClusterEvents};
+use crate::extender::{ExtenderCall, ExtenderInput, ExtenderResponse};
+use crate::plugins::{self, Plugin, PluginMask, Rejection};
 use crate::preemption::{self, Preemption};
 use crate::reasons::Reasons;
-use crate::row::Standing;
-use crate::rules::{self, Refusal, Rule, RuleSet};
-use crate::{Demand, Index, NodeInfo};
+use crate::{Index, NodeInfo, PodInfo};
 use raftsman_controllers::objects;
 use std::sync::Arc;
 
-/// Nodes that are looked for at least before the best is chosen.
-const ENOUGH: usize = 100;
+/// Minimum number of feasible nodes to find before scoring.
+const MIN_FEASIBLE_NODES: usize = 100;
 
-/// What becomes of a pod.
+/// The outcome of a scheduling cycle.
 #[derive(Debug, Clone)]
 pub enum Decision {
-    /// It goes to this node.
     Bind(Arc<str>),
-    /// Extenders must be asked first.
-    Ask(Ask),
-    /// It fits nowhere.
+    /// Extenders must be called first.
+    CallExtenders(ExtenderCall),
     Unschedulable {
-        /// For people: how many nodes refuse it for what.
+        /// For users: the number of nodes per rejection reason.
         message: String,
-        /// The rules that refuse it.
-        by: RuleSet,
-        /// Whether others make room for it.
+        /// The plugins that rejected the pod.
+        plugins: PluginMask,
         preemption: Preemption,
     },
 }
 
-/// A rule, and how it takes part.
-pub struct Seat {
-    /// The rule.
-    pub rule: Box<dyn Rule>,
-    /// What it does.
-    pub part: Part,
+/// A plugin and its settings in a profile.
+pub struct ProfilePlugin {
+    pub plugin: Box<dyn Plugin>,
+    pub settings: PluginSettings,
 }
 
-/// The rules of one profile.
+/// The scheduler of one profile.
 pub struct Scheduler {
-    seats: Vec<Seat>,
+    plugins: Vec<ProfilePlugin>,
     percentage: Option<usize>,
     preempts: bool,
-    candidates: Candidates,
+    candidates: CandidateLimits,
 }
 
 impl Default for Scheduler {
     fn default() -> Self {
-        Self::of(&Profile::default())
+        Self::from_profile(&Profile::default())
     }
 }
 
-/// How many fitting nodes are enough among so many: half of a few hundred, fewer of more, as upstream has it.
-fn enough(total: usize, percentage: Option<usize>) -> usize {
+/// How many feasible nodes to look for. By default 50%, decreasing with cluster size, as upstream.
+fn num_feasible_nodes_to_find(total: usize, percentage: Option<usize>) -> usize {
     let percent = percentage.unwrap_or_else(|| 50_usize.saturating_sub(total / 125).max(5));
-    (total.saturating_mul(percent) / 100).max(ENOUGH)
+    (total.saturating_mul(percent) / 100).max(MIN_FEASIBLE_NODES)
 }
 
-/// Where a pod begins to look among so many nodes: each begins elsewhere, so that all nodes get their share.
-fn start(pod: &Demand, total: usize) -> usize {
+/// The node at which the search starts. It varies by pod so that all nodes are used.
+fn start_index(pod: &PodInfo, total: usize) -> usize {
     let hash = objects::hash(&[&pod.meta.uid]);
-    // Uids may differ by little: every bit of them is to count.
+    // UIDs may differ only slightly, so mix all bits.
     let mixed = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     usize::try_from(mixed % total.max(1) as u64).unwrap_or(0)
 }
 
-/// What extenders say of a node that the rules take.
-fn objection(said: Option<&Answer>, node: &NodeInfo) -> Option<Refusal> {
-    let Some(Answer::Nodes(said)) = said else { return None };
-    let (why, passes) = said.refused.get(&node.name)?;
-    Some(if *passes { Refusal::passing(why.clone()) } else { Refusal::lasting(why.clone()) })
+/// The extenders' rejection of a node that passed the plugins' filters.
+fn extender_rejection(response: Option<&ExtenderResponse>, node: &NodeInfo) -> Option<Rejection> {
+    let Some(ExtenderResponse::Nodes(response)) = response else { return None };
+    let (reason, is_resolvable) = response.rejected.get(&node.name)?;
+    Some(if *is_resolvable { Rejection::resolvable(reason.clone()) } else { Rejection::unresolvable(reason.clone()) })
 }
 
 impl Scheduler {
-    /// As a profile has it.
-    pub fn of(profile: &Profile) -> Self {
-        let seat = |(at, rule): (usize, Box<dyn Rule>)| {
-            let usual = Part { filters: true, weight: rule.weight() };
-            Seat { part: profile.parts.get(at).copied().unwrap_or(usual), rule }
+    pub fn from_profile(profile: &Profile) -> Self {
+        let entry = |(position, plugin): (usize, Box<dyn Plugin>)| {
+            let default = PluginSettings { filters: true, weight: plugin.weight() };
+            ProfilePlugin { settings: profile.plugin_settings.get(position).copied().unwrap_or(default), plugin }
         };
         let (percentage, preempts, candidates) = (profile.percentage, profile.preempts, profile.arguments.candidates);
         Self {
-            seats: rules::all(&profile.arguments).into_iter().enumerate().map(seat).collect(),
+            plugins: plugins::all(&profile.arguments).into_iter().enumerate().map(entry).collect(),
             percentage,
             preempts,
             candidates,
         }
     }
 
-    /// With one more rule, for tests.
+    /// The default scheduler with an additional plugin.
     #[cfg(test)]
-    pub(crate) fn with(rule: Box<dyn Rule>) -> Self {
+    pub(crate) fn with_plugin(plugin: Box<dyn Plugin>) -> Self {
         let mut all = Self::default();
-        all.seats.push(Seat { part: Part { filters: true, weight: 1 }, rule });
+        all.plugins.push(ProfilePlugin { settings: PluginSettings { filters: true, weight: 1 }, plugin });
         all
     }
 
-    /// The rules, and how each takes part.
-    pub(crate) fn seats(&self) -> &[Seat] {
-        &self.seats
+    pub(crate) fn plugins(&self) -> &[ProfilePlugin] {
+        &self.plugins
     }
 
-    /// Whether any of the news may help a pod that these rules refused.
-    pub fn helps(&self, news: &AllNews, refused: RuleSet, pod: &Demand, index: &Index) -> bool {
-        let rules = || self.seats.iter().enumerate().filter(|(rule, _)| refused.has(*rule));
-        let helps =
-            |news: &News| matches!(news, News::Anything) || rules().any(|(_, seat)| seat.rule.helps(pod, news, index));
-        news.iter().any(helps)
+    /// Whether any event may help a pod that the given plugins rejected.
+    pub fn matches(&self, events: &ClusterEvents, rejected_by: PluginMask, pod: &PodInfo, index: &Index) -> bool {
+        let plugins = || self.plugins.iter().enumerate().filter(|(plugin, _)| rejected_by.contains(*plugin));
+        let matches = |events: &ClusterEvent| {
+            matches!(events, ClusterEvent::Wildcard)
+                || plugins().any(|(_, entry)| entry.plugin.should_requeue(pod, events, index))
+        };
+        events.iter().any(matches)
     }
 
-    /// One rule, as what may help a pod.
-    pub fn rule(&self, name: &str) -> RuleSet {
-        let known = self.seats.iter().position(|seat| seat.rule.name() == name);
-        known.map_or(RuleSet::ALL, |rule| RuleSet::default().with(rule))
+    /// The mask of the named plugin, or of all plugins if it is unknown.
+    pub fn plugin_mask(&self, name: &str) -> PluginMask {
+        let known = self.plugins.iter().position(|entry| entry.plugin.name() == name);
+        known.map_or(PluginMask::ALL, |plugin| PluginMask::default().with(plugin))
     }
 
-    /// Whether a rule refuses nodes in this profile.
-    pub fn filters(&self, name: &str) -> bool {
-        self.seats.iter().any(|seat| seat.rule.name() == name && seat.part.filters)
+    /// Whether the named plugin's filter is enabled in this profile.
+    pub fn has_filter(&self, name: &str) -> bool {
+        self.plugins.iter().any(|entry| entry.plugin.name() == name && entry.settings.filters)
     }
 
-    /// Chooses a node. The same pod on the same index gets the same answer.
-    pub fn schedule(&self, index: &Index, pod: &Demand, outside: Outside<'_>) -> Decision {
-        self.search(index, pod, outside).0
+    /// Chooses a node. Deterministic for a given pod and index.
+    pub fn schedule(&self, index: &Index, pod: &PodInfo, extenders: ExtenderInput<'_>) -> Decision {
+        self.search(index, pod, extenders).0
     }
 
-    /// The same; gives the nodes that were found fit, too, if pods like this one may go by them.
-    pub(crate) fn search(&self, index: &Index, pod: &Demand, outside: Outside<'_>) -> (Decision, Vec<Standing>) {
-        let nowhere = |message, by, preemption| (Decision::Unschedulable { message, by, preemption }, Vec::new());
+    /// Like [`Self::schedule`], but also returns the feasible nodes' scores if equivalent pods can reuse them.
+    pub(crate) fn search(
+        &self,
+        index: &Index,
+        pod: &PodInfo,
+        extenders: ExtenderInput<'_>,
+    ) -> (Decision, Vec<NodeScore>) {
+        let unschedulable =
+            |message, plugins, preemption| (Decision::Unschedulable { message, plugins, preemption }, Vec::new());
         let total = index.nodes.len();
         if total == 0 {
             let message = "no nodes available to schedule pods".to_owned();
-            return nowhere(message, RuleSet::ALL, Preemption::NotNow(String::new()));
+            return unschedulable(message, PluginMask::ALL, Preemption::NotEligible(String::new()));
         }
-        let mut panel = match Panel::new(&self.seats, pod, index) {
-            Ok(panel) => panel,
-            Err((by, why)) => {
+        let mut state = match CycleState::new(&self.plugins, pod, index) {
+            Ok(state) => state,
+            Err((plugins, reason)) => {
                 let mut reasons = Reasons::default();
-                reasons.add(preemption::NO_HELP, total);
-                let hopeless = reasons.sentence(total);
-                let message = format!("0/{total} nodes are available: {why}. preemption: {hopeless}");
-                return nowhere(message, by, Preemption::Hopeless(hopeless));
+                reasons.add(preemption::NOT_HELPFUL, total);
+                let detail = reasons.message(total);
+                let message = format!("0/{total} nodes are available: {reason}. preemption: {detail}");
+                return unschedulable(message, plugins, Preemption::NotHelpful(detail));
             }
         };
-        // The node that others have left for it.
+        // Try the nominated node first.
         if let Some(node) = index.nomination(&pod.key).and_then(|name| index.nodes.find(name))
-            && panel.refuse(node, node).is_none()
-            && objection(outside.said, node).is_none()
+            && state.filter(node, node).is_none()
+            && extender_rejection(extenders.response, node).is_none()
         {
-            return self.chosen(&panel, &[node], outside);
+            return self.select_node(&state, &[node], extenders);
         }
-        let only = panel.only();
-        let start = start(pod, total);
+        let restricted = state.candidate_nodes();
+        let start = start_index(pod, total);
         let nodes = || {
-            let named = only.iter().flat_map(|(_, nodes)| nodes.iter().copied());
-            named.chain(only.is_none().then(|| index.nodes.iter_from(start)).into_iter().flatten())
+            let named = restricted.iter().flat_map(|(_, nodes)| nodes.iter().copied());
+            named.chain(restricted.is_none().then(|| index.nodes.iter_from(start)).into_iter().flatten())
         };
-        let fits = nodes().filter(|node| panel.fits(node) && objection(outside.said, node).is_none());
-        let fits: Vec<&NodeInfo> = fits.take(enough(total, self.percentage)).collect();
-        if !fits.is_empty() {
-            return self.chosen(&panel, &fits, outside);
+        let feasible =
+            nodes().filter(|node| state.fits(node) && extender_rejection(extenders.response, node).is_none());
+        let feasible: Vec<&NodeInfo> = feasible.take(num_feasible_nodes_to_find(total, self.percentage)).collect();
+        if !feasible.is_empty() {
+            return self.select_node(&state, &feasible, extenders);
         }
-        let (mut reasons, mut by, mut hopeful) = (Reasons::default(), RuleSet::default(), Vec::new());
+        let (mut reasons, mut plugins, mut resolvable) = (Reasons::default(), PluginMask::default(), Vec::new());
         for node in nodes() {
-            let refused = panel.refuse(node, node).map(|(rule, refusal)| (RuleSet::default().with(rule), refusal));
-            // An extender may have its mind changed by anything.
-            let refused = refused.or_else(|| Some((RuleSet::ALL, objection(outside.said, node)?)));
-            if let Some((rules, refusal)) = refused {
-                by = by.and(rules);
-                if refusal.passes {
-                    hopeful.push(node);
+            let rejected =
+                state.filter(node, node).map(|(plugin, rejection)| (PluginMask::default().with(plugin), rejection));
+            // Any event may change an extender's decision.
+            let rejected = rejected.or_else(|| Some((PluginMask::ALL, extender_rejection(extenders.response, node)?)));
+            if let Some((mask, rejection)) = rejected {
+                plugins = plugins.union(mask);
+                if rejection.is_resolvable {
+                    resolvable.push(node);
                 }
-                reasons.refuse(refusal);
+                reasons.add_rejection(rejection);
             }
         }
-        if let Some((rule, only)) = &only {
-            by = by.with(*rule);
-            let name = self.seats.get(*rule).map_or("", |seat| seat.rule.name());
-            reasons.add(format!("node(s) didn't satisfy plugin(s) [{name}]"), total.saturating_sub(only.len()));
+        if let Some((plugin, restricted)) = &restricted {
+            plugins = plugins.with(*plugin);
+            let name = self.plugins.get(*plugin).map_or("", |entry| entry.plugin.name());
+            reasons.add(format!("node(s) didn't satisfy plugin(s) [{name}]"), total.saturating_sub(restricted.len()));
         }
-        let mut message = reasons.sentence(total);
+        let mut message = reasons.message(total);
         if !self.preempts {
-            return nowhere(message, by, Preemption::Hopeless(String::new()));
+            return unschedulable(message, plugins, Preemption::NotHelpful(String::new()));
         }
-        let preemption = match preemption::choose(&mut panel, &hopeful, self.candidates.of(total), outside) {
-            Ok(preemption) => preemption,
-            Err(clearings) => return (Decision::Ask(Ask::Victims(clearings)), Vec::new()),
-        };
-        if let Preemption::Hopeless(why) | Preemption::NotNow(why) = &preemption {
-            message = format!("{message} preemption: {why}");
+        let preemption =
+            match preemption::find_candidate(&mut state, &resolvable, self.candidates.for_cluster(total), extenders) {
+                Ok(preemption) => preemption,
+                Err(candidates) => return (Decision::CallExtenders(ExtenderCall::Victims(candidates)), Vec::new()),
+            };
+        if let Preemption::NotHelpful(reason) | Preemption::NotEligible(reason) = &preemption {
+            message = format!("{message} preemption: {reason}");
         }
-        nowhere(message, by, preemption)
+        unschedulable(message, plugins, preemption)
     }
 
-    /// The best of the nodes that fit, unless extenders have yet to say which of them will do.
-    fn chosen<'a>(&self, panel: &Panel<'a>, fits: &[&'a NodeInfo], outside: Outside<'_>) -> (Decision, Vec<Standing>) {
-        let found = match outside.said {
-            _ if !outside.nodes => panel.rank(fits, |_| 0),
-            Some(Answer::Nodes(said)) => {
-                let known: Vec<&NodeInfo> = fits.iter().copied().filter(|node| said.knows(&node.name)).collect();
-                panel.rank(&known, |node| said.points.get(&node.name).copied().unwrap_or(0))
+    /// Picks the best feasible node, or requests an extender call if one is still needed.
+    fn select_node<'a>(
+        &self,
+        state: &CycleState<'a>,
+        feasible: &[&'a NodeInfo],
+        extenders: ExtenderInput<'_>,
+    ) -> (Decision, Vec<NodeScore>) {
+        let scores = match extenders.response {
+            _ if !extenders.checks_nodes => state.rank(feasible, |_| 0),
+            Some(ExtenderResponse::Nodes(response)) => {
+                let known: Vec<&NodeInfo> =
+                    feasible.iter().copied().filter(|node| response.covers(&node.name)).collect();
+                state.rank(&known, |node| response.scores.get(&node.name).copied().unwrap_or(0))
             }
             _ => Vec::new(),
         };
-        let best = found.iter().max().and_then(|best| panel.index.nodes.get(best.node));
+        let best = scores.iter().max().and_then(|best| state.index.nodes.get(best.node));
         let decision = match best {
             Some(node) => Decision::Bind(node.name.clone()),
-            None => Decision::Ask(Ask::Nodes(fits.iter().map(|node| node.name.clone()).collect())),
+            None => {
+                Decision::CallExtenders(ExtenderCall::Nodes(feasible.iter().map(|node| node.name.clone()).collect()))
+            }
         };
-        (decision, if panel.is_local() { found } else { Vec::new() })
+        (decision, if state.is_local() { scores } else { Vec::new() })
     }
 }
 

@@ -1,8 +1,8 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
-use crate::config::Arguments;
-use crate::testing::{app, cluster, decide, demand, in_zone, index, merged, node, pod, told};
+use crate::config::PluginArgs;
+use crate::testing::{app, cluster, decide, in_zone, index, merged, node, outcome, pod, pod_info};
 use serde_json::{Value, json};
 
 fn owned(name: &str, node: &str, cpu: &str) -> Value {
@@ -11,29 +11,34 @@ fn owned(name: &str, node: &str, cpu: &str) -> Value {
 }
 
 #[test]
-fn the_message_counts_nodes_by_reason_and_says_why_nobody_makes_room() {
+fn message_counts_nodes_by_reason_and_explains_preemption() {
     let nodes = vec![
         node("a", json!({"spec": {"taints": [{"key": "k", "value": "v", "effect": "NoExecute"}]}})),
         node("b", json!({"spec": {"taints": [{"key": "k", "value": "v", "effect": "NoSchedule"}]}})),
         node("c", json!({"status": {"allocatable": {"cpu": "1"}}})),
         owned("q", "c", "1"),
     ];
-    let asks = json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
-    let Decision::Unschedulable { message, by, .. } = decide(nodes, pod("p", asks)) else { panic!("it fits nowhere") };
+    let requests = json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
+    let Decision::Unschedulable { message, plugins, .. } = decide(nodes, pod("p", requests)) else {
+        panic!("expected the pod to be unschedulable")
+    };
     assert_eq!(
         message,
         "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) had untolerated taint {k: v}. preemption: 0/3 nodes are \
          available: 1 No preemption victims found for incoming pod, 2 Preemption is not helpful for scheduling."
     );
-    let refused = ["TaintToleration", "NodeResourcesFit", "InterPodAffinity"].map(|name| {
-        rules::all(&Arguments::default()).iter().position(|rule| rule.name() == name).is_some_and(|rule| by.has(rule))
+    let rejected = ["TaintToleration", "NodeResourcesFit", "InterPodAffinity"].map(|name| {
+        plugins::all(&PluginArgs::default())
+            .iter()
+            .position(|plugin| plugin.name() == name)
+            .is_some_and(|plugin| plugins.contains(plugin))
     });
-    assert_eq!(refused, [true, true, false]);
-    assert_eq!(told(Vec::new(), pod("p", json!({}))), "no nodes available to schedule pods");
+    assert_eq!(rejected, [true, true, false]);
+    assert_eq!(outcome(Vec::new(), pod("p", json!({}))), "no nodes available to schedule pods");
 }
 
 #[test]
-fn each_preference_decides_among_equals() {
+fn each_score_plugin_breaks_a_tie() {
     let two = || vec![node("a", json!({})), node("b", json!({}))];
     let with = |objects: Vec<Value>| two().into_iter().chain(objects).collect::<Vec<_>>();
     let plain = || {
@@ -65,22 +70,22 @@ fn each_preference_decides_among_equals() {
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
         "labelSelector": {"matchLabels": {"app": "web"}},
     }]);
-    for (what, objects, new) in [
+    for (case, objects, new) in [
         ("least allocated", with(vec![owned("h", "a", "3")]), plain()),
         ("taints", vec![node("a", soft), node("b", json!({}))], plain()),
         ("node affinity", two(), preferred("nodeAffinity", "preference", on_b)),
         ("affinity", with(vec![app("h", "db", "b")]), preferred("podAffinity", "podAffinityTerm", near("db"))),
         ("anti-affinity", with(vec![app("h", "db", "a")]), preferred("podAntiAffinity", "podAffinityTerm", near("db"))),
-        ("affinity of those that are there", with(vec![fan]), plain()),
+        ("affinity of existing pods", with(vec![fan]), plain()),
         ("image locality", vec![node("a", json!({})), node("b", image)], plain()),
-        ("a Service's pods apart", with(vec![app("h", "web", "a"), service]), plain()),
+        ("default spreading by Service", with(vec![app("h", "web", "a"), service]), plain()),
         (
             "spreading",
             with(vec![app("h", "web", "a")]),
             merged(plain(), &json!({"spec": {"topologySpreadConstraints": spread}})),
         ),
     ] {
-        assert_eq!(told(objects, new), "b", "{what}");
+        assert_eq!(outcome(objects, new), "b", "{case}");
     }
 }
 
@@ -95,11 +100,11 @@ fn replicas_spread_over_zones_before_nodes() {
     let own = json!({"metadata": {"labels": {"app": "web"}, "ownerReferences": owners}});
     let mut objects = vec![in_zone("a", "one"), in_zone("b", "one"), in_zone("c", "two"), set];
     objects.extend(["h1", "h2", "h3", "h4"].map(|name| merged(app(name, "web", "a"), &own)));
-    assert_eq!(told(objects, pod("p", own)), "c");
+    assert_eq!(outcome(objects, pod("p", own)), "c");
 }
 
 #[test]
-fn of_many_nodes_some_are_looked_at_and_all_are_used() {
+fn sampled_search_spreads_pods_over_many_nodes() {
     let nodes = (0..300).map(|n| in_zone(&format!("n{n:03}"), &format!("z{}", n % 3))).collect();
     let mut cluster = cluster(nodes);
     let index = index(&cluster);
@@ -107,9 +112,9 @@ fn of_many_nodes_some_are_looked_at_and_all_are_used() {
     for n in 0..60 {
         cluster.put(pod(&format!("p{n}"), json!({})));
         let Decision::Bind(node) =
-            Scheduler::default().schedule(&index, &demand(&cluster, &format!("p{n}")), Outside::default())
+            Scheduler::default().schedule(&index, &pod_info(&cluster, &format!("p{n}")), ExtenderInput::default())
         else {
-            panic!("it fits everywhere")
+            panic!("expected the pod to be bound")
         };
         used.insert(node);
     }
@@ -117,17 +122,17 @@ fn of_many_nodes_some_are_looked_at_and_all_are_used() {
 }
 
 #[test]
-fn nothing_is_kept_of_a_node_that_is_gone_once_its_pods_are() {
+fn deleted_node_is_forgotten_with_its_last_pod() {
     let mut cluster = cluster(vec![node("a", json!({})), app("p", "web", "a")]);
-    let (mut index, mut pending) = (Index::default(), crate::Pending::default());
+    let (mut index, mut pending) = (Index::default(), crate::SchedulingQueue::default());
     let keys: Vec<_> = [(&objects::NODES, "", "a"), (&objects::PODS, "x", "p")]
         .map(|(resource, namespace, name)| raftsman_controllers::Key::new(resource, namespace, name))
         .into();
     index.sync(&cluster.view(), &mut pending);
     cluster.remove(&keys[0]);
     index.sync(&cluster.view(), &mut pending);
-    assert_eq!((index.nodes.len(), index.nodes.known()), (0, 1), "its pod counts still, should the node come back");
+    assert_eq!((index.nodes.len(), index.nodes.slot_count()), (0, 1), "the pod still counts in case the node returns");
     cluster.remove(&keys[1]);
     index.sync(&cluster.view(), &mut pending);
-    assert_eq!(index.nodes.known(), 0);
+    assert_eq!(index.nodes.slot_count(), 0);
 }

@@ -1,6 +1,6 @@
-//! Claims and volumes as placement sees them.
+//! Scheduling constraints from a pod's PVCs and PVs.
 
-use crate::supply::Supply;
+use crate::volume_supply::VolumeSupply;
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{LOCAL_PATH, SELECTED_NODE, is_owned_by};
@@ -8,29 +8,27 @@ use raftsman_controllers::{Key, objects};
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 
-/// What a pod's claims ask of its place.
 #[derive(Debug, Clone, Default)]
-pub struct VolumeDemand {
-    /// The volumes that are bound already.
+pub struct VolumeRequirements {
+    /// PVs that are already bound.
     pub bound: Vec<Arc<PersistentVolume>>,
-    /// For each claim that binds when its first consumer has a node: who may serve it. A directory is made on any node.
-    pub supplies: Vec<Supply>,
-    /// Claims that no other pod may use at the same time.
-    pub alone: Vec<Arc<str>>,
-    /// Claims to which the chosen node must be told before the pod can go there.
-    pub untold: Vec<Arc<Object>>,
-    /// The node that its claims have been told.
-    pub told: Option<String>,
-    /// Claims that have been told, and wait for their volume.
+    /// Volume sources for each `WaitForFirstConsumer` PVC. Omitted for local-path volumes that any node can provision.
+    pub supplies: Vec<VolumeSupply>,
+    /// `ReadWriteOncePod` PVCs.
+    pub exclusive: Vec<Arc<str>>,
+    /// PVCs that need the selected-node annotation before the pod can be bound.
+    pub unselected: Vec<Arc<Object>>,
+    /// The node already selected on the PVCs.
+    pub selected_node: Option<String>,
+    /// A PVC is still waiting to be provisioned or bound.
     pub waiting: bool,
-    /// Why the pod can go nowhere for now.
-    pub refused: Option<String>,
+    /// Why the pod is currently unschedulable on every node.
+    pub error: Option<String>,
 }
 
-impl VolumeDemand {
-    /// What the claims of this pod come to.
-    pub fn of(view: &View, object: &Object, pod: &Pod) -> Self {
-        let mut demand = Self::default();
+impl VolumeRequirements {
+    pub fn from_pod(view: &View, object: &Object, pod: &Pod) -> Self {
+        let mut requirements = Self::default();
         let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
         for volume in volumes {
             let missing = |name: &str| match &volume.ephemeral {
@@ -45,33 +43,33 @@ impl VolumeDemand {
                 (None, None) => continue,
             };
             let key = Key::new(&objects::CLAIMS, object.key.namespace(), &name);
-            let claimed = match objects::get::<PersistentVolumeClaim>(view, &key) {
+            let result = match objects::get::<PersistentVolumeClaim>(view, &key) {
                 Some((_, claim)) if volume.ephemeral.is_some() && !is_owned_by(&claim, pod) => {
                     let (namespace, pod) = (object.key.namespace(), object.key.name());
                     Err(format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)"))
                 }
-                Some((object, claim)) => demand.claim(view, object, &claim),
+                Some((object, claim)) => requirements.add_claim(view, object, &claim),
                 None => Err(missing(&name)),
             };
-            if let Err(why) = claimed {
-                demand.refused.get_or_insert(why);
+            if let Err(reason) = result {
+                requirements.error.get_or_insert(reason);
             }
         }
-        demand
+        requirements
     }
 
-    fn claim(&mut self, view: &View, object: Arc<Object>, claim: &PersistentVolumeClaim) -> Result<(), String> {
+    fn add_claim(&mut self, view: &View, object: Arc<Object>, claim: &PersistentVolumeClaim) -> Result<(), String> {
         let name = object.key.name();
         if object.meta.deleting {
             return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
         }
         let spec = claim.spec.clone().unwrap_or_default();
         if spec.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod") {
-            self.alone.push(name.into());
+            self.exclusive.push(name.into());
         }
         let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("");
-        let told = claim.metadata.annotations.as_ref().and_then(|all| all.get(SELECTED_NODE));
-        let told = told.filter(|node| !node.is_empty());
+        let selected_node = claim.metadata.annotations.as_ref().and_then(|all| all.get(SELECTED_NODE));
+        let selected_node = selected_node.filter(|node| !node.is_empty());
         if let Some(volume) = spec.volume_name.as_deref().filter(|name| !name.is_empty()) {
             if phase == "Lost" {
                 return Err(format!(
@@ -82,7 +80,7 @@ impl VolumeDemand {
             let (_, typed) = objects::get::<PersistentVolume>(view, &key)
                 .ok_or_else(|| format!("persistentvolume {volume:?} not found"))?;
             if phase != "Bound" {
-                self.waits(told);
+                self.mark_waiting(selected_node);
             }
             self.bound.push(typed);
             return Ok(());
@@ -94,30 +92,29 @@ impl VolumeDemand {
         if typed.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer") {
             return Err(unbound());
         }
-        if told.is_some() {
-            self.waits(told);
+        if selected_node.is_some() {
+            self.mark_waiting(selected_node);
             return Ok(());
         }
         if typed.provisioner != LOCAL_PATH || typed.allowed_topologies.is_some() {
-            let free = raftsman_controllers::volumes_that_fit(view, class, claim);
-            self.supplies.push(Supply::of(view, class, &typed, claim, free));
+            let free = raftsman_controllers::matching_volumes(view, class, claim);
+            self.supplies.push(VolumeSupply::storage_class(view, class, &typed, claim, free));
         }
-        self.untold.push(object);
+        self.unselected.push(object);
         Ok(())
     }
 
-    fn waits(&mut self, told: Option<&String>) {
+    fn mark_waiting(&mut self, selected_node: Option<&String>) {
         self.waiting = true;
-        self.told = self.told.take().or_else(|| told.cloned());
+        self.selected_node = self.selected_node.take().or_else(|| selected_node.cloned());
     }
 }
 
-/// The volume can be reached from a node with these terms fulfilled.
-pub(crate) fn required(volume: &PersistentVolume) -> Option<&NodeSelector> {
+pub(crate) fn required_node_affinity(volume: &PersistentVolume) -> Option<&NodeSelector> {
     volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()
 }
 
-/// The volume of a CSI driver that a claim has or will have: the driver, and what tells its volumes apart.
+/// The CSI driver and a unique ID of the volume that a PVC has or will have.
 pub(crate) fn csi_volume(view: &View, namespace: &str, claim: &str) -> Option<(String, String)> {
     let (_, typed) = objects::get::<PersistentVolumeClaim>(view, &Key::new(&objects::CLAIMS, namespace, claim))?;
     let spec = typed.spec.as_ref()?;

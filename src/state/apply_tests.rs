@@ -1,4 +1,4 @@
-//! `apply` by examples and against a model.
+//! Example-based and model-based tests of `State::apply`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -38,7 +38,7 @@ fn text(view: &View, key: &Key) -> Option<String> {
 }
 
 #[test]
-fn each_change_takes_the_next_revision_and_carries_it() {
+fn each_change_gets_the_next_revision() {
     let mut state = State::default();
     let (a, b) = (key("pods", "a"), key("pods", "b"));
     let applied = state.apply(1, &txn(vec![put(&a, "1"), put(&b, "2"), delete(&key("pods", "none")), delete(&a)]));
@@ -55,7 +55,7 @@ fn each_change_takes_the_next_revision_and_carries_it() {
 }
 
 #[test]
-fn object_bytes_follow_creates_updates_deletes_and_loading() {
+fn object_bytes_tracks_creates_updates_deletes_and_loading() {
     let (a, b) = (key("pods", "a"), key("secrets", "b"));
     let mut state = State::default();
     state.apply(1, &txn(vec![put(&a, "first"), put(&b, "x")]));
@@ -72,7 +72,7 @@ fn object_bytes_follow_creates_updates_deletes_and_loading() {
 }
 
 #[test]
-fn a_table_with_nothing_left_goes_and_who_asks_from_before_is_told() {
+fn empty_table_is_retired_and_keeps_its_floor() {
     let mut state = State::default();
     let (pod, custom) = (key("pods", "a"), key("example.com/slas", "a"));
     state.apply(1, &txn(vec![put(&pod, "1"), put(&custom, "2"), delete(&custom)]));
@@ -82,7 +82,7 @@ fn a_table_with_nothing_left_goes_and_who_asks_from_before_is_told() {
     assert_eq!(view.tables().map(|(resource, _)| resource).collect::<Vec<_>>(), [&pod.resource]);
     assert_eq!((view.tables_after(2).count(), view.tables_after(3).count()), (2, 1));
     assert_eq!(view.changes_after(&custom.resource, 2).err().map(|compacted| compacted.floor), Some(3));
-    // A kind of the same name begins above what is forgotten.
+    // A resource that is recreated with the same name keeps the old floor.
     state.apply(1, &txn(vec![put(&custom, "3")]));
     let view = state.view();
     assert_eq!((view.tables().count(), view.tables_after(0).count()), (2, 2));
@@ -91,7 +91,7 @@ fn a_table_with_nothing_left_goes_and_who_asks_from_before_is_told() {
 }
 
 #[test]
-fn compares_hold_or_nothing_changes() {
+fn failed_compare_changes_nothing() {
     let a = key("pods", "a");
     let none = key("pods", "none");
     let object = Op::Put { key: a.clone(), meta: meta("u1"), body: body("1") };
@@ -138,10 +138,10 @@ fn a_repeated_origin_gets_its_first_outcome() {
     assert_eq!(first.outcome, Some(Outcome::Committed(vec![1])));
     let again = state.apply(2, &create(0, 0));
     assert_eq!(again, Applied { outcome: Some(Outcome::Committed(vec![1])), ..Applied::default() });
-    // Another sequence is another transaction; the mark that it carries ends the first one's memory.
+    // A new sequence is a new transaction; its low-water mark evicts the first outcome.
     assert_eq!(state.apply(2, &create(1, 1)).outcome, Some(Outcome::Failed { compare: 0, found: 1 }));
     assert_eq!(state.apply(2, &create(0, 0)).outcome, Some(Outcome::Expired));
-    // A new session ends the old one; members do not disturb each other.
+    // A new session expires the old one. Members are independent.
     let newer = Txn { origin: Some(Origin { member: 1, session: 6, sequence: 0, low_water: 0 }), ..create(0, 0) };
     assert_eq!(state.apply(2, &newer).outcome, Some(Outcome::Failed { compare: 0, found: 1 }));
     assert_eq!(state.apply(2, &create(1, 1)).outcome, Some(Outcome::Expired));
@@ -151,7 +151,7 @@ fn a_repeated_origin_gets_its_first_outcome() {
 }
 
 #[test]
-fn indexes_follow_objects() {
+fn indexes_track_object_changes() {
     let mut state = State::default();
     let a = key("pods", "a");
     let owned = |uid: &str, node: &str| {
@@ -191,11 +191,11 @@ fn an_epoch_moves_the_revision_and_every_floor() {
         assert!(view.changes_after(&resource, 1000).is_ok(), "{resource}");
     }
     assert!(state.view().changes_after(&Resource::from("pods"), u64::MAX).unwrap().next().is_none());
-    // What a resource that holds nothing now may have held before is not known either.
+    // The floor also applies to resources that have no table.
     let (view, nodes) = (state.view(), Resource::from("nodes"));
     assert!(view.changes_after(&nodes, 999).is_err() && view.table_at(&nodes, 999).is_err());
     assert!(view.changes_after(&nodes, 1000).is_ok() && view.table_at(&nodes, 1000).is_ok());
-    // The next one has the number that it is given, unless that is no higher.
+    // A new epoch takes the given number, unless that is not higher than the current one.
     for (given, taken) in [(70, 70), (70, 71), (3, 72)] {
         state.apply(1, &txn(vec![Op::BeginEpoch { revision: 0, epoch: given }]));
         assert_eq!((state.epoch(), state.revision()), (taken, 1001));
@@ -213,8 +213,8 @@ enum Step {
 const RESOURCES: [&str; 2] = ["pods", "apps/deployments"];
 
 fn op() -> impl Strategy<Value = Op> {
-    let place = (0..2usize, 0..4u8).prop_map(|(resource, name)| key(RESOURCES[resource], &format!("o{name}")));
-    (place, any::<u8>(), 0..4u8).prop_map(|(key, value, kind)| match kind {
+    let keys = (0..2usize, 0..4u8).prop_map(|(resource, name)| key(RESOURCES[resource], &format!("o{name}")));
+    (keys, any::<u8>(), 0..4u8).prop_map(|(key, value, kind)| match kind {
         0 => delete(&key),
         _ => Op::Put { meta: meta(&format!("u{}", value % 5)), key, body: body(&value.to_string()) },
     })
@@ -252,10 +252,10 @@ impl Step {
     }
 }
 
-/// An object as it is stored; nothing for a deletion.
+/// A stored object; `None` for a deletion.
 type Content = Option<(Arc<Meta>, Body)>;
 
-/// Storage as the store keeps it: changes by revision, floors.
+/// A model of the store's persistent data: changes by revision, and floors.
 #[derive(Default)]
 struct Stored {
     changes: BTreeMap<u64, (Key, Content)>,
@@ -289,8 +289,8 @@ impl Stored {
         loaded
     }
 
-    /// What has to be kept: the newest change of each key unless it is a tombstone below the floor, every change above
-    /// the floor, and what such a change replaced.
+    /// The revisions that must be kept: the newest change of each key unless it is a tombstone below the floor, every
+    /// change above the floor, and the objects that those changes replaced.
     fn needed(&self, view: &View) -> BTreeSet<u64> {
         let mut needed = BTreeSet::new();
         for (_, table) in view.tables() {
@@ -304,8 +304,7 @@ impl Stored {
     }
 }
 
-/// All that can be seen of a state.
-fn seen(state: &State) -> Vec<String> {
+fn observable_state(state: &State) -> Vec<String> {
     let view = state.view();
     let mut out = vec![format!("{} {} {} {}", view.revision(), view.term(), view.epoch(), state.base_floor())];
     for (resource, table) in view.tables_after(0) {
@@ -323,7 +322,7 @@ fn seen(state: &State) -> Vec<String> {
     out
 }
 
-/// Objects of one resource at a moment, by name.
+/// The objects of one resource in `view`, by key.
 fn objects(view: &View, resource: &str) -> BTreeMap<String, Arc<Object>> {
     view.list(&Resource::from(resource), None).map(|o| (o.key.to_string(), o.clone())).collect()
 }
@@ -332,13 +331,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn every_member_that_applies_the_same_log_is_the_same(steps in proptest::collection::vec(step(), 1..60)) {
+    fn apply_is_deterministic(steps in proptest::collection::vec(step(), 1..60)) {
         let (mut one, mut two) = (State::default(), State::default());
         for (term, step) in steps.iter().enumerate() {
             let txn = step.txn(&one);
             prop_assert_eq!(one.apply(term as u64, &txn), two.apply(term as u64, &txn));
         }
-        prop_assert_eq!(seen(&one), seen(&two));
+        prop_assert_eq!(observable_state(&one), observable_state(&two));
     }
 
     #[test]
@@ -347,19 +346,19 @@ proptest! {
         for step in &steps {
             let before = state.revision();
             let txn = step.txn(&state);
-            let content = seen(&state);
+            let content = observable_state(&state);
             let applied = state.apply(0, &txn);
             if matches!(step, Step::Txn(_)) {
                 let taken: Vec<u64> = applied.changes.iter().map(|change| change.revision).collect();
                 prop_assert_eq!(&taken, &(before + 1..=state.revision()).collect::<Vec<_>>());
                 match applied.outcome.unwrap() {
-                    // A repeated origin reports revisions that it took before.
+                    // A repeated origin reports its original revisions.
                     Outcome::Committed(revisions) if !taken.is_empty() => {
                         prop_assert_eq!(revisions.into_iter().filter(|r| *r > 0).collect::<Vec<_>>(), taken);
                     }
                     Outcome::Committed(_) => {}
                     _ => {
-                        let after = seen(&state);
+                        let after = observable_state(&state);
                         prop_assert_eq!(&after[..after.len() - 1], &content[..content.len() - 1]);
                     }
                 }
@@ -417,7 +416,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_stored_is_exactly_what_is_needed_and_loads_the_same(steps in proptest::collection::vec(step(), 1..60)) {
+    fn storage_is_minimal_and_restores_the_same_state(steps in proptest::collection::vec(step(), 1..60)) {
         let mut state = State::default();
         let mut stored = Stored::default();
         for (term, step) in steps.iter().enumerate() {
@@ -427,8 +426,8 @@ proptest! {
         let kept: BTreeSet<u64> = stored.changes.keys().copied().collect();
         prop_assert_eq!(kept, stored.needed(&state.view()));
         let mut loaded = stored.load(&state);
-        prop_assert_eq!(seen(&loaded), seen(&state));
-        // And both go on alike.
+        prop_assert_eq!(observable_state(&loaded), observable_state(&state));
+        // Both states behave identically afterwards.
         for step in steps.iter().rev() {
             let txn = step.txn(&state);
             prop_assert_eq!(loaded.apply(99, &txn), state.apply(99, &txn));
@@ -436,16 +435,16 @@ proptest! {
     }
 
     #[test]
-    fn a_repeated_transaction_never_counts_twice(steps in proptest::collection::vec(step(), 1..40)) {
+    fn repeated_transaction_is_applied_once(steps in proptest::collection::vec(step(), 1..40)) {
         let mut state = State::default();
         for step in &steps {
             let txn = step.txn(&state);
             let first = state.apply(0, &txn);
             if txn.origin.is_some() {
-                let content = seen(&state);
+                let content = observable_state(&state);
                 let second = state.apply(0, &txn);
                 prop_assert_eq!(second, Applied { outcome: first.outcome, ..Applied::default() });
-                prop_assert_eq!(seen(&state), content);
+                prop_assert_eq!(observable_state(&state), content);
             }
         }
     }

@@ -1,23 +1,21 @@
-//! One change of one object, as history keeps it and watches read it.
+//! A change to one object, as kept in history and delivered to watches.
 
 use crate::{Key, Object};
 use std::sync::Arc;
 
-/// What happened to a key at a revision.
+/// A put or delete of a key at a revision.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Change {
-    /// The revision it took.
     pub revision: u64,
-    /// The object after it; for a deletion the deleted object, moved to this revision.
+    /// The object after the change. For a deletion, the deleted object with this revision.
     pub object: Arc<Object>,
-    /// The object before it.
+    /// The object before the change.
     pub previous: Option<Arc<Object>>,
-    /// The key holds nothing after it.
+    /// Whether the change is a deletion.
     pub deleted: bool,
 }
 
 impl Change {
-    /// The key that changed.
     pub fn key(&self) -> &Key {
         &self.object.key
     }

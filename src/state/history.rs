@@ -1,39 +1,38 @@
-//! The changes of one resource above its floor.
+//! Watch history: the changes of one resource above its compaction floor.
 
 use crate::Change;
 use crate::persistent::PersistentMap;
 use std::sync::{Arc, OnceLock};
 
-/// The asked revision lies below what history still holds: clients get 410 and list anew.
+/// The requested revision is below the compaction floor. Clients get 410 Gone and relist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("revision {asked} is compacted: history begins after {floor}")]
+#[error("revision {requested} is compacted: history begins after {floor}")]
 pub struct Compacted {
-    /// What was asked for.
-    pub asked: u64,
-    /// The floor: changes after it are held.
+    pub requested: u64,
+    /// Changes after this revision are available.
     pub floor: u64,
 }
 
-/// What a change takes in memory besides its JSON, about, in bytes.
-const OVERHEAD: u64 = 256;
+/// Approximate memory of a change besides its JSON, in bytes.
+const CHANGE_OVERHEAD: u64 = 256;
 
-/// Changes in a chunk. As many may be held on to for a while after they fell below the floor.
-const CHUNK: usize = 64;
+/// Changes per chunk. Up to this many may stay in memory for a while after falling below the floor.
+const CHUNK_LEN: usize = 64;
 
-/// How much of a history to keep.
+/// History retention limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Keep {
-    /// Changes at most.
+pub struct Retention {
+    /// Maximum number of changes.
     pub changes: usize,
-    /// Bytes at most: the JSON that the changes brought, and a little for each.
+    /// Maximum bytes: the JSON of the changes plus a fixed overhead for each.
     pub bytes: u64,
-    /// Changes to forget at once at most.
+    /// Maximum number of changes to drop in one compaction.
     pub step: usize,
 }
 
-/// Consecutive changes, filled from the front. Histories share it: each sees of it what lies between its own floor and its
-/// own newest change, so that one more change copies nothing, however many views there are.
-type Chunk = Arc<[OnceLock<Arc<Change>>; CHUNK]>;
+/// Consecutive changes, filled from the front. Clones of a history share chunks, and each sees only the part between
+/// its own floor and its own newest change. Appending therefore copies nothing, however many views exist.
+type Chunk = Arc<[OnceLock<Arc<Change>>; CHUNK_LEN]>;
 
 /// Changes by revision, all above the floor.
 #[derive(Clone, Default)]
@@ -43,14 +42,14 @@ pub(crate) struct History {
     len: usize,
     /// Revision of the newest change.
     last: u64,
-    /// By the revision of the first change in them.
+    /// Keyed by the revision of each chunk's first change.
     chunks: PersistentMap<u64, Chunk>,
-    /// The newest one, under which key it stands there, and how much of it is filled.
+    /// The newest chunk: its key in `chunks`, the chunk, and the number of filled slots.
     tail: Option<(u64, Chunk, usize)>,
 }
 
 fn size(change: &Change) -> u64 {
-    change.object.json.len() as u64 + OVERHEAD
+    change.object.json.len() as u64 + CHANGE_OVERHEAD
 }
 
 impl History {
@@ -62,7 +61,7 @@ impl History {
         self.floor
     }
 
-    pub(crate) fn newest(&self) -> u64 {
+    pub(crate) fn newest_revision(&self) -> u64 {
         self.last.max(self.floor)
     }
 
@@ -74,18 +73,18 @@ impl History {
         self.bytes
     }
 
-    /// Takes in a change that is newer than all before.
+    /// Appends a change, which must be newer than all others.
     pub(crate) fn push(&mut self, change: Arc<Change>) {
         self.bytes += size(&change);
         self.len += 1;
         self.last = change.revision;
         let rest = match &mut self.tail {
-            Some((_, chunk, filled)) if *filled < CHUNK => match chunk[*filled].set(change) {
+            Some((_, chunk, filled)) if *filled < CHUNK_LEN => match chunk[*filled].set(change) {
                 Ok(()) => {
                     *filled += 1;
                     return;
                 }
-                // Another history went on from the same view: from here on they differ.
+                // Another clone already appended to this chunk, so the histories diverge here.
                 Err(change) => {
                     let shared = chunk.iter().take(*filled).filter_map(OnceLock::get).cloned();
                     shared.chain([change]).collect::<Vec<_>>()
@@ -93,11 +92,11 @@ impl History {
             },
             _ => vec![change],
         };
-        self.begin(rest);
+        self.start_chunk(rest);
     }
 
-    /// Goes on in a new chunk with these first changes, in the place of one that began with the same.
-    fn begin(&mut self, changes: Vec<Arc<Change>>) {
+    /// Starts a new tail chunk with `changes`, replacing any chunk with the same first revision.
+    fn start_chunk(&mut self, changes: Vec<Arc<Change>>) {
         let Some(first) = changes.first().map(|change| change.revision) else { return };
         let filled = changes.len();
         let mut changes = changes.into_iter();
@@ -106,34 +105,34 @@ impl History {
         self.tail = Some((first, chunk, filled));
     }
 
-    /// Moves the floor up and gives what fell below it.
+    /// Raises the floor and returns the dropped changes.
     pub(crate) fn compact(&mut self, floor: u64) -> Vec<Arc<Change>> {
         if floor <= self.floor {
             return Vec::new();
         }
-        let gone: Vec<Arc<Change>> = self.all().take_while(|change| change.revision <= floor).cloned().collect();
+        let removed: Vec<Arc<Change>> = self.all().take_while(|change| change.revision <= floor).cloned().collect();
         self.floor = floor;
-        self.len -= gone.len();
-        self.bytes -= gone.iter().map(|change| size(change)).sum::<u64>();
-        // A chunk is needed while the next one begins above what is to be seen.
-        let begins: Vec<u64> = self.chunks.range(..=floor).map(|(first, _)| *first).collect();
-        let keep = if self.last <= floor { None } else { begins.last().copied() };
-        for first in begins.into_iter().filter(|first| Some(*first) != keep) {
+        self.len -= removed.len();
+        self.bytes -= removed.iter().map(|change| size(change)).sum::<u64>();
+        // Keep the last chunk that starts at or below the floor, because it may hold changes above it.
+        let first_revisions: Vec<u64> = self.chunks.range(..=floor).map(|(first, _)| *first).collect();
+        let keep = if self.last <= floor { None } else { first_revisions.last().copied() };
+        for first in first_revisions.into_iter().filter(|first| Some(*first) != keep) {
             self.chunks.remove_cow(&first);
         }
         if self.len == 0 {
             self.tail = None;
         }
-        gone
+        removed
     }
 
     fn all(&self) -> impl DoubleEndedIterator<Item = &Arc<Change>> + use<'_> {
-        self.held_after(self.floor)
+        self.iter_after(self.floor)
     }
 
-    fn held_after(&self, after: u64) -> impl DoubleEndedIterator<Item = &Arc<Change>> + use<'_> {
-        let begin = self.chunks.range(..=after).next_back().map_or(0, |(first, _)| *first);
-        let chunks = self.chunks.range(begin..).flat_map(|(_, chunk)| chunk.iter().filter_map(OnceLock::get));
+    fn iter_after(&self, after: u64) -> impl DoubleEndedIterator<Item = &Arc<Change>> + use<'_> {
+        let start = self.chunks.range(..=after).next_back().map_or(0, |(first, _)| *first);
+        let chunks = self.chunks.range(start..).flat_map(|(_, chunk)| chunk.iter().filter_map(OnceLock::get));
         chunks.filter(move |change| after < change.revision && change.revision <= self.last)
     }
 
@@ -143,16 +142,17 @@ impl History {
         revision: u64,
     ) -> Result<impl DoubleEndedIterator<Item = &Arc<Change>> + use<'_>, Compacted> {
         if revision < self.floor {
-            return Err(Compacted { asked: revision, floor: self.floor });
+            return Err(Compacted { requested: revision, floor: self.floor });
         }
-        Ok(self.held_after(revision))
+        Ok(self.iter_after(revision))
     }
 
-    /// The floor that leaves as much as is to be kept, or that one step reaches; `None` if nothing is too much.
-    pub(crate) fn floor_keeping(&self, keep: Keep) -> Option<u64> {
+    /// Returns the floor that satisfies `retention`, advancing by at most one step. `None` if the history is within its
+    /// limits.
+    pub(crate) fn compaction_floor(&self, retention: Retention) -> Option<u64> {
         let (mut changes, mut bytes, mut floor) = (self.len, self.bytes, None);
-        for change in self.all().take(keep.step) {
-            if changes <= keep.changes && bytes <= keep.bytes {
+        for change in self.all().take(retention.step) {
+            if changes <= retention.changes && bytes <= retention.bytes {
                 break;
             }
             changes -= 1;
@@ -170,23 +170,23 @@ mod tests {
     use crate::{Body, Key, Meta, Object, Resource};
     use proptest::prelude::*;
 
-    fn change(revision: u64, of: usize) -> Arc<Change> {
+    fn change(revision: u64, copy: usize) -> Arc<Change> {
         let key = Key::new(&Resource::from("pods"), "default", "p");
-        let body = Body::plain(format!("{{\"of\":{of}}}"));
+        let body = Body::plain(format!("{{\"of\":{copy}}}"));
         let object = Arc::new(Object::new(key, Arc::new(Meta::default()), &body, revision));
         Arc::new(Change { revision, object, previous: None, deleted: false })
     }
 
-    /// A history, and what it should hold.
+    /// A history and a reference model of its content.
     #[derive(Clone, Default)]
-    struct Both {
+    struct WithModel {
         history: History,
         model: Vec<Arc<Change>>,
         floor: u64,
     }
 
-    impl Both {
-        fn agree(&self) {
+    impl WithModel {
+        fn assert_consistent(&self) {
             assert_eq!((self.history.len(), self.history.floor()), (self.model.len(), self.floor));
             assert_eq!(self.history.bytes(), self.model.iter().map(|change| size(change)).sum::<u64>());
             for after in [self.floor, self.floor + 1, self.floor + 70, self.floor + 100] {
@@ -200,33 +200,33 @@ mod tests {
     }
 
     proptest! {
-        /// Copies that go different ways from one moment see nothing of one another.
+        /// Clones that diverge from one point do not see each other's changes.
         #[test]
-        fn a_history_holds_what_was_pushed(steps in prop::collection::vec((0..10u8, 0..90u64, 0..3usize), 1..60)) {
-            let mut all = [Both::default(), Both::default(), Both::default()];
-            for (what, by, of) in steps {
-                match what {
-                    0 => all[of] = all[(of + 1) % 3].clone(),
+        fn history_matches_model(steps in prop::collection::vec((0..10u8, 0..90u64, 0..3usize), 1..60)) {
+            let mut all = [WithModel::default(), WithModel::default(), WithModel::default()];
+            for (action, amount, copy) in steps {
+                match action {
+                    0 => all[copy] = all[(copy + 1) % 3].clone(),
                     1 => {
-                        let one = &mut all[of];
-                        let floor = one.floor + by;
-                        let gone = one.history.compact(floor);
-                        one.floor = floor;
-                        let (below, above) = one.model.drain(..).partition(|c: &Arc<Change>| c.revision <= floor);
-                        one.model = above;
-                        prop_assert_eq!(gone, below);
+                        let entry = &mut all[copy];
+                        let floor = entry.floor + amount;
+                        let removed = entry.history.compact(floor);
+                        entry.floor = floor;
+                        let (below, above) = entry.model.drain(..).partition(|c: &Arc<Change>| c.revision <= floor);
+                        entry.model = above;
+                        prop_assert_eq!(removed, below);
                     }
                     _ => {
-                        let one = &mut all[of];
-                        let begin = one.model.last().map_or(0, |c| c.revision).max(one.floor);
-                        for n in 0..by {
-                            let change = change(begin + 1 + n * (1 + u64::from(what) % 2), of);
-                            one.history.push(change.clone());
-                            one.model.push(change);
+                        let entry = &mut all[copy];
+                        let begin = entry.model.last().map_or(0, |c| c.revision).max(entry.floor);
+                        for n in 0..amount {
+                            let change = change(begin + 1 + n * (1 + u64::from(action) % 2), copy);
+                            entry.history.push(change.clone());
+                            entry.model.push(change);
                         }
                     }
                 }
-                all.iter().for_each(Both::agree);
+                all.iter().for_each(WithModel::assert_consistent);
             }
         }
     }

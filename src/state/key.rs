@@ -1,21 +1,20 @@
-//! Names of objects: group and resource, namespace, name. Never a version.
+//! Object keys: group and resource, namespace and name. Keys have no API version.
 
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
-/// A resource as a key names it: `pods` for the core group, `apps/deployments` for others.
+/// The resource part of a key: `pods` for the core group, `apps/deployments` for others.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource(#[serde(deserialize_with = "crate::shared_str::deserialize")] Arc<str>);
 
 impl Resource {
-    /// The key's form of a group (empty for core) and a plural resource name.
+    /// `group` is empty for the core group.
     pub fn new(group: &str, plural: &str) -> Self {
         if group.is_empty() { Self(plural.into()) } else { Self(format!("{group}/{plural}").into()) }
     }
 
-    /// The text: `pods`, `apps/deployments`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -49,20 +48,19 @@ impl fmt::Debug for Resource {
     }
 }
 
-/// Where an object stands within its resource; orders lists by namespace, then name, as Kubernetes does.
+/// The namespace and name of an object. Ordered by namespace, then name, like Kubernetes lists.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ObjectName {
     /// Namespace; empty for cluster-scoped objects.
     #[serde(deserialize_with = "crate::shared_str::deserialize")]
     pub namespace: Arc<str>,
-    /// Name.
     #[serde(deserialize_with = "crate::shared_str::deserialize")]
     pub name: Arc<str>,
 }
 
 impl Ord for ObjectName {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Objects of a state share the text of their namespace ([`crate::shared_names`]): then there is nothing to read.
+        // Namespaces are interned within a state, so a pointer comparison usually avoids reading them.
         let same = Arc::ptr_eq(&self.namespace, &other.namespace);
         let namespace = if same { Ordering::Equal } else { self.namespace.cmp(&other.namespace) };
         namespace.then_with(|| self.name.cmp(&other.name))
@@ -95,7 +93,6 @@ impl Key {
         &self.object.namespace
     }
 
-    /// Name.
     pub fn name(&self) -> &str {
         &self.object.name
     }

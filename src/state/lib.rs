@@ -1,29 +1,29 @@
-//! One replicated, versioned, immutable map, and everything that is true of it without I/O.
+//! The replicated state machine: a versioned, immutable map, without I/O.
 //!
-//! What lives here: [`Key`], [`Object`], [`Txn`], [`State`] with its pure and deterministic [`State::apply`], the
-//! O(1) snapshot [`View`], and the history that watches and exact-revision lists read. What must not: Raft, disks,
-//! clocks, randomness, and any knowledge of Kubernetes kinds: whatever a member could compute differently is computed
-//! before the proposal and travels in the [`Txn`].
+//! This crate holds [`Key`], [`Object`], [`Txn`], [`State`] with its pure and deterministic [`State::apply`], the O(1)
+//! snapshot [`View`], and the history that serves watches and exact-revision lists. It must not depend on Raft, disks,
+//! clocks, randomness or Kubernetes kinds: anything that members could compute differently is computed before the
+//! proposal and carried in the [`Txn`].
 
+mod by_name;
 mod change;
 mod history;
+mod interner;
 mod key;
 pub mod level;
-mod named;
 mod object;
 mod persistent;
 mod sessions;
 mod shared_bytes;
-mod shared_names;
 mod shared_str;
 mod state;
 mod table;
 mod txn;
-mod typed;
+mod typed_cache;
 mod view;
 
 pub use change::Change;
-pub use history::{Compacted, Keep};
+pub use history::{Compacted, Retention};
 pub use key::{Key, ObjectName, Resource};
 pub use object::{Body, Meta, Object, Owner};
 pub use sessions::SessionRecord;

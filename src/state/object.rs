@@ -1,7 +1,7 @@
-//! One object at one revision: the bytes a client reads, and what must be known of it without decoding them.
+//! A stored object at one revision: its JSON, and the metadata that is needed without decoding it.
 
 use crate::Key;
-use crate::typed::Typed;
+use crate::typed_cache::TypedCache;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -22,7 +22,7 @@ pub struct Owner {
     pub block_deletion: bool,
 }
 
-/// What is extracted from an object before it is proposed, so that nobody decodes JSON to select it.
+/// Metadata extracted from an object before it is proposed, so that selecting objects needs no JSON decoding.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meta {
     /// `metadata.uid`; empty for reservation keys.
@@ -44,7 +44,6 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// The value of a label.
     pub fn label(&self, key: &str) -> Option<&str> {
         let at = self.labels.binary_search_by(|(k, _)| (**k).cmp(key)).ok()?;
         self.labels.get(at).map(|(_, value)| &**value)
@@ -55,13 +54,13 @@ impl Meta {
         self.fields.iter().find(|(p, _)| &**p == path).map(|(_, value)| &**value)
     }
 
-    /// Whether the reverse indexes hold the same of both.
-    pub(crate) fn indexed_like(&self, other: &Self) -> bool {
-        let (ours, theirs) = (self.owners.iter(), other.owners.iter());
-        self.uid == other.uid && self.index == other.index && ours.map(|o| &o.uid).eq(theirs.map(|o| &o.uid))
+    /// Whether both have the same reverse index entries.
+    pub(crate) fn has_same_index_entries(&self, other: &Self) -> bool {
+        let (owners, other_owners) = (self.owners.iter(), other.owners.iter());
+        self.uid == other.uid && self.index == other.index && owners.map(|o| &o.uid).eq(other_owners.map(|o| &o.uid))
     }
 
-    /// The owner that manages this object, if one does.
+    /// The controller owner reference, if any.
     pub fn controller(&self) -> Option<&Owner> {
         self.owners.iter().find(|owner| owner.controller)
     }
@@ -73,20 +72,18 @@ pub struct Body {
     /// The JSON with `"resourceVersion":""` where the revision belongs.
     #[serde(with = "crate::shared_bytes")]
     pub json: Bytes,
-    /// Offset of the empty string's inside; `None` for bodies that carry no revision.
+    /// The offset between the quotes of that empty string; `None` for bodies without a revision.
     pub at: Option<u32>,
 }
 
 impl Body {
-    /// A body without a place for a revision.
+    /// A body that has no `resourceVersion`.
     pub fn plain(json: impl Into<Bytes>) -> Self {
         Self { json: json.into(), at: None }
     }
 
-    /// A body from JSON whose top-level metadata holds `"resourceVersion":""`: the first such text outside of strings'
-    /// insides is the place. `None` if there is no such place.
-    ///
-    /// Callers serialise `metadata` themselves and know the offset; this is for those who do not.
+    /// A body whose `"resourceVersion":""` has its closing quote at offset `at`. Returns `None` if `at` is not between
+    /// two quotes.
     pub fn spliced(json: impl Into<Bytes>, at: usize) -> Option<Self> {
         let json = json.into();
         let at32 = u32::try_from(at).ok()?;
@@ -99,7 +96,7 @@ impl Body {
         self.json.len() as u64 + OBJECT_OVERHEAD
     }
 
-    /// The bytes with the revision in place: one copy, and where the digits stand.
+    /// Returns a copy of the JSON with the revision spliced in, and the offset and length of its digits.
     fn at_revision(&self, revision: u64) -> (Bytes, Option<(u32, u32)>) {
         let Some(at) = self.at else {
             return (self.json.clone(), None);
@@ -120,29 +117,27 @@ impl fmt::Debug for Body {
     }
 }
 
-/// An object at a revision. Shared everywhere by `Arc`; never changes.
+/// An immutable object at a revision, shared by `Arc`.
 pub struct Object {
-    /// Its key.
     pub key: Key,
-    /// What was extracted from it.
     pub meta: Arc<Meta>,
     /// `metadata.resourceVersion`.
     pub revision: u64,
     /// The JSON as a client reads it, revision included, in the storage version.
     pub json: Bytes,
     digits: Option<(u32, u32)>,
-    typed: Typed,
+    typed: TypedCache,
 }
 
 impl Object {
-    /// The object that a body becomes at a revision.
+    /// Splices `revision` into `body`.
     pub fn new(key: Key, meta: Arc<Meta>, body: &Body, revision: u64) -> Self {
         let (json, digits) = body.at_revision(revision);
-        Self { key, meta, revision, json, digits, typed: Typed::default() }
+        Self { key, meta, revision, json, digits, typed: TypedCache::default() }
     }
 
-    /// The same object at another revision: what a DELETED event carries.
-    pub fn moved_to(&self, revision: u64) -> Self {
+    /// The same object at another revision, as a DELETED event carries it.
+    pub fn with_revision(&self, revision: u64) -> Self {
         Self::new(self.key.clone(), self.meta.clone(), &self.body(), revision)
     }
 
@@ -159,7 +154,7 @@ impl Object {
         Body { json, at }
     }
 
-    /// The body's JSON in two pieces, between which the revision stands, and its [`Body::at`].
+    /// The JSON before and after the revision digits, and the body's [`Body::at`].
     pub fn body_parts(&self) -> (&[u8], &[u8], Option<u32>) {
         match self.digits {
             Some((at, length)) => {
@@ -170,21 +165,22 @@ impl Object {
         }
     }
 
-    /// Where the revision's digits stand in [`Object::json`]: offset and length.
+    /// The offset and length of the revision digits in [`Object::json`].
     pub fn digits(&self) -> Option<(u32, u32)> {
         self.digits
     }
 
-    /// The typed form, shared, and kept while it is likely to be asked for again. Asking for two different types of one object
-    /// reads the second one each time.
+    /// Returns the decoded object, which is shared and cached while it is likely to be needed again. Only one type is
+    /// cached per object; a second type is decoded on every call.
     ///
     /// # Errors
-    /// What `read` says of the JSON.
-    pub fn typed<T, E>(&self, read: impl FnOnce(&[u8]) -> Result<T, E>) -> Result<Arc<T>, E>
+    ///
+    /// The error of `decode`.
+    pub fn typed<T, E>(&self, decode: impl FnOnce(&[u8]) -> Result<T, E>) -> Result<Arc<T>, E>
     where
         T: Send + Sync + 'static,
     {
-        self.typed.get(|| read(&self.json))
+        self.typed.get(|| decode(&self.json))
     }
 }
 

@@ -1,9 +1,8 @@
-//! The ordered map under objects, indexes and chunks of history: cloned in O(1), copied where it is written.
+//! The persistent ordered map behind objects, indexes and history chunks: O(1) clone, copy on write.
 
-/// Entries that lie in one chunk. A write copies the chunks that it touches if a view still holds them, each entry with the
-/// reference counts in it, and every batch leaves such a view behind: with the crate's own 512 these copies were the
-/// larger part of the time on the Raft thread. Smaller ones cost scans a little.
-const CHUNK: usize = 32;
+/// Entries per chunk. A write copies each chunk that it touches if a view still holds it, including all reference
+/// counts, and every batch leaves such a view behind. With the crate's default of 512 these copies dominated the Raft
+/// thread. Smaller chunks make scans slightly slower.
+const CHUNK_LEN: usize = 32;
 
-/// See the module.
-pub(crate) type PersistentMap<K, V> = immutable_chunkmap::map::Map<K, V, CHUNK>;
+pub(crate) type PersistentMap<K, V> = immutable_chunkmap::map::Map<K, V, CHUNK_LEN>;

@@ -1,4 +1,4 @@
-//! Outcomes of forwarded transactions, kept until their origin no longer needs them.
+//! Deduplication of forwarded transactions: outcomes are kept until their origin no longer needs them.
 
 use crate::{Origin, Outcome};
 use serde::de::{MapAccess, Visitor};
@@ -6,20 +6,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::VecDeque;
 use std::fmt;
 
-/// One member's newest session: what it may still ask about.
+/// A member's newest session, with the outcomes of the transactions that it may still retry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRecord {
-    /// The session.
     pub session: u64,
-    /// Sequences below were answered.
+    /// Sequences below this have been answered.
     pub low_water: u64,
     /// Outcomes at and above the low-water mark.
     outcomes: Outcomes,
 }
 
 impl SessionRecord {
-    /// The outcome to give without applying, if this origin was seen before.
-    pub(crate) fn seen(&self, origin: &Origin) -> Option<Outcome> {
+    /// Returns the outcome to give without applying, if this origin is a duplicate or has expired.
+    pub(crate) fn previous_outcome(&self, origin: &Origin) -> Option<Outcome> {
         if origin.session < self.session {
             return Some(Outcome::Expired);
         }
@@ -32,7 +31,7 @@ impl SessionRecord {
         (origin.sequence < self.low_water).then_some(Outcome::Expired)
     }
 
-    /// Remembers an outcome and drops those that are no longer needed.
+    /// Records an outcome and drops those that are no longer needed.
     pub(crate) fn record(&mut self, origin: &Origin, outcome: Outcome) {
         if origin.session > self.session {
             *self = Self { session: origin.session, ..Self::default() };
@@ -44,25 +43,26 @@ impl SessionRecord {
         }
     }
 
-    /// Takes in what [`crate::State::apply`] gave for this origin, so that this record stays the same as the state's own.
-    pub fn follow(&mut self, origin: &Origin, outcome: Outcome) {
-        if self.seen(origin).is_none() {
+    /// Records the outcome that [`crate::State::apply`] returned for this origin, keeping this copy equal to the
+    /// state's own record.
+    pub fn mirror(&mut self, origin: &Origin, outcome: Outcome) {
+        if self.previous_outcome(origin).is_none() {
             self.record(origin, outcome);
         }
     }
 }
 
-/// Outcomes by ascending sequence: they come nearly in this order, and go from the front. Stored as a map.
+/// Outcomes sorted by sequence. They arrive nearly in order and are dropped from the front. Serialized as a map.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Outcomes(VecDeque<(u64, Outcome)>);
 
 impl Outcomes {
-    fn at(&self, sequence: u64) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&sequence, |(held, _)| *held)
+    fn search(&self, sequence: u64) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&sequence, |(stored, _)| *stored)
     }
 
     fn get(&self, sequence: u64) -> Option<&Outcome> {
-        self.0.get(self.at(sequence).ok()?).map(|(_, outcome)| outcome)
+        self.0.get(self.search(sequence).ok()?).map(|(_, outcome)| outcome)
     }
 
     fn insert(&mut self, sequence: u64, outcome: Outcome) {
@@ -70,7 +70,7 @@ impl Outcomes {
             self.0.push_back((sequence, outcome));
             return;
         }
-        match self.at(sequence) {
+        match self.search(sequence) {
             Ok(at) => self.0[at].1 = outcome,
             Err(at) => self.0.insert(at, (sequence, outcome)),
         }
@@ -120,15 +120,15 @@ mod tests {
     use std::collections::BTreeMap;
 
     proptest! {
-        /// The record of a map, whatever the order in which sequences come.
+        /// The record behaves like a map, in whatever order sequences arrive.
         #[test]
-        fn outcomes_are_kept_as_in_a_map(steps in prop::collection::vec((0..4u64, 0..40u64, 0..30u64), 0..80)) {
+        fn outcomes_match_a_map_model(steps in prop::collection::vec((0..4u64, 0..40u64, 0..30u64), 0..80)) {
             let mut record = SessionRecord::default();
             let (mut session, mut low, mut map) = (0, 0, BTreeMap::new());
-            for (n, (of, sequence, low_water)) in steps.into_iter().enumerate() {
-                let origin = Origin { member: 1, session: of, sequence, low_water };
+            for (n, (step_session, sequence, low_water)) in steps.into_iter().enumerate() {
+                let origin = Origin { member: 1, session: step_session, sequence, low_water };
                 let outcome = Outcome::Committed(vec![n as u64]);
-                let expected = match of.cmp(&session) {
+                let expected = match step_session.cmp(&session) {
                     std::cmp::Ordering::Less => Some(Outcome::Expired),
                     std::cmp::Ordering::Greater => None,
                     std::cmp::Ordering::Equal => {
@@ -136,11 +136,11 @@ mod tests {
                         held.or((sequence < low).then_some(Outcome::Expired))
                     }
                 };
-                prop_assert_eq!(record.seen(&origin), expected.clone());
-                record.follow(&origin, outcome.clone());
+                prop_assert_eq!(record.previous_outcome(&origin), expected.clone());
+                record.mirror(&origin, outcome.clone());
                 if expected.is_none() {
-                    if of > session {
-                        (session, low) = (of, 0);
+                    if step_session > session {
+                        (session, low) = (step_session, 0);
                         map.clear();
                     }
                     low = low.max(low_water);

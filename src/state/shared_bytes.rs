@@ -1,4 +1,4 @@
-//! Serde for `Bytes` as one byte string, in formats that have one.
+//! Serializes `Bytes` as a byte string, with optional zero-copy deserialization.
 
 use bytes::Bytes;
 use serde::de::{Deserializer, SeqAccess, Visitor};
@@ -7,11 +7,12 @@ use std::cell::RefCell;
 use std::fmt;
 
 thread_local! {
-    /// What [`sharing`] decodes from. Serde has no way to hand it to a visitor.
+    /// The buffer that [`sharing`] is decoding. Serde cannot pass it to a visitor.
     static SOURCE: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
 }
 
-/// Runs a decoding of these bytes: byte strings that make up most of them are not copied, but hold on to all of them.
+/// Runs `decode` with zero-copy enabled for `source`: a byte string that makes up most of `source` is sliced from it
+/// instead of copied, which keeps all of `source` alive.
 pub fn sharing<T>(source: &Bytes, decode: impl FnOnce() -> T) -> T {
     let before = SOURCE.replace(source.clone());
     let decoded = decode();
@@ -19,7 +20,7 @@ pub fn sharing<T>(source: &Bytes, decode: impl FnOnce() -> T) -> T {
     decoded
 }
 
-/// The same bytes as a part of the source, if they are most of it.
+/// Returns `bytes` as a slice of the source if they are more than half of it.
 fn shared(bytes: &[u8]) -> Option<Bytes> {
     SOURCE.with_borrow(|source| {
         let inside = source.as_ptr_range().contains(&bytes.as_ptr()) && bytes.len() <= source.len();
@@ -68,7 +69,7 @@ mod tests {
     use crate::Body;
 
     #[test]
-    fn only_what_makes_up_most_of_the_source_is_shared() {
+    fn shares_only_large_slices_of_the_source() {
         let encoded = |length: usize| Bytes::from(postcard::to_stdvec(&Body::plain(vec![7; length])).unwrap());
         let decode = |bytes: &Bytes| postcard::from_bytes::<Body>(bytes).unwrap().json;
         let source = encoded(1000);
@@ -76,10 +77,10 @@ mod tests {
         assert!(!within(&decode(&source)));
         assert!(within(&sharing(&source, || decode(&source))));
         assert_eq!(sharing(&source, || decode(&source)), vec![7; 1000]);
-        assert!(!within(&decode(&source)), "it ended with the decoding");
+        assert!(!within(&decode(&source)), "sharing ends after decoding");
         let large = Bytes::from([&encoded(1000)[..], &[0; 2000]].concat());
         let part = sharing(&large, || postcard::take_from_bytes::<Body>(&large).unwrap().0.json);
         assert!(!large.as_ptr_range().contains(&part.as_ptr()));
-        assert!(!within(&sharing(&large, || decode(&source))), "bytes of elsewhere are copied");
+        assert!(!within(&sharing(&large, || decode(&source))), "bytes from another buffer are copied");
     }
 }

@@ -1,38 +1,38 @@
-//! Serde for `Arc<str>` without a `String` in between, and mostly without a new one: a transaction names the same few
-//! resources, namespaces, labels and fields as those before it.
+//! Deserializes `Arc<str>` without an intermediate `String` and usually without allocating: transactions repeat the
+//! same few resources, namespaces, labels and fields.
 
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
-/// Texts that each thread remembers, each in the one place that its hash gives it: there is nothing to keep in order.
-const PLACES: usize = 1024;
-/// Longer ones are rarely the same.
-const LONGEST: usize = 64;
+/// The size of each thread's direct-mapped cache, which needs no eviction order.
+const CACHE_SLOTS: usize = 1024;
+/// Longer strings rarely repeat.
+const MAX_CACHED_LEN: usize = 64;
 
 thread_local! {
-    static SEEN: RefCell<Vec<Arc<str>>> = const { RefCell::new(Vec::new()) };
+    static CACHE: RefCell<Vec<Arc<str>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The text, shared with an equal one that was read before, if that is remembered.
-fn shared(text: &str) -> Arc<str> {
-    if text.len() > LONGEST {
+/// Returns a cached equal string if there is one.
+fn intern(text: &str) -> Arc<str> {
+    if text.len() > MAX_CACHED_LEN {
         return text.into();
     }
     // FNV-1a.
     let hash = text
         .bytes()
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-    SEEN.with_borrow_mut(|seen| {
-        if seen.is_empty() {
-            seen.resize(PLACES, Arc::from(""));
+    CACHE.with_borrow_mut(|cache| {
+        if cache.is_empty() {
+            cache.resize(CACHE_SLOTS, Arc::from(""));
         }
-        match seen.get_mut((hash >> 32) as usize % PLACES) {
-            Some(held) if **held == *text => held.clone(),
-            Some(held) => {
-                *held = text.into();
-                held.clone()
+        match cache.get_mut((hash >> 32) as usize % CACHE_SLOTS) {
+            Some(cached) if **cached == *text => cached.clone(),
+            Some(cached) => {
+                *cached = text.into();
+                cached.clone()
             }
             None => text.into(),
         }
@@ -45,15 +45,15 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
 
 type Pair = (Arc<str>, Arc<str>);
 
-/// The same for pairs of texts.
+/// Like [`deserialize`], for string pairs.
 pub(crate) fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Pair>, D::Error> {
-    let pairs = Vec::<(Text, Text)>::deserialize(deserializer)?;
-    Ok(pairs.into_iter().map(|(Text(name), Text(value))| (name, value)).collect())
+    let pairs = Vec::<(InternedStr, InternedStr)>::deserialize(deserializer)?;
+    Ok(pairs.into_iter().map(|(InternedStr(name), InternedStr(value))| (name, value)).collect())
 }
 
-struct Text(Arc<str>);
+struct InternedStr(Arc<str>);
 
-impl<'de> Deserialize<'de> for Text {
+impl<'de> Deserialize<'de> for InternedStr {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserialize(deserializer).map(Self)
     }
@@ -69,7 +69,7 @@ impl Visitor<'_> for StrVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Arc<str>, E> {
-        Ok(shared(text))
+        Ok(intern(text))
     }
 }
 
@@ -80,10 +80,10 @@ mod tests {
     use crate::Meta;
 
     #[test]
-    fn texts_are_read_as_they_were_written_and_mostly_held_once() {
+    fn strings_round_trip_and_are_mostly_shared() {
         let pair = |name: &str, value: String| (name.into(), value.into());
         let mut shared = 0;
-        for n in 0..3 * PLACES {
+        for n in 0..3 * CACHE_SLOTS {
             let labels = vec![pair("app", "web".to_owned()), pair("n", n.to_string()), pair("", "x".repeat(n % 99))];
             let meta = Meta { labels, ..Meta::default() };
             let written = postcard::to_stdvec(&meta).unwrap();
@@ -92,7 +92,7 @@ mod tests {
             assert_eq!((&one, &two), (&meta, &meta));
             shared += usize::from(Arc::ptr_eq(&one.labels[0].0, &two.labels[0].0));
         }
-        // But for what now and then takes its place.
-        assert!(shared > 2 * PLACES, "{shared}");
+        // Hash collisions occasionally evict the entry.
+        assert!(shared > 2 * CACHE_SLOTS, "{shared}");
     }
 }

@@ -1,15 +1,15 @@
-//! The state machine: `apply` is the only way to change it, and the same on every member.
+//! The state machine. `apply` is the only way to change it, and is deterministic across members.
 
-use crate::shared_names::SharedNames;
+use crate::interner::NamespaceInterner;
 use crate::view::{IndexEntry, OWNER_INDEX, UID_INDEX, View};
 use crate::{Change, Compare, Key, Object, Op, Outcome, Resource, SessionRecord, Table, Txn};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What one [`Txn`] did, for whoever persists and publishes it.
+/// The effects of one [`Txn`], to be persisted and published.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Applied {
-    /// The answer to the proposer; absent only in a default value.
+    /// The result for the proposer; `None` only in a default value.
     pub outcome: Option<Outcome>,
     /// Changes in the order of their revisions.
     pub changes: Vec<Arc<Change>>,
@@ -17,16 +17,16 @@ pub struct Applied {
     pub dropped: Vec<u64>,
     /// Resources whose floor moved, with the new floor.
     pub floors: Vec<(Resource, u64)>,
-    /// An epoch began: no session of before goes on, and storage forgets them all.
+    /// A new epoch began: all sessions ended and storage must delete them.
     pub sessions_ended: bool,
 }
 
-/// The replicated state. [`State::view`] is what everyone else sees of it.
+/// The replicated state. Readers access it through [`State::view`].
 #[derive(Clone, Default)]
 pub struct State {
     view: View,
     sessions: BTreeMap<u64, SessionRecord>,
-    names: SharedNames,
+    interner: NamespaceInterner,
 }
 
 impl State {
@@ -45,7 +45,7 @@ impl State {
         self.view.term
     }
 
-    /// Which life of the cluster this is: 0, or a number that the last restore or forced recovery gave it, above all before.
+    /// 0 initially; raised by each restore or forced recovery.
     pub fn epoch(&self) -> u64 {
         self.view.epoch
     }
@@ -64,13 +64,14 @@ impl State {
     pub fn apply(&mut self, term: u64, txn: &Txn) -> Applied {
         self.view.term = term;
         if let Some(origin) = &txn.origin
-            && let Some(outcome) = self.sessions.get(&origin.member).and_then(|session| session.seen(origin))
+            && let Some(outcome) =
+                self.sessions.get(&origin.member).and_then(|session| session.previous_outcome(origin))
         {
             return Applied { outcome: Some(outcome), ..Applied::default() };
         }
         let mut applied = Applied::default();
-        let outcome = match txn.compares.iter().position(|compare| !self.holds(term, compare)) {
-            Some(compare) => Outcome::Failed { compare, found: self.found(&txn.compares[compare]) },
+        let outcome = match txn.compares.iter().position(|compare| !self.evaluate(term, compare)) {
+            Some(compare) => Outcome::Failed { compare, found: self.found_revision(&txn.compares[compare]) },
             None => Outcome::Committed(txn.ops.iter().map(|op| self.execute(op, &mut applied)).collect()),
         };
         if let Some(origin) = &txn.origin {
@@ -80,7 +81,7 @@ impl State {
         applied
     }
 
-    fn holds(&self, term: u64, compare: &Compare) -> bool {
+    fn evaluate(&self, term: u64, compare: &Compare) -> bool {
         match compare {
             Compare::Absent(key) => self.view.get(key).is_none(),
             Compare::Revision(key, revision) => self.view.get(key).is_some_and(|o| o.revision == *revision),
@@ -90,7 +91,7 @@ impl State {
         }
     }
 
-    fn found(&self, compare: &Compare) -> u64 {
+    fn found_revision(&self, compare: &Compare) -> u64 {
         match compare {
             Compare::Absent(key) | Compare::Revision(key, _) | Compare::Uid(key, _) | Compare::NotDeleting(key) => {
                 self.view.get(key).map_or(0, |object| object.revision)
@@ -99,17 +100,17 @@ impl State {
         }
     }
 
-    /// Carries out one operation and gives the revision that it took, 0 for none.
+    /// Executes one operation and returns its revision, or 0 if it took none.
     fn execute(&mut self, op: &Op, applied: &mut Applied) -> u64 {
         match op {
             Op::Put { key, meta, body } => {
                 let revision = self.view.revision + 1;
-                let object = Arc::new(Object::new(self.names.share(key), meta.clone(), body, revision));
+                let object = Arc::new(Object::new(self.interner.intern_key(key), meta.clone(), body, revision));
                 self.commit(revision, object, false, applied)
             }
             Op::Delete { key } => {
                 let revision = self.view.revision + 1;
-                let Some(object) = self.view.get(key).map(|previous| Arc::new(previous.moved_to(revision))) else {
+                let Some(object) = self.view.get(key).map(|previous| Arc::new(previous.with_revision(revision))) else {
                     return 0;
                 };
                 self.commit(revision, object, true, applied)
@@ -131,14 +132,14 @@ impl State {
         revision
     }
 
-    /// Puts a change into map, index and (above the floor) history. Of a deletion the object is the one that goes, moved to
-    /// this revision.
+    /// Adds a change to the table, the indexes and (above the floor) the history. For a deletion, `object` is the
+    /// deleted object with this revision.
     fn install(&mut self, revision: u64, object: Arc<Object>, deleted: bool, keep_history: bool) -> Arc<Change> {
         self.view.revision = self.view.revision.max(revision);
-        let View { base_floor, tables, spent, .. } = &mut self.view;
+        let View { base_floor, tables, retired, .. } = &mut self.view;
         let key = &object.key;
         let table = Arc::make_mut(tables).entry(key.resource.clone()).or_insert_with(|| {
-            Arc::make_mut(spent).remove(&key.resource).unwrap_or_else(|| Arc::new(Table::starting_at(*base_floor)))
+            Arc::make_mut(retired).remove(&key.resource).unwrap_or_else(|| Arc::new(Table::starting_at(*base_floor)))
         });
         let table = Arc::make_mut(table);
         let previous = if deleted { table.remove(&key.object) } else { table.put(object.clone()) };
@@ -152,19 +153,19 @@ impl State {
         change
     }
 
-    /// Most writes change nothing that is indexed.
+    /// Updates the reverse indexes. Most writes change no indexed field.
     fn reindex(&mut self, change: &Change) {
-        let now = (!change.deleted).then_some(&change.object);
-        if let (Some(previous), Some(now)) = (&change.previous, now)
-            && previous.meta.indexed_like(&now.meta)
+        let current = (!change.deleted).then_some(&change.object);
+        if let (Some(previous), Some(current)) = (&change.previous, current)
+            && previous.meta.has_same_index_entries(&current.meta)
         {
             return;
         }
         if let Some(previous) = &change.previous {
             unindex(&mut self.view, previous);
         }
-        if let Some(now) = now {
-            index(&mut self.view, now);
+        if let Some(current) = current {
+            index(&mut self.view, current);
         }
     }
 
@@ -172,18 +173,18 @@ impl State {
         let Some(mut table) = self.view.table(resource).filter(|table| table.floor() < floor).cloned() else {
             return;
         };
-        for gone in table.history.compact(floor) {
-            applied.dropped.extend(gone.previous.as_ref().map(|previous| previous.revision));
-            if gone.deleted {
-                applied.dropped.push(gone.revision);
+        for removed in table.history.compact(floor) {
+            applied.dropped.extend(removed.previous.as_ref().map(|previous| previous.revision));
+            if removed.deleted {
+                applied.dropped.push(removed.revision);
             }
         }
         applied.floors.push((resource.clone(), floor));
         let tables = Arc::make_mut(&mut self.view.tables);
         if table.is_empty() && table.history_len() == 0 {
             tables.remove(resource);
-            Arc::make_mut(&mut self.view.spent).insert(resource.clone(), Arc::new(table));
-            self.view.spent_floor = self.view.spent_floor.max(floor);
+            Arc::make_mut(&mut self.view.retired).insert(resource.clone(), Arc::new(table));
+            self.view.retired_floor = self.view.retired_floor.max(floor);
         } else {
             tables.insert(resource.clone(), Arc::new(table));
         }
@@ -193,17 +194,17 @@ impl State {
         self.view.epoch = epoch.max(self.view.epoch + 1);
         self.view.revision = self.view.revision.max(revision);
         let floor = self.view.revision;
-        let resources: Vec<Resource> = self.view.tables.keys().chain(self.view.spent.keys()).cloned().collect();
+        let resources: Vec<Resource> = self.view.tables.keys().chain(self.view.retired.keys()).cloned().collect();
         for resource in resources {
             self.compact(&resource, floor, applied);
         }
         self.view.base_floor = floor;
-        // Sessions are numbered by the log, which begins anew.
+        // Session numbers come from the log, which restarts.
         self.sessions.clear();
         applied.sessions_ended = true;
     }
 
-    // What follows rebuilds a state from storage; the order of calls is: `restored`, every stored change by revision.
+    // Restoring from storage: call `restored`, then `load` for every stored change in revision order.
 
     /// An empty state to load stored changes into. `floors` holds each resource's own floor.
     pub fn restored(
@@ -214,41 +215,42 @@ impl State {
         floors: impl IntoIterator<Item = (Resource, u64)>,
         sessions: BTreeMap<u64, SessionRecord>,
     ) -> Self {
-        // Each is empty until something is loaded into it.
+        // Every table starts out retired until something is loaded into it.
         let spent = floors
             .into_iter()
             .map(|(resource, floor)| (resource, Arc::new(Table::starting_at(floor))))
             .collect::<BTreeMap<_, _>>();
-        let spent_floor = spent.values().map(|table| table.floor()).max().unwrap_or(0);
-        let view = View { revision, term, epoch, base_floor, spent: Arc::new(spent), spent_floor, ..View::default() };
-        Self { view, sessions, names: SharedNames::default() }
+        let retired_floor = spent.values().map(|table| table.floor()).max().unwrap_or(0);
+        let view =
+            View { revision, term, epoch, base_floor, retired: Arc::new(spent), retired_floor, ..View::default() };
+        Self { view, sessions, interner: NamespaceInterner::default() }
     }
 
-    /// Loads one stored change: an object, or `None` for a deletion of what the key held. Ascending revisions only.
-    /// A deletion of a key that holds nothing (its object lies below the floor) is skipped.
+    /// Loads one stored change: an object, or `None` for a deletion. Revisions must ascend. A deletion of an absent key
+    /// (its object is below the floor) is skipped.
     pub fn load(&mut self, key: &Key, revision: u64, object: Option<Object>) {
         let floor = self.view.table(&key.resource).map_or(self.view.base_floor, Table::floor);
         let deleted = object.is_none();
-        let object = object.or_else(|| self.view.get(key).map(|held| held.moved_to(revision)));
+        let object = object.or_else(|| self.view.get(key).map(|existing| existing.with_revision(revision)));
         let Some(mut object) = object else { return };
-        object.key = self.names.share(key);
+        object.key = self.interner.intern_key(key);
         self.install(revision, Arc::new(object), deleted, revision > floor);
     }
 }
 
 fn index(view: &mut View, object: &Object) {
-    for (name, value) in entries(object) {
+    for (name, value) in index_entries(object) {
         view.index.insert_cow(Arc::new((name, value, object.key.clone())), ());
     }
 }
 
 fn unindex(view: &mut View, object: &Object) {
-    for (name, value) in entries(object) {
+    for (name, value) in index_entries(object) {
         view.index.remove_cow::<IndexEntry>(&(name, value, object.key.clone()));
     }
 }
 
-fn entries(object: &Object) -> impl Iterator<Item = (Arc<str>, Arc<str>)> + '_ {
+fn index_entries(object: &Object) -> impl Iterator<Item = (Arc<str>, Arc<str>)> + '_ {
     let uid = (!object.meta.uid.is_empty()).then(|| (UID_INDEX.into(), object.meta.uid.clone()));
     let owners = object.meta.owners.iter().map(|owner| (OWNER_INDEX.into(), owner.uid.clone()));
     uid.into_iter().chain(owners).chain(object.meta.index.iter().cloned())

@@ -1,16 +1,16 @@
-//! All objects of one resource, and how they came to be.
+//! The objects of one resource and their history.
 
-use crate::history::{History, Keep};
-use crate::named::Named;
+use crate::by_name::ByName;
+use crate::history::{History, Retention};
 use crate::persistent::PersistentMap;
 use crate::{Change, Compacted, Object, ObjectName};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// One resource's objects in the order of namespace and name, with the history above its floor. Cloning is O(1).
+/// One resource's objects ordered by namespace and name, with the history above its floor. Cloning is O(1).
 #[derive(Clone, Default)]
 pub struct Table {
-    objects: PersistentMap<Named, ()>,
+    objects: PersistentMap<ByName, ()>,
     pub(crate) history: History,
 }
 
@@ -19,54 +19,51 @@ impl Table {
         Self { objects: PersistentMap::new(), history: History::starting_at(floor) }
     }
 
-    /// One object.
     pub fn get(&self, namespace: &str, name: &str) -> Option<&Arc<Object>> {
-        self.named(&ObjectName { namespace: namespace.into(), name: name.into() })
+        self.by_name(&ObjectName { namespace: namespace.into(), name: name.into() })
     }
 
-    pub(crate) fn named(&self, name: &ObjectName) -> Option<&Arc<Object>> {
-        self.objects.get_key(name).map(|Named(object)| object)
+    pub(crate) fn by_name(&self, name: &ObjectName) -> Option<&Arc<Object>> {
+        self.objects.get_key(name).map(|ByName(object)| object)
     }
 
-    /// Puts an object in the place of the one of its name, which it gives: found on the same way, for each step of it is
-    /// several reads from memory that no cache holds.
+    /// Inserts an object and returns the one it replaces. Uses a single traversal, because each step costs several
+    /// cache misses.
     pub(crate) fn put(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
         let mut previous = None;
-        self.objects.update_cow(Named(object), (), |named, (), held| {
-            previous = held.map(|(Named(held), ())| held.clone());
-            Some((named, ()))
+        self.objects.update_cow(ByName(object), (), |entry, (), existing| {
+            previous = existing.map(|(ByName(existing), ())| existing.clone());
+            Some((entry, ()))
         });
         previous
     }
 
-    /// Removes the object of a name, and gives it.
     pub(crate) fn remove(&mut self, name: &ObjectName) -> Option<Arc<Object>> {
-        let previous = self.named(name).cloned()?;
+        let previous = self.by_name(name).cloned()?;
         self.objects.remove_cow(name);
         Some(previous)
     }
 
-    /// How many objects there are.
     pub fn len(&self) -> usize {
         self.objects.len()
     }
 
-    /// No objects at all.
     pub fn is_empty(&self) -> bool {
         self.objects.len() == 0
     }
 
-    /// The revision of the newest change; at least the floor. Another one means that something has changed.
-    pub fn newest(&self) -> u64 {
-        self.history.newest()
+    /// The revision of the newest change, or the floor if that is higher. A different value means that the table has
+    /// changed.
+    pub fn newest_revision(&self) -> u64 {
+        self.history.newest_revision()
     }
 
-    /// How many changes history holds.
+    /// The number of changes in the history.
     pub fn history_len(&self) -> usize {
         self.history.len()
     }
 
-    /// How many bytes the held changes brought, about.
+    /// The approximate size of the history in bytes.
     pub fn history_bytes(&self) -> u64 {
         self.history.bytes()
     }
@@ -85,7 +82,7 @@ impl Table {
         };
         self.objects
             .range::<ObjectName, _>((start, Bound::Unbounded))
-            .map(|(Named(object), ())| object)
+            .map(|(ByName(object), ())| object)
             .take_while(move |object| namespace.as_ref().is_none_or(|ns| object.key.object.namespace == *ns))
     }
 
@@ -100,15 +97,15 @@ impl Table {
         self.history.after(revision)
     }
 
-    /// The floor of the history.
+    /// The compaction floor of the history.
     pub fn floor(&self) -> u64 {
         self.history.floor()
     }
 
-    /// The floor that would leave as much history as is to be kept, or that one step reaches; `None` if there is no more
-    /// than that.
-    pub fn floor_keeping(&self, keep: Keep) -> Option<u64> {
-        self.history.floor_keeping(keep)
+    /// Returns the floor that satisfies `retention`, advancing by at most one step. `None` if the history is within its
+    /// limits.
+    pub fn compaction_floor(&self, retention: Retention) -> Option<u64> {
+        self.history.compaction_floor(retention)
     }
 
     /// The table as it was at a revision, rolled back through history. The result has no history of its own.
@@ -119,7 +116,7 @@ impl Table {
         let mut objects = self.objects.clone();
         for change in self.history.after(revision)?.rev() {
             match &change.previous {
-                Some(previous) => objects.insert_cow(Named(previous.clone()), ()),
+                Some(previous) => objects.insert_cow(ByName(previous.clone()), ()),
                 None => objects.remove_cow(&change.key().object),
             };
         }

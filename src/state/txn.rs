@@ -1,13 +1,13 @@
-//! The unit of Raft: compares, then puts and deletes, all or nothing.
+//! Transactions, the unit of Raft replication: compares, then puts and deletes, applied atomically.
 
 use crate::{Body, Key, Meta, Resource};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A condition on the state that a [`Txn`] finds.
+/// A precondition of a [`Txn`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Compare {
-    /// The key holds nothing.
+    /// The key does not exist.
     Absent(Key),
     /// The key's object is at this revision.
     Revision(Key, u64),
@@ -15,7 +15,7 @@ pub enum Compare {
     Uid(Key, #[serde(deserialize_with = "crate::shared_str::deserialize")] Arc<str>),
     /// The key holds an object that is not being deleted.
     NotDeleting(Key),
-    /// The log entry was proposed under this Raft term: what the leader's duties write.
+    /// The log entry was proposed in this Raft term. Guards the writes of leader tasks.
     Term(u64),
 }
 
@@ -23,43 +23,32 @@ pub enum Compare {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
     /// Create or replace.
-    Put {
-        /// Where.
-        key: Key,
-        /// What was extracted from the body.
-        meta: Arc<Meta>,
-        /// The JSON.
-        body: Body,
-    },
+    Put { key: Key, meta: Arc<Meta>, body: Body },
     /// Remove. An absent key is no change and takes no revision.
-    Delete {
-        /// What.
-        key: Key,
-    },
-    /// Forget the history of a resource up to and including a revision; takes no revision.
+    Delete { key: Key },
+    /// Drop the history of a resource up to and including a revision; takes no revision.
     Compact {
-        /// Whose history.
         resource: Resource,
-        /// The new floor; a lower one than the present changes nothing.
+        /// The new floor. Ignored unless it is above the current one.
         floor: u64,
     },
     /// Move the revision far ahead and set every floor there (restore and forced recovery); begins an epoch.
     BeginEpoch {
-        /// The revision to go on from; ignored unless above the present.
+        /// The revision to continue from. Ignored unless it is above the current one.
         revision: u64,
-        /// Its number; the one after the present if that is higher.
+        /// The new epoch. At least the current epoch plus one is used.
         epoch: u64,
     },
 }
 
-/// Where a forwarded [`Txn`] came from, so that a repeated one gets its first outcome.
+/// Identifies a forwarded [`Txn`], so that a retry gets the original outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The member that took the request.
+    /// The member that received the request.
     pub member: u64,
-    /// That process's life: a larger one replaces what a smaller one left.
+    /// Identifies one run of the member's process. A higher session supersedes a lower one.
     pub session: u64,
-    /// Counts the session's requests.
+    /// The request number within the session.
     pub sequence: u64,
     /// All sequences below this were answered; their outcomes are dropped.
     pub low_water: u64,
@@ -76,7 +65,7 @@ pub struct Txn {
     pub origin: Option<Origin>,
 }
 
-/// What became of a [`Txn`].
+/// The result of a [`Txn`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// All operations were applied. One entry per operation: the revision that it took, 0 if it changed nothing.
@@ -85,7 +74,7 @@ pub enum Outcome {
     Failed {
         /// Index of the first compare that did not hold.
         compare: usize,
-        /// The revision of the key's object, 0 if it holds none (or the compare names no key).
+        /// The revision of the key's object, or 0 if the key is absent or the compare has no key.
         found: u64,
     },
     /// The origin's sequence is below its low-water mark or from an ended session: it was answered long ago.

@@ -24,36 +24,37 @@ pub struct View {
     pub(crate) object_bytes: u64,
     /// The floor that a table begins with when its first object appears: 0, or where an epoch began.
     pub(crate) base_floor: u64,
-    /// Each behind a pointer: whoever writes to one copies the map with all others in it.
+    /// Each table is behind an `Arc`, because a write to one table copies this map.
     pub(crate) tables: Arc<BTreeMap<Resource, Arc<Table>>>,
-    /// Tables with neither objects nor history, such as those of kinds that are gone. Only their floor is left, for whoever asks
-    /// from before it. They stand apart so that no write copies them and no reader of changes goes through them.
-    pub(crate) spent: Arc<BTreeMap<Resource, Arc<Table>>>,
-    /// No floor of those is above this.
-    pub(crate) spent_floor: u64,
-    /// Each entry behind one pointer: a chunk of the map that is copied for a write counts one reference an entry, and not five.
+    /// Tables with neither objects nor history, such as those of deleted CRDs. Only their floor remains, to reject
+    /// reads of older revisions. They are kept separate so that writes do not copy them and watchers do not scan them.
+    pub(crate) retired: Arc<BTreeMap<Resource, Arc<Table>>>,
+    /// An upper bound of the floors in `retired`.
+    pub(crate) retired_floor: u64,
+    /// Each entry is behind one `Arc`, so that copying a map chunk updates one reference count per entry instead of
+    /// five.
     pub(crate) index: PersistentMap<Arc<IndexEntry>, ()>,
 }
 
 impl View {
-    /// The revision of the newest change in it.
+    /// The revision of the newest change.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The Raft term of the newest entry applied to it.
+    /// The Raft term of the newest applied entry.
     pub fn term(&self) -> u64 {
         self.term
     }
 
-    /// Which life of the cluster this is: 0, or a number that the last restore or forced recovery gave it, above all before.
+    /// 0 initially; raised by each restore or forced recovery.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// The revision at which this life of the cluster began. What has a lower one came with the data of a backup, or of the master
-    /// that the cluster was recovered from.
-    pub fn began(&self) -> u64 {
+    /// The revision at which the current epoch began. Objects with a lower revision came from a backup, or from the
+    /// master that the cluster was recovered from.
+    pub fn epoch_start_revision(&self) -> u64 {
         self.base_floor
     }
 
@@ -67,14 +68,13 @@ impl View {
         self.tables.values().map(|table| table.history_bytes()).sum()
     }
 
-    /// One object.
     pub fn get(&self, key: &Key) -> Option<&Arc<Object>> {
-        self.tables.get(&key.resource)?.named(&key.object)
+        self.tables.get(&key.resource)?.by_name(&key.object)
     }
 
     /// A resource's objects and history; `None` if it never held any.
     pub fn table(&self, resource: &Resource) -> Option<&Table> {
-        self.tables.get(resource).or_else(|| self.spent.get(resource)).map(|table| &**table)
+        self.tables.get(resource).or_else(|| self.retired.get(resource)).map(|table| &**table)
     }
 
     /// All resources that have objects or history.
@@ -82,12 +82,12 @@ impl View {
         self.tables.iter().map(|(resource, table)| (resource, &**table))
     }
 
-    /// Those, and the resources that have nothing any more and may have had something after a revision: all that a reader of
-    /// changes must ask.
+    /// Like [`Self::tables`], plus the retired tables that may have had changes after `revision`: all tables that a
+    /// watcher must check.
     pub fn tables_after(&self, revision: u64) -> impl Iterator<Item = (&Resource, &Table)> {
-        let spent = (revision < self.spent_floor).then(|| self.spent.iter()).into_iter().flatten();
-        let spent = spent.map(|(resource, table)| (resource, &**table));
-        self.tables().chain(spent.filter(move |(_, table)| revision < table.floor()))
+        let retired = (revision < self.retired_floor).then(|| self.retired.iter()).into_iter().flatten();
+        let retired = retired.map(|(resource, table)| (resource, &**table));
+        self.tables().chain(retired.filter(move |(_, table)| revision < table.floor()))
     }
 
     /// Objects of a resource in order, of one namespace or of all.
@@ -111,8 +111,8 @@ impl View {
     ) -> Result<Box<dyn Iterator<Item = &'a Arc<Change>> + Send + 'a>, Compacted> {
         match self.table(resource) {
             Some(table) => Ok(Box::new(table.changes_after(revision)?)),
-            // What it may have held before this epoch is not known.
-            None if revision < self.base_floor => Err(Compacted { asked: revision, floor: self.base_floor }),
+            // The resource may have had objects before this epoch.
+            None if revision < self.base_floor => Err(Compacted { requested: revision, floor: self.base_floor }),
             None => Ok(Box::new(std::iter::empty())),
         }
     }

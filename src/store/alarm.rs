@@ -1,9 +1,9 @@
-//! How a part that cannot go on tells its member.
+//! Signals a fatal storage error to the member.
 
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Raised once, by the first storage that fails; the member then ends with that reason. Clones are one and the same.
+/// Raised once, by the first storage failure; the member then stops with that reason. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct Alarm(Arc<watch::Sender<Option<String>>>);
 
@@ -12,9 +12,9 @@ impl Alarm {
         Self(Arc::new(watch::Sender::new(None)))
     }
 
-    /// Says what failed; the first reason stays.
-    pub(crate) fn raise(&self, what: &str, error: &std::io::Error) {
-        let reason = format!("{what}: {error}");
+    /// Reports a failure. Only the first reason is kept.
+    pub(crate) fn raise(&self, operation: &str, error: &std::io::Error) {
+        let reason = format!("{operation}: {error}");
         let first = self.0.send_if_modified(|raised| {
             let first = raised.is_none();
             if first {
@@ -23,7 +23,7 @@ impl Alarm {
             first
         });
         if first {
-            tracing::error!("{reason}: this member stops");
+            tracing::error!("{reason}: stopping this member");
         }
     }
 
@@ -35,7 +35,7 @@ impl Alarm {
     /// Waits until it is raised.
     pub(crate) async fn raised(&self) -> String {
         let mut receiver = self.0.subscribe();
-        // The sender is held by this very value: there is no other end.
+        // `self` holds the sender, so the channel cannot close.
         receiver.wait_for(Option::is_some).await.map(|raised| raised.clone().unwrap_or_default()).unwrap_or_default()
     }
 }

@@ -1,5 +1,5 @@
-//! The store's own encoding of what goes to disk and to peers: compact, positional, without names. A type that is
-//! stored or sent keeps its fields and variants in order; new ones are only added at the end of enums.
+//! The disk and wire encoding (postcard): compact, positional and without names. A type that is stored or sent must
+//! keep the order of its fields and variants; new variants are only appended.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -8,7 +8,7 @@ use std::io;
 
 /// Encodes a value.
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> io::Result<Vec<u8>> {
-    // Counting first is far cheaper than a buffer that grows by doubling: most of what is encoded are large byte strings.
+    // Computing the size first is far cheaper than growing the buffer, because most values are large byte strings.
     let size = postcard::experimental::serialized_size(value);
     size.and_then(|size| postcard::to_extend(value, Vec::with_capacity(size)))
         .map_err(|error| invalid("cannot encode", &error))
@@ -21,7 +21,7 @@ pub(crate) fn encode_into<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -
     Ok(())
 }
 
-/// Appends a number as it stands before the bytes of a string.
+/// Appends a varint length prefix.
 pub(crate) fn encode_length(length: usize, out: &mut Vec<u8>) {
     let mut rest = length;
     while rest >= 0x80 {
@@ -42,7 +42,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     if rest.is_empty() { Ok(value) } else { Err(io::Error::new(io::ErrorKind::InvalidData, "trailing bytes")) }
 }
 
-/// Decodes the value with which the bytes begin.
+/// Decodes the first value and ignores trailing bytes.
 pub(crate) fn decode_first<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     postcard::take_from_bytes(bytes).map(|(value, _)| value).map_err(|error| invalid("cannot decode", &error))
 }

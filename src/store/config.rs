@@ -1,8 +1,8 @@
-//! How a member is set up.
+//! Configuration of a store member.
 
-use crate::farewell::Farewell;
-use crate::register::Register;
-use crate::sealing::Sealing;
+use crate::encryption::EncryptionConfig;
+use crate::peers_file::PeersFile;
+use crate::transfer_hook::LeaderTransferHook;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
@@ -13,62 +13,63 @@ use std::time::Duration;
 /// Settings of one member.
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
-    /// Identifies the cluster; members of another one are refused. The same on every member, for ever.
+    /// Identifies the cluster; members of other clusters are rejected. The same on every member, and never changes.
     pub cluster_id: String,
     /// This member's id: unique in the cluster, not 0.
     pub member: u64,
-    /// All masters that form the cluster at its first start, this one included; the same list on every member. Later
-    /// the membership in the log counts, and this list only says whom to ask.
+    /// The masters that bootstrap the cluster, including this one; the same list on every member. Afterwards the
+    /// membership in the log is authoritative, and this list is only used for discovery.
     pub members: Vec<MemberAddress>,
-    /// This member joined a cluster that existed: with an empty disk it never forms one.
+    /// This member joined an existing cluster, so it never bootstraps one when its disk is empty.
     pub joined: bool,
-    /// Where log and state are kept; created if absent. One member's alone.
+    /// Holds the log and state of this member alone. Created if absent.
     pub data_dir: PathBuf,
-    /// Outside of it, and as durable as this host's keys: whom the cluster consists of, so that this member with an empty disk
-    /// finds them and forms no second one. `None`: it is not kept.
-    pub register: Option<Register>,
-    /// Intervals for the network between the masters.
+    /// Records the membership outside `data_dir`, as durably as the host's keys, so that a member that lost its disk
+    /// rejoins instead of bootstrapping a second cluster. `None` disables it.
+    pub peers_file: Option<PeersFile>,
+    /// Timing profile for the network between masters.
     pub profile: Profile,
     /// This host's certificates.
     pub tls: PeerTls,
-    /// A snapshot after so many log entries; half as many are kept below it for members that lag a little.
+    /// Take a snapshot after this many log entries. Half as many are retained below it for slightly lagging members.
     pub snapshot_every: u64,
-    /// A snapshot after so many bytes of log, if that comes first.
+    /// Take a snapshot after this many bytes of log, if that comes first.
     pub snapshot_bytes: u64,
-    /// Most bytes of log. Up to this a leader keeps what any member lacks, also while it is sent a snapshot or does not
-    /// answer; beyond it the oldest entries go all the same, and who lacks them gets a snapshot.
+    /// Maximum log size. Up to this, a leader retains the entries that any member lacks, even while that member
+    /// receives a snapshot or is unreachable. Beyond it the oldest entries are purged, and members that lack them get a
+    /// snapshot.
     pub log_bytes: u64,
     /// Size of each new log segment. Existing segments keep their size.
     pub segment_bytes: u64,
-    /// Bytes a second at which a snapshot is sent to one member at most, so that entries and heartbeats go on beside it.
+    /// Maximum bytes per second for sending a snapshot to one member, so that entries and heartbeats still get through.
     pub snapshot_rate: u64,
     /// Bytes of recent log entries in memory.
     pub log_cache_bytes: usize,
-    /// Proposals of this member that may wait for their outcome, and as leader as many of others; more are refused as
+    /// Maximum pending proposals of this member, and as leader the same number from other members. More are rejected as
     /// overload.
     pub max_proposals: usize,
-    /// Bytes that they may have together.
+    /// Maximum total size of those proposals.
     pub max_proposal_bytes: usize,
-    /// Linearizable reads without a round to the other masters while the leader's lease lasts. Off where a virtual machine
-    /// may be stopped and go on later without its clocks showing it.
+    /// Serve linearizable reads under the leader lease, without a quorum round trip. Turn this off where a virtual
+    /// machine can be paused without its clocks showing it.
     pub lease_reads: bool,
-    /// Puts a thread of this process, by the kernel's number, before all ordinary ones of the machine, or back among them, where it
-    /// interrupts nobody. The one that carries votes and heartbeats is first only while it is kept waiting.
-    pub urgent: fn(i32, bool),
-    /// Is given each socket by which Raft reaches another member, to set what takes system calls that this crate does not make.
+    /// Raises a thread, given by its kernel TID, above all ordinary threads (`true`), or returns it to a normal,
+    /// non-preempting priority. The thread that handles votes and heartbeats is raised only while it is being starved.
+    pub set_thread_priority: fn(i32, bool),
+    /// Called with each outgoing Raft socket, to set options that need system calls this crate does not make.
     pub prepare_socket: fn(BorrowedFd<'_>),
-    /// Who is told before this member gives the leadership away.
-    pub farewell: Arc<dyn Farewell>,
-    /// What this program can do ([`raftsman_state::level`]).
+    /// Notified before this member transfers leadership.
+    pub leader_transfer_hook: Arc<dyn LeaderTransferHook>,
+    /// The feature level of this binary ([`raftsman_state::level`]).
     pub level: u32,
-    /// Changes kept in the history of a resource.
+    /// Retention limits of the watch history.
     pub history: HistoryLimits,
-    /// What is encrypted in `data_dir`; `None`: nothing.
-    pub sealing: Option<Sealing>,
+    /// Encryption at rest for `data_dir`; `None` disables it.
+    pub encryption: Option<EncryptionConfig>,
 }
 
 impl StoreConfig {
-    /// Usual values for everything that does not name this cluster or host.
+    /// Uses defaults for everything that is not specific to the cluster or host.
     pub fn new(
         cluster_id: impl Into<String>,
         member: u64,
@@ -82,7 +83,7 @@ impl StoreConfig {
             members,
             joined: false,
             data_dir: data_dir.into(),
-            register: None,
+            peers_file: None,
             profile: Profile::Lan,
             tls,
             snapshot_every: 100_000,
@@ -94,46 +95,44 @@ impl StoreConfig {
             max_proposals: 4096,
             max_proposal_bytes: 64 << 20,
             lease_reads: true,
-            urgent: |_, _| (),
+            set_thread_priority: |_, _| (),
             prepare_socket: |_| (),
-            farewell: Arc::new(()),
+            leader_transfer_hook: Arc::new(()),
             level: raftsman_state::level::LEVEL,
             history: HistoryLimits::default(),
-            sealing: None,
+            encryption: None,
         }
     }
 
-    /// What is wrong with the settings.
-    pub(crate) fn check(&self) -> Result<(), String> {
-        let wrong = |what: String| Err(format!("settings of the store: {what}"));
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        let invalid = |reason: String| Err(format!("invalid store configuration: {reason}"));
         if self.member == 0 {
-            return wrong("member id 0 is not allowed".into());
+            return invalid("member id 0 is not allowed".into());
         }
         if !self.members.iter().any(|member| member.id == self.member) {
-            return wrong(format!("member {} is not in its own list of members", self.member));
+            return invalid(format!("member {} is not in its own list of members", self.member));
         }
         let ids: BTreeSet<u64> = self.members.iter().map(|member| member.id).collect();
         if ids.len() != self.members.len() || ids.contains(&0) {
-            return wrong("member ids must be unique and not 0".into());
+            return invalid("member ids must be unique and not 0".into());
         }
         if self.snapshot_every < 16 {
-            return wrong(format!("snapshot_every {} is below 16", self.snapshot_every));
+            return invalid(format!("snapshot_every {} is below 16", self.snapshot_every));
         }
         if self.snapshot_bytes == 0 || self.log_bytes < self.snapshot_bytes {
-            return wrong(format!("log_bytes {} is below snapshot_bytes {}", self.log_bytes, self.snapshot_bytes));
+            return invalid(format!("log_bytes {} is below snapshot_bytes {}", self.log_bytes, self.snapshot_bytes));
         }
         Ok(())
     }
 }
 
-/// A master as the configuration names it.
+/// A master in the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberAddress {
-    /// Member id.
     pub id: u64,
     /// Host name, which its certificate carries.
     pub name: String,
-    /// Its peer service.
+    /// The address of its peer service.
     pub address: SocketAddr,
 }
 
@@ -147,10 +146,10 @@ pub enum Profile {
     Wan,
 }
 
-/// PEM texts for mutual TLS between masters.
+/// PEM credentials for mutual TLS between masters.
 #[derive(Clone)]
 pub struct PeerTls {
-    /// The cluster's certificate authority.
+    /// The cluster CA.
     pub ca: String,
     /// This host's certificate, with the host's name as a subject alternative name.
     pub certificate: String,
@@ -164,21 +163,21 @@ impl std::fmt::Debug for PeerTls {
     }
 }
 
-/// How much a resource's history keeps before the leader moves its floor up.
+/// How much history is kept before the leader compacts it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HistoryLimits {
-    /// Of every resource but Events.
+    /// Changes per resource, except Events.
     pub changes: usize,
-    /// Bytes of every resource but Events.
+    /// Bytes per resource, except Events.
     pub bytes: u64,
-    /// Of Events, which must never push out others.
+    /// Changes of Events, which must never displace other history.
     pub events: usize,
     /// Bytes of Events.
     pub event_bytes: u64,
-    /// Bytes of all resources together, however many kinds people add. The longest histories give way; those of
-    /// pods, nodes, Services and Endpoints keep a sixteenth of this each.
-    pub all_bytes: u64,
-    /// Changes older than this are compacted, at most a fifth of it later; `None`: only by size.
+    /// Bytes of all resources together, however many CRDs exist. The longest histories are trimmed first; pods, nodes,
+    /// Services and Endpoints each keep a sixteenth of this.
+    pub total_bytes: u64,
+    /// Changes older than this are compacted, at most a fifth of this period late. `None` compacts by size only.
     pub max_age: Option<Duration>,
 }
 
@@ -189,7 +188,7 @@ impl Default for HistoryLimits {
             bytes: 64 << 20,
             events: 5_000,
             event_bytes: 8 << 20,
-            all_bytes: 256 << 20,
+            total_bytes: 256 << 20,
             max_age: Some(Duration::from_secs(300)),
         }
     }

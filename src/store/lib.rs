@@ -1,24 +1,27 @@
 //! The replicated store: [`raftsman_state::State`] under Raft, on RocksDB.
 //!
-//! What lives here: openraft's types, the log and the state on disk, the peer transport, snapshots, linearizable reads,
-//! forwarding to the leader. What must not: Kubernetes kinds, HTTP, controllers; and no decision about what a
-//! transaction means: `state` alone knows.
+//! This crate holds the openraft types, the on-disk log and state, the peer transport, snapshots, linearizable reads
+//! and forwarding to the leader. It knows nothing of Kubernetes kinds, HTTP or controllers, and leaves the meaning of
+//! transactions to `state`.
 //!
 //! # How a master uses it
 //!
-//! 1. `let store = RaftStore::open(StoreConfig::new(cluster_id, member, members, data_dir, tls)).await?`. It returns as
-//!    soon as the disk is loaded; electing a leader (and, with an empty disk, finding the cluster) goes on by itself.
-//!    Everyone else is given it as `Arc<dyn border::Store>`.
-//! 2. Serve the peer port by [`RaftStore::serve_peers`], at once: members with empty disks wait
-//!    for one another. The service itself admits only certificates of organisation [`MASTERS`] and checks the cluster's
-//!    id; [`require_organisation`] does the same for other services on that port.
-//! 3. Leader's duties start and stop with [`border::Store::leadership`]. Members and their addresses: [`border::Store::status`].
-//! 4. When [`RaftStore::ended`] shows an error, the process should end with it. [`RaftStore::shutdown`] hands leadership
-//!    over and flushes.
+//! 1. Call [`RaftStore::open`]. It returns once the disk is loaded; leader election (and, with an empty disk, cluster
+//!    discovery) continues in the background. Other components get the store as `Arc<dyn interface::Store>`.
+//!
+//! 2. Call [`RaftStore::serve_peers`] immediately, because members with empty disks wait for each other. The service
+//!    accepts only certificates of the organization [`MASTERS`] and checks the cluster ID; [`require_organisation`]
+//!    does the same for other services on that port.
+//!
+//! 3. Start and stop leader tasks by [`interface::Store::leadership`]. [`interface::Store::status`] lists the members
+//!    and their addresses.
+//!
+//! 4. Exit the process when [`RaftStore::ended`] reports an error. [`RaftStore::shutdown`] transfers leadership and
+//!    flushes.
 
 mod alarm;
 mod backup;
-pub mod border;
+mod coalesce;
 mod codec;
 mod config;
 #[cfg_attr(
@@ -26,38 +29,38 @@ mod config;
     allow(dead_code, unused_imports, reason = "the simulation uses more of it than a running master")
 )]
 mod disk;
+mod encryption;
 mod environment;
-mod farewell;
 pub mod files;
-mod gather;
+pub mod interface;
 #[cfg(test)]
-mod joined;
+mod join_on_drop;
 mod lineage;
 mod log;
 mod member;
 pub mod memory;
 mod metrics;
 mod peers;
+mod peers_file;
 mod raft;
-mod register;
 #[cfg_attr(
     not(any(test, feature = "sim")),
     allow(dead_code, unused_imports, reason = "the simulation uses more of it than a running master")
 )]
 mod rt;
-mod sealing;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
 mod store;
+mod transfer_hook;
 
-pub use backup::{RecoverPlan, Recovery, Restored, restore};
+pub use backup::{Recovery, RecoveryPlan, RestoreSummary, restore};
+pub use coalesce::CoalescingIo;
 pub use config::{HistoryLimits, MemberAddress, PeerTls, Profile, StoreConfig};
-pub use farewell::Farewell;
-pub use gather::Gathering;
+#[cfg(any(test, feature = "sim"))]
+pub use encryption::MemoryKeyStore;
+pub use encryption::{EncryptionConfig, EncryptionStatus, KeyStore, PendingReencryption};
 pub use member::{last_member_id, raise_priority, was_removed};
 pub use peers::{MASTERS, PeerPort, PeersService, require_organisation};
-pub use register::Register;
-#[cfg(any(test, feature = "sim"))]
-pub use sealing::MemoryKeys;
-pub use sealing::{KeyPlace, Left, Sealing, SealingStatus};
+pub use peers_file::PeersFile;
 pub use store::RaftStore;
+pub use transfer_hook::LeaderTransferHook;

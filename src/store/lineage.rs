@@ -1,36 +1,39 @@
-//! Which of several histories a member's data belongs to.
+//! Lineage: identifies the Raft history that a member's data belongs to.
 //!
-//! A restored or recovered cluster keeps its id, so that nodes know it again. Members that still hold what came before must
-//! not meet it: their terms and indexes mean other entries. So each restore and recovery draws a number, which goes with the
-//! data, is in every request between members, and is taken over by a member with an empty disk from those it finds.
+//! A restored or recovered cluster keeps its ID, so that nodes still recognize it. Members that hold the earlier data
+//! must not join it, because their terms and indexes refer to different entries. Each restore or recovery therefore
+//! generates a random lineage, which is stored with the data and sent in every peer request. A member with an empty
+//! disk adopts the lineage of the peers it finds.
 
-use crate::files::{Tree, small};
+use crate::files::{Tree, checksummed};
 use std::io;
 
 /// The lineage of a cluster that was neither restored nor recovered.
-pub(crate) const FIRST: u64 = 0;
+pub(crate) const INITIAL: u64 = 0;
 
 const DIRECTORY: &str = "lineage";
 const FILE: &str = "lineage";
 
-/// A new one: never [`FIRST`], and no other's.
-pub(crate) fn draw() -> u64 {
-    crate::rt::random().max(FIRST + 1)
+/// Returns a random lineage, never [`INITIAL`].
+pub(crate) fn generate() -> u64 {
+    crate::rt::random().max(INITIAL + 1)
 }
 
-/// What the data directory says, durable by now; [`FIRST`] if nothing.
+/// Reads the lineage and ensures that it is durable. Returns [`INITIAL`] if none is stored.
 pub(crate) fn read(tree: &dyn Tree) -> io::Result<u64> {
     if !tree.exists(DIRECTORY)? {
-        return Ok(FIRST);
+        return Ok(INITIAL);
     }
-    let Some(value) = small::read(&*tree.directory(DIRECTORY)?, FILE)? else { return Ok(FIRST) };
-    let number = value.try_into().map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the lineage is no number"));
+    let Some(value) = checksummed::read(&*tree.directory(DIRECTORY)?, FILE)? else { return Ok(INITIAL) };
+    let number = value
+        .try_into()
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the lineage file has an invalid length"));
     number.map(u64::from_le_bytes)
 }
 
-/// Makes it durable.
+/// Stores the lineage durably.
 pub(crate) fn write(tree: &dyn Tree, lineage: u64) -> io::Result<()> {
-    small::write(&*tree.directory(DIRECTORY)?, FILE, &lineage.to_le_bytes())
+    checksummed::write(&*tree.directory(DIRECTORY)?, FILE, &lineage.to_le_bytes())
 }
 
 #[cfg(test)]
@@ -40,10 +43,10 @@ mod tests {
     use crate::files::RealTree;
 
     #[test]
-    fn it_stays_with_the_data_and_damage_is_seen() {
+    fn lineage_persists_and_corruption_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         let tree = RealTree::open(directory.path()).unwrap();
-        assert_eq!(read(&tree).unwrap(), FIRST);
+        assert_eq!(read(&tree).unwrap(), INITIAL);
         write(&tree, 7).unwrap();
         write(&tree, 9).unwrap();
         assert_eq!(read(&tree).unwrap(), 9);

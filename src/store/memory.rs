@@ -1,19 +1,19 @@
-//! A store of one member without a disk: the fake for tests of the rooms above. Never part of a running master.
+//! An in-memory, single-member store for the tests of other crates. Never used by a running master.
 
-use crate::border::{Health, Leadership, MemberStatus, Store, StoreError, StoreStatus};
+use crate::interface::{Health, Leadership, MemberStatus, Store, StoreError, StoreStatus};
 use parking_lot::Mutex;
 use raftsman_state::{Outcome, State, Txn, View};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Applies in process, at once.
+/// Applies transactions synchronously.
 pub struct MemoryStore {
     state: Mutex<State>,
     revisions: watch::Sender<u64>,
     leadership: watch::Sender<Leadership>,
     health: watch::Sender<Health>,
-    held: watch::Sender<bool>,
+    reads_blocked: watch::Sender<bool>,
     starting: AtomicBool,
 }
 
@@ -25,29 +25,29 @@ impl Default for MemoryStore {
             revisions: watch::Sender::new(0),
             leadership: watch::Sender::new(leading),
             health: watch::Sender::new(Health { ready: true, reason: String::new() }),
-            held: watch::Sender::new(false),
+            reads_blocked: watch::Sender::new(false),
             starting: AtomicBool::new(false),
         }
     }
 }
 
 impl MemoryStore {
-    /// Changes who leads, as an election would.
+    /// Simulates an election.
     pub fn set_leadership(&self, leadership: Leadership) {
         self.leadership.send_replace(leadership);
     }
 
-    /// Changes the health, as a partition would.
+    /// Simulates a health change, such as a partition.
     pub fn set_health(&self, health: Health) {
         self.health.send_replace(health);
     }
 
-    /// Lets linearizable reads wait, as a slow member would.
-    pub fn hold_reads(&self, held: bool) {
-        self.held.send_replace(held);
+    /// Makes linearizable reads wait, like a slow member.
+    pub fn block_reads(&self, reads_blocked: bool) {
+        self.reads_blocked.send_replace(reads_blocked);
     }
 
-    /// As a member that has just started: it has not read linearizably yet.
+    /// Simulates a member that has just started and has not done a linearizable read yet.
     pub fn restart(&self) {
         self.starting.store(true, Ordering::Relaxed);
     }
@@ -64,12 +64,12 @@ impl Store for MemoryStore {
     }
 
     async fn read(&self) -> Result<View, StoreError> {
-        let _ = self.held.subscribe().wait_for(|held| !held).await;
+        let _ = self.reads_blocked.subscribe().wait_for(|reads_blocked| !reads_blocked).await;
         self.starting.store(false, Ordering::Relaxed);
         Ok(self.view())
     }
 
-    async fn confirm(&self) -> Result<u64, StoreError> {
+    async fn confirm_leadership(&self) -> Result<u64, StoreError> {
         let leading = self.leadership.borrow().leading;
         leading.ok_or_else(|| StoreError::NoLeader("another member leads".into()))
     }
@@ -79,7 +79,7 @@ impl Store for MemoryStore {
         let reached = tokio::time::timeout(wait, revisions.wait_for(|now| *now >= revision)).await;
         match reached {
             Ok(Ok(_)) => Ok(self.view()),
-            _ => Err(StoreError::Behind { asked: revision, current: self.view().revision() }),
+            _ => Err(StoreError::Behind { requested: revision, current: self.view().revision() }),
         }
     }
 

@@ -1,150 +1,116 @@
-//! What is recorded of a cluster while it runs.
+//! The history recorded during a run, as input for invariant checks.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// Content of a key: every write has its own.
+/// The value of a key. Every write uses a unique one.
 pub type Value = u64;
 
-/// One thing that was seen.
+/// A timestamped observation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// When, since the beginning.
+    /// Time since the start of the run.
     pub at: Duration,
-    /// What.
-    pub seen: Seen,
+    pub observation: Observation,
 }
 
-/// See [`Event`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Seen {
-    /// A member says that it leads.
-    Leading {
-        /// Who.
-        member: u64,
-        /// In which term.
-        term: u64,
-    },
-    /// A member's log holds an entry that is committed.
+pub enum Observation {
+    /// A member claims to be the leader.
+    Leading { member: u64, term: u64 },
+    /// A committed entry in a member's log.
     Entry {
-        /// Whose log.
         member: u64,
-        /// Where.
         index: u64,
-        /// Its term.
         term: u64,
-        /// A digest of its content.
+        /// Digest of the entry's content.
         digest: u64,
     },
     /// A change in a member's history.
     Change {
-        /// Whose.
         member: u64,
-        /// Its revision.
         revision: u64,
-        /// The key.
         key: String,
-        /// What the key holds since; `None`: nothing.
+        /// The new value; `None` if the key was deleted.
         value: Option<Value>,
     },
-    /// All that a member showed at a revision.
-    View {
-        /// Who.
-        member: u64,
-        /// The view's revision.
-        revision: u64,
-        /// Keys and values.
-        content: BTreeMap<String, Value>,
-    },
-    /// A watcher begins after a revision.
+    /// A member's complete state at a revision.
+    View { member: u64, revision: u64, content: BTreeMap<String, Value> },
+    /// A watch starts.
     Watching {
-        /// Which.
         watcher: u64,
-        /// Changes after this one are due.
+        /// The watcher must receive every change after this revision.
         after: u64,
     },
-    /// A watcher is told of a change.
+    /// A watcher receives a change.
     Watched {
-        /// Which.
         watcher: u64,
-        /// Through which member.
+        /// The member that served the watch.
         member: u64,
-        /// The change's revision.
         revision: u64,
-        /// The key.
         key: String,
-        /// What the key holds since; `None`: nothing.
+        /// The new value; `None` if the key was deleted.
         value: Option<Value>,
     },
-    /// A client's operation, recorded when its answer came or was given up.
+    /// A client operation, recorded when it returned or was abandoned.
     Operation(Operation),
 }
 
-/// What a client did, and what it was told.
+/// A client request and its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// The client.
     pub client: u64,
-    /// The member that it asked.
+    /// The member that received the request.
     pub member: u64,
-    /// The key.
     pub key: String,
-    /// When it asked.
+    /// When the request was sent.
     pub invoked: Duration,
-    /// When it was answered; `None`: never, it may yet take effect.
+    /// When the response arrived. `None` if it never did; the operation may still take effect.
     pub returned: Option<Duration>,
-    /// What.
     pub action: Action,
 }
 
-/// See [`Operation`]. Operations of which it is certain that they did nothing are not recorded.
+/// The kind and result of an [`Operation`]. Operations known to have had no effect are not recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Writes, whatever is there.
+    /// An unconditional write.
     Put {
-        /// What.
         value: Value,
-        /// Which revision it took.
-        revision: Known<u64>,
+        /// The revision of the write.
+        revision: MaybeKnown<u64>,
     },
-    /// Writes, if the key holds what it is expected to hold.
+    /// Compare-and-swap.
     Swap {
-        /// What is expected; `None`: nothing.
+        /// `None` expects the key to be absent.
         expected: Option<Value>,
-        /// What is written; `None`: the key is removed.
+        /// `None` deletes the key.
         value: Option<Value>,
-        /// Which revision it took; `None`: the key held something else.
-        revision: Known<Option<u64>>,
+        /// The revision of the write; `None` if the comparison failed.
+        revision: MaybeKnown<Option<u64>>,
     },
     /// A linearizable read.
-    Read {
-        /// What was there.
-        found: Option<Value>,
-    },
+    Read { found: Option<Value> },
 }
 
-/// Something that a client may never learn.
+/// A result that the client may never learn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Known<T> {
-    /// It was told.
-    Yes(T),
-    /// It was not.
-    No,
+pub enum MaybeKnown<T> {
+    Known(T),
+    Unknown,
 }
 
-impl<T: Copy> Known<T> {
-    /// What is known.
+impl<T: Copy> MaybeKnown<T> {
     pub fn get(&self) -> Option<T> {
         match self {
-            Self::Yes(known) => Some(*known),
-            Self::No => None,
+            Self::Known(value) => Some(*value),
+            Self::Unknown => None,
         }
     }
 }
 
 impl Operation {
-    /// What it writes if it takes effect.
+    /// The value written if the operation takes effect.
     pub fn writes(&self) -> Option<Value> {
         match self.action {
             Action::Put { value, .. } => Some(value),
@@ -153,7 +119,7 @@ impl Operation {
         }
     }
 
-    /// The revision that it was acknowledged with.
+    /// The revision with which the write was acknowledged.
     pub fn revision(&self) -> Option<u64> {
         match self.action {
             Action::Put { revision, .. } => revision.get(),
@@ -166,9 +132,9 @@ impl Operation {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:>12.3} ms  ", self.at.as_secs_f64() * 1e3)?;
-        match &self.seen {
-            Seen::Operation(operation) => write!(f, "{operation:?}"),
-            Seen::View { member, revision, content } => {
+        match &self.observation {
+            Observation::Operation(operation) => write!(f, "{operation:?}"),
+            Observation::View { member, revision, content } => {
                 write!(f, "View {{ member: {member}, revision: {revision}, keys: {} }}", content.len())
             }
             other => write!(f, "{other:?}"),

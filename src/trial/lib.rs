@@ -1,7 +1,7 @@
-//! What was done to a cluster, what was seen of it meanwhile, and the page that tells the two together.
+//! Chaos runs: fault schedules, run records, measurements, and the HTML report.
 //!
-//! What lives here: faults as a schedule names them, records of a run, what can be measured in them, and the report. The tests
-//! under faults and `raftsman chaos run` both speak through it. What must not: anything that touches a process, a clock or a disk.
+//! Shared by the chaos tests and `raftsman chaos run`. This crate is pure: it must not touch processes, clocks or
+//! disks.
 
 pub mod events;
 pub mod measure;

@@ -1,11 +1,11 @@
-//! What a stranger can send, each as a function of bytes that panics when something is wrong. libFuzzer calls them from
-//! `chaos-tests/fuzz`, and the ordinary tests with seeded mutations.
-//! Each step of a target also asserts a limit on what it allocates, and [`run`] gives it a small stack.
+//! Fuzz targets for untrusted input. Each is a function of bytes that panics on a bug. libFuzzer calls them from
+//! `chaos-tests/fuzz`, and the ordinary tests call them with seeded mutations. Each step of a target also asserts an
+//! allocation limit, and [`run`] gives it a small stack.
 //!
-//! The API server's own readers are compiled into this crate from their files: its crate would bring RocksDB along, which takes a
-//! quarter of an hour to build for a fuzzer and reads nothing of a stranger's.
-#![allow(clippy::unwrap_used, reason = "a panic is how a target tells what it found")]
-#![allow(dead_code, unused_imports, reason = "of the API server's files only what reads is used")]
+//! The API server's decoders are compiled into this crate from their source files. Depending on its crate would pull in
+//! RocksDB, which takes a quarter of an hour to build for a fuzzer and parses no untrusted input.
+#![allow(clippy::unwrap_used, reason = "targets report findings by panicking")]
+#![allow(dead_code, unused_imports, reason = "only the decoding parts of the API server's files are used")]
 
 mod auth;
 mod bodies;
@@ -13,17 +13,17 @@ mod bodies;
 mod cbor;
 mod limits;
 mod object;
+mod parsers;
 #[path = "../../../src/apiserver/protobuf/mod.rs"]
 mod protobuf;
 mod spdy;
-mod texts;
 mod tokens;
 mod usage;
 
 pub use auth::rbac;
 pub use bodies::{cbor, json, patch, protobuf, yaml};
 pub use limits::run;
+pub use parsers::{cel, quantity, selector};
 pub use spdy::spdy;
-pub use texts::{cel, quantity, selector};
 pub use tokens::token;
 pub use usage::Usage;

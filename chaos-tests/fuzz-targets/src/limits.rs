@@ -1,12 +1,12 @@
-//! The bounds that every target asserts. `chaos-tests/fuzz/README.md` lists them.
+//! The allocation limits that every target asserts. `chaos-tests/fuzz/README.md` lists them.
 
 use crate::usage::{Usage, measure};
 
 /// Half the stack of a server thread; all of it for the larger frames of an unoptimized build.
 const STACK_BYTES: usize = if cfg!(debug_assertions) { 2 << 20 } else { 1 << 20 };
-/// What any step may allocate, however small its input.
+/// Base allowance of every step, however small its input.
 const BASE: Usage = Usage { bytes: 1 << 20, allocations: 10_000 };
-/// What compiling one regular expression may allocate, whatever its length.
+/// Allowance for compiling one regular expression, whatever its length.
 const PER_REGEX: Usage = Usage { bytes: 128 << 20, allocations: 1_000_000 };
 
 /// Per byte of a body or selector, and of what aliases and copies may add to it.
@@ -22,13 +22,13 @@ pub(crate) const CEL_COMPILE: Usage = Usage { bytes: 16384, allocations: 192 };
 /// Per unit of CEL's cost budget.
 pub(crate) const CEL_EVALUATE: Usage = Usage { bytes: 1024, allocations: 16 };
 
-/// What one step may allocate.
+/// The allocation limit of one step.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limit(Usage);
 
 impl Limit {
-    /// `rate` for each of `units`.
-    pub(crate) fn of(rate: Usage, units: usize) -> Self {
+    /// The base allowance plus `rate` for each of `units`.
+    pub(crate) fn new(rate: Usage, units: usize) -> Self {
         Self(BASE).plus(rate, units)
     }
 
@@ -47,9 +47,9 @@ impl Limit {
         let fits = |used: Usage| used.bytes <= self.0.bytes && used.allocations <= self.0.allocations;
         let (result, used) = measure(&work);
         if !fits(used) {
-            // The first run may have built tables that the process keeps.
+            // The first run may have initialized static tables, so measure again.
             let (_, used) = measure(&work);
-            assert!(fits(used), "{step} took {used:?}, more than {:?}", self.0);
+            assert!(fits(used), "{step} allocated {used:?}, more than {:?}", self.0);
         }
         result
     }

@@ -1,9 +1,9 @@
-//! What the API does with an object once its body is read.
+//! The API server's create path, run on a decoded body.
 
 use crate::limits::{Limit, WRITE};
-use raftsman_api::kind::{Moment, Strategy};
+use raftsman_api::kind::{RequestTime, Strategy};
 use raftsman_api::value::At;
-use raftsman_api::{managed_fields, metadata, registry, schema};
+use raftsman_api::{managed_fields, meta_validation, registry, schema};
 use serde_json::Value;
 
 pub(crate) const NOW: &str = "2030-01-01T00:00:00Z";
@@ -14,10 +14,11 @@ pub(crate) fn kind_of(object: &Value) -> Option<&'static dyn Strategy> {
     registry::by_kind(group, version, object.text("kind")).map(|kind| &**kind)
 }
 
-/// Creates an object of the kind that it names; what is accepted can be read again and shown in every form.
+/// Creates an object of the kind that it names, and asserts that an accepted object decodes again and renders in every
+/// format.
 pub(crate) fn create(sent: Value) -> Option<Value> {
     let text = sent.to_string();
-    Limit::of(WRITE, text.len()).with_regexes_of(&text).check("creating", || write(sent.clone()))
+    Limit::new(WRITE, text.len()).with_regexes_of(&text).check("creating", || write(sent.clone()))
 }
 
 fn write(sent: Value) -> Option<Value> {
@@ -25,8 +26,8 @@ fn write(sent: Value) -> Option<Value> {
     let mut object = kind.decode(sent).ok()?.object;
     kind.default(&mut object);
     managed_fields::update(kind, &mut object, None, "creator", "", NOW);
-    kind.prepare_create(&mut object, &Moment { now: NOW.to_owned() });
-    let mut causes = metadata::validate(&object, kind.info());
+    kind.prepare_create(&mut object, &RequestTime { now: NOW.to_owned() });
+    let mut causes = meta_validation::validate(&object, kind.info());
     causes.extend(kind.validate(&object));
     if !causes.is_empty() {
         return None;
@@ -34,7 +35,10 @@ fn write(sent: Value) -> Option<Value> {
     let _ = (kind.warnings(&object), kind.fields(&object), kind.index(&object));
     schema::add_unset_fields(kind.schema(), &mut object);
     assert_eq!(kind.cells(&object, NOW).len(), kind.columns().len());
-    assert!(kind.decode(object.clone()).is_ok(), "accepted once and not again: {object}");
-    assert!(crate::protobuf::body(object.to_string().as_bytes()).is_some(), "accepted without a protobuf: {object}");
+    assert!(kind.decode(object.clone()).is_ok(), "accepted object fails to decode again: {object}");
+    assert!(
+        crate::protobuf::body(object.to_string().as_bytes()).is_some(),
+        "accepted object has no protobuf encoding: {object}"
+    );
     Some(object)
 }

@@ -1,4 +1,4 @@
-//! SPDY, as clients speak it after an upgrade.
+//! Fuzz target for the SPDY frames that clients send after an upgrade.
 
 #[path = "../../../src/apiserver/stream/spdy/dictionary.rs"]
 mod dictionary;
@@ -10,10 +10,10 @@ mod headers;
 use frame::Frame;
 use futures::FutureExt as _;
 
-/// All that comes over a connection; says whether it opened a stream.
+/// Reads the input as a whole connection. Returns whether it opened a stream.
 pub fn spdy(mut data: &[u8]) -> bool {
-    let (mut headers, mut opened) = (headers::Reader::new(), false);
-    // Bytes in memory are never waited for.
+    let (mut headers, mut opened) = (headers::HeaderDecoder::new(), false);
+    // Reading from memory never blocks.
     while let Ok(frame) = frame::read(&mut data).now_or_never().unwrap() {
         if let Frame::Open { block, .. } = frame {
             if headers.read(&block).is_err() {

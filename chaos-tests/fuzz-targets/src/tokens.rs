@@ -1,4 +1,4 @@
-//! Bearer tokens.
+//! Fuzz target for bearer tokens.
 
 #[path = "../../../src/apiserver/auth/tokens/claims.rs"]
 mod claims;
@@ -17,13 +17,13 @@ static KEYS: LazyLock<TokenKeys> = LazyLock::new(|| {
     TokenKeys::new(&pem::encode(&pem::Pem::new("PRIVATE KEY", key.as_ref())), "https://cluster.test").unwrap()
 });
 
-/// A token, read as each kind of them; or claims in JSON, which are signed first, since no mutation finds a signature. Says whether
-/// it had the form of any kind.
+/// Parses the input as each kind of token. JSON claims are signed first, since no mutation finds a valid signature.
+/// Returns whether the input was well-formed for any kind.
 pub fn token(data: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(data) else { return false };
-    assert!(KEYS.read(text).is_err(), "accepted, though this key has not signed it");
-    let of_issuer = oidc::Token::parse(text).is_some_and(|token| token.header().is_ok() && !token.issuer().is_empty());
+    assert!(KEYS.verify(text).is_err(), "accepted a token that this key did not sign");
+    let is_oidc = oidc::Token::parse(text).is_some_and(|token| token.header().is_ok() && !token.issuer().is_empty());
     let claims = serde_json::from_str::<serde_json::Value>(text);
-    let of_account = claims.is_ok_and(|claims| KEYS.read(&KEYS.sign(&claims).unwrap()).is_ok());
-    of_issuer || of_account || bootstrap_token::parse(text).is_some()
+    let is_service_account = claims.is_ok_and(|claims| KEYS.verify(&KEYS.sign(&claims).unwrap()).is_ok());
+    is_oidc || is_service_account || bootstrap_token::parse(text).is_some()
 }

@@ -4,7 +4,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// What was allocated, whether or not it was freed again: an upper bound on memory, and a measure of work.
+/// Total allocations, whether or not they were freed: an upper bound on memory, and a measure of work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     /// Sum of the sizes of all allocations.

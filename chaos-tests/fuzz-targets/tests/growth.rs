@@ -12,11 +12,11 @@ const SMALL: usize = 50;
 const LARGE: usize = 8 * SMALL;
 
 /// Growing buffers double, so linear work may take twice as much per byte.
-fn assert_linear(what: &str, target: Target, input: impl Fn(usize) -> Vec<u8>) {
+fn assert_linear(label: &str, target: Target, input: impl Fn(usize) -> Vec<u8>) {
     run(target, &input(2));
     let [small, large] = [SMALL, LARGE].map(|size| run(target, &input(size)).1);
     let is_linear = large.bytes <= 16 * small.bytes && large.allocations <= 16 * small.allocations;
-    assert!(is_linear, "{what}: {small:?} for {SMALL}, but {large:?} for {LARGE}");
+    assert!(is_linear, "{label}: {small:?} for {SMALL}, but {large:?} for {LARGE}");
 }
 
 /// JSON pointers of all lists that have items.
@@ -38,7 +38,7 @@ fn seed(path: &str) -> Vec<u8> {
 }
 
 #[test]
-fn every_list_of_every_seed_may_be_long() {
+fn long_lists_take_linear_work() {
     for (name, target) in [("json", json as Target), ("patch", patch), ("rbac", rbac)] {
         for file in Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds").join(name).read_dir().unwrap() {
             let file = file.unwrap().path();
@@ -61,7 +61,7 @@ fn joined(size: usize, separator: &str, item: impl Fn(usize) -> String) -> Strin
 }
 
 #[test]
-fn a_long_key_is_not_copied_for_each_field_below_it() {
+fn long_key_is_not_copied_per_nested_field() {
     let definition = String::from_utf8(seed("json/definition")).unwrap();
     let below_key = |size: usize, field: fn(usize) -> String| {
         format!("\"{}\": {{{}}}", "k".repeat(1000 * size), joined(size, ",", field))
@@ -77,7 +77,7 @@ fn a_long_key_is_not_copied_for_each_field_below_it() {
 }
 
 #[test]
-fn repeated_parts_of_texts_take_linear_work() {
+fn repetitive_text_takes_linear_work() {
     type Text = fn(usize) -> String;
     let texts: [(Target, Text); 10] = [
         (yaml, |size| format!("a: &a {}\nb: [{}]", "x".repeat(100 * size), joined(size, ",", |_| "*a".to_owned()))),
@@ -98,8 +98,8 @@ fn repeated_parts_of_texts_take_linear_work() {
         [&[0x9f][..], &[0xa1, 0x60, 0xa1, 0x60, 0].repeat(10 * size), &[0xff]].concat()
     });
     assert_linear("a role", rbac, |size| {
-        let words: Vec<String> = (0..size).map(|at| at.to_string()).collect();
-        json!([[{ "verbs": words, "apiGroups": words, "resources": words }], []]).to_string().into_bytes()
+        let values: Vec<String> = (0..size).map(|at| at.to_string()).collect();
+        json!([[{ "verbs": values, "apiGroups": values, "resources": values }], []]).to_string().into_bytes()
     });
 }
 

@@ -1,27 +1,26 @@
-//! What befalls a cluster.
+//! Fault injection for the simulation.
 
-use crate::keeper::Keeper;
 use crate::members;
+use crate::operator::Operator;
 use crate::plan::Plan;
-use raftsman_store::border::Change;
-use raftsman_store::sim::{self, Chance, Clock, Crash, DiskFaults, Weather, World};
+use raftsman_store::interface::MemberChange;
+use raftsman_store::sim::{self, ClockSkew, Crash, DiskFaults, NetworkFaults, SimRng, World};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Kinds of faults.
+/// Number of fault kinds.
 pub const KINDS: usize = 20;
 
-/// So many machines at most.
-const MOST: usize = 8;
+const MAX_MACHINES: usize = 8;
 
-/// Faults, one after the other and over one another, until this long.
-pub async fn storm(plan: Plan, world: Arc<World>, keeper: Arc<Keeper>, mut chance: Chance) {
-    let end = sim::elapsed() + plan.stormy;
+/// Injects random, possibly overlapping faults for the plan's fault period.
+pub async fn inject_faults(plan: Plan, world: Arc<World>, operator: Arc<Operator>, mut rng: SimRng) {
+    let end = sim::elapsed() + plan.fault_period;
     while sim::elapsed() < end {
-        let pause = chance.range(1..plan.pause.as_millis() as u64 + 2);
+        let pause = rng.range(1..plan.max_fault_interval.as_millis() as u64 + 2);
         sim::sleep(Duration::from_millis(pause)).await;
         let total: u64 = plan.weights.iter().sum();
-        let mut at = chance.range(0..total);
+        let mut at = rng.range(0..total);
         let kind = plan.weights.iter().position(|weight| match at.checked_sub(*weight) {
             Some(rest) => {
                 at = rest;
@@ -30,144 +29,156 @@ pub async fn storm(plan: Plan, world: Arc<World>, keeper: Arc<Keeper>, mut chanc
             None => true,
         });
         if let Some(kind) = kind {
-            befall(kind, &plan, &world, &keeper, &mut chance).await;
+            inject(kind, &plan, &world, &operator, &mut rng).await;
         }
     }
 }
 
-/// Everything is as it should be again, and stays so: what a fault would have undone by itself later is undone now.
-pub fn heal(keeper: &Keeper) {
-    let world = &keeper.world;
-    keeper.heal();
-    world.mend();
-    world.set_weather(Weather::default());
+/// Heals all faults for good, including those whose scheduled undo is still pending.
+pub fn heal(operator: &Operator) {
+    let world = &operator.world;
+    operator.heal();
+    world.heal();
+    world.set_network_faults(NetworkFaults::default());
     for id in world.machines() {
         world.thaw(id);
-        world.set_disk(id, DiskFaults::default());
-        world.set_clock(id, Clock { forward: Duration::ZERO, millionths: 1_000_000 });
+        world.set_disk_faults(id, DiskFaults::default());
+        world.set_clock(id, ClockSkew { forward: Duration::ZERO, speed_ppm: 1_000_000 });
     }
 }
 
-async fn befall(kind: usize, plan: &Plan, world: &Arc<World>, keeper: &Arc<Keeper>, chance: &mut Chance) {
+async fn inject(kind: usize, plan: &Plan, world: &Arc<World>, operator: &Arc<Operator>, rng: &mut SimRng) {
     let all = world.machines();
-    let Some(one) = chance.pick(&all).copied() else { return };
+    let Some(target) = rng.pick(&all).copied() else { return };
     let leader =
         world.running().into_iter().find(|id| world.client(*id).is_some_and(|c| c.leadership().leading.is_some()));
-    // Leaders more often than others.
-    let one = leader.filter(|_| chance.percent(40)).unwrap_or(one);
-    let while_ = Duration::from_millis(chance.range(20..4_000));
+    // Target the leader more often than other members.
+    let target = leader.filter(|_| rng.percent(40)).unwrap_or(target);
+    let duration = Duration::from_millis(rng.range(20..4_000));
     match kind {
-        0 => world.crash(one, Crash::Process),
-        1 => world.crash(one, Crash::Power),
-        2 => all.iter().for_each(|id| world.crash(*id, if chance.percent(80) { Crash::Power } else { Crash::Process })),
+        0 => world.crash(target, Crash::Process),
+        1 => world.crash(target, Crash::Power),
+        2 => all.iter().for_each(|id| world.crash(*id, if rng.percent(80) { Crash::Power } else { Crash::Process })),
         3 => {
-            world.freeze(one);
-            later(keeper, while_, move |world| world.thaw(one));
+            world.freeze(target);
+            undo_after(operator, duration, move |world| world.thaw(target));
         }
         4 => {
-            all.iter().filter(|id| **id != one).for_each(|id| {
-                world.cut(one, *id);
-                world.cut(*id, one);
+            all.iter().filter(|id| **id != target).for_each(|id| {
+                world.partition(target, *id);
+                world.partition(*id, target);
             });
-            later(keeper, while_, |world| world.mend());
+            undo_after(operator, duration, |world| world.heal());
         }
         5 => {
-            if let Some(other) = chance.pick(&all).filter(|other| **other != one) {
-                world.cut(one, *other);
-                later(keeper, while_, |world| world.mend());
+            if let Some(other) = rng.pick(&all).filter(|other| **other != target) {
+                world.partition(target, *other);
+                undo_after(operator, duration, |world| world.heal());
             }
         }
         6 => {
-            // Two halves, one way or both.
-            let both = chance.percent(70);
-            let halves: Vec<bool> = all.iter().map(|_| chance.percent(50)).collect();
+            // Partition into two groups, in one direction or both.
+            let both = rng.percent(70);
+            let halves: Vec<bool> = all.iter().map(|_| rng.percent(50)).collect();
             for (from, half) in all.iter().zip(&halves) {
                 for (to, other) in all.iter().zip(&halves) {
                     if half != other && (both || *half) {
-                        world.cut(*from, *to);
+                        world.partition(*from, *to);
                     }
                 }
             }
-            later(keeper, while_, |world| world.mend());
+            undo_after(operator, duration, |world| world.heal());
         }
         7 => {
-            let usual = plan.weather.clone();
-            let weather = Weather { most: chance.range(10..300), loss: chance.range(0..200_000), ..usual.clone() };
-            world.set_weather(weather);
-            later(keeper, while_, move |world| world.set_weather(usual.clone()));
+            let baseline = plan.weather.clone();
+            let weather =
+                NetworkFaults { max_delay_ms: rng.range(10..300), loss_ppm: rng.range(0..200_000), ..baseline.clone() };
+            world.set_network_faults(weather);
+            undo_after(operator, duration, move |world| world.set_network_faults(baseline.clone()));
         }
         8 => {
-            let usual = DiskFaults::default();
-            let slow = |chance: &mut Chance, most: u64, usual: Duration| {
-                if chance.percent(50) { Duration::from_micros(chance.range(50..most)) } else { usual }
+            let baseline = DiskFaults::default();
+            let slow = |rng: &mut SimRng, max: u64, baseline: Duration| {
+                if rng.percent(50) { Duration::from_micros(rng.range(50..max)) } else { baseline }
             };
-            let sync = slow(chance, 400_000, usual.sync);
-            // Any of them, as a disk that others keep busy.
-            let (write, read) = (slow(chance, 5_000, usual.write), slow(chance, 5_000, usual.read));
-            disk(keeper, one, DiskFaults { sync, write, read, ..usual }, while_);
+            let sync = slow(rng, 400_000, baseline.sync);
+            // Any kind of operation may be slow, as on a disk that other processes keep busy.
+            let (write, read) = (slow(rng, 5_000, baseline.write), slow(rng, 5_000, baseline.read));
+            inject_disk_faults(operator, target, DiskFaults { sync, write, read, ..baseline }, duration);
         }
         9 => {
-            keeper.fails(one);
-            disk(keeper, one, DiskFaults { errors: chance.range(1_000..50_000), ..DiskFaults::default() }, while_);
+            operator.mark_disk_failed(target);
+            inject_disk_faults(
+                operator,
+                target,
+                DiskFaults { error_ppm: rng.range(1_000..50_000), ..DiskFaults::default() },
+                duration,
+            );
         }
-        10 => disk(keeper, one, DiskFaults { cuts: chance.range(500..50_000), ..DiskFaults::default() }, while_),
+        10 => inject_disk_faults(
+            operator,
+            target,
+            DiskFaults { power_loss_ppm: rng.range(500..50_000), ..DiskFaults::default() },
+            duration,
+        ),
         11 => {
-            // With leases, what they assume: see `raftsman_store`'s lease. A clock never jumps then.
-            let forward = if !plan.leases && chance.percent(50) { chance.range(0..2_000) } else { 0 };
-            let millionths = chance.range(900_000..1_100_000);
-            world.set_clock(one, Clock { forward: Duration::from_millis(forward), millionths });
+            // With leases, stay within their clock assumptions (see `raftsman_store`'s lease), so the clock never
+            // jumps.
+            let forward = if !plan.leases && rng.percent(50) { rng.range(0..2_000) } else { 0 };
+            let speed_ppm = rng.range(900_000..1_100_000);
+            world.set_clock(target, ClockSkew { forward: Duration::from_millis(forward), speed_ppm });
         }
-        12 => drop(keeper.wipe(one)),
-        13 => world.shut_down(one).await,
+        12 => drop(operator.wipe(target)),
+        13 => world.shut_down(target).await,
         15 => {
-            world.suspend(one);
-            later(keeper, while_, move |world| world.thaw(one));
+            world.suspend(target);
+            undo_after(operator, duration, move |world| world.thaw(target));
         }
         16 => {
-            if all.len() < MOST {
-                let replaces = chance.percent(30).then_some(one);
-                members::join(keeper, replaces, chance.percent(75));
+            if all.len() < MAX_MACHINES {
+                let replaces = rng.percent(30).then_some(target);
+                members::join(operator, replaces, rng.percent(75));
             }
         }
-        17 => members::leave(keeper, one),
-        18 => drop(keeper.flip(one, if chance.percent(70) { "log" } else { "state" })),
+        17 => members::leave(operator, target),
+        18 => drop(operator.flip_bit(target, if rng.percent(70) { "log" } else { "state" })),
         19 => {
-            keeper.fails(one);
-            disk(keeper, one, DiskFaults { full: true, ..DiskFaults::default() }, while_);
+            operator.mark_disk_failed(target);
+            inject_disk_faults(operator, target, DiskFaults { full: true, ..DiskFaults::default() }, duration);
         }
         _ => {
-            // Changes of the members, by whoever leads.
+            // A membership change, through the current leader.
             let Some(client) = leader.and_then(|leader| world.client(leader)) else { return };
-            let change = match chance.range(0..3) {
-                0 => Change::Transfer { to: chance.percent(50).then_some(one) },
-                1 => Change::Demote { member: one },
-                _ => Change::Promote { member: one, force: false },
+            let change = match rng.range(0..3) {
+                0 => MemberChange::Transfer { to: rng.percent(50).then_some(target) },
+                1 => MemberChange::Demote { member: target },
+                _ => MemberChange::Promote { member: target, force: false },
             };
-            if keeper.begin_change() {
-                if let Change::Demote { member } = change {
-                    keeper.demotes(member);
+            if operator.begin_change() {
+                if let MemberChange::Demote { member } = change {
+                    operator.mark_demoted(member);
                 }
-                let keeper = keeper.clone();
+                let operator = operator.clone();
                 sim::spawn(async move {
                     let _ = client.change_members(change).await;
-                    keeper.end_change();
+                    operator.end_change();
                 });
             }
         }
     }
 }
 
-fn disk(keeper: &Arc<Keeper>, one: u64, faults: DiskFaults, while_: Duration) {
-    keeper.world.set_disk(one, faults);
-    later(keeper, while_, move |world| world.set_disk(one, DiskFaults::default()));
+fn inject_disk_faults(operator: &Arc<Operator>, target: u64, faults: DiskFaults, duration: Duration) {
+    operator.world.set_disk_faults(target, faults);
+    undo_after(operator, duration, move |world| world.set_disk_faults(target, DiskFaults::default()));
 }
 
-fn later(keeper: &Arc<Keeper>, after: Duration, what: impl Fn(&World) + Send + 'static) {
-    let keeper = keeper.clone();
+fn undo_after(operator: &Arc<Operator>, after: Duration, undo: impl Fn(&World) + Send + 'static) {
+    let operator = operator.clone();
     sim::spawn(async move {
         sim::sleep(after).await;
-        if !keeper.is_healed() {
-            what(&keeper.world);
+        if !operator.is_healed() {
+            undo(&operator.world);
         }
     });
 }

@@ -1,19 +1,19 @@
-//! The replicated store under a deterministic simulation: one seed is one run, and the same run every time.
+//! Deterministic simulation testing of the replicated store: a seed always produces the same run.
 //!
-//! A run forms a cluster of the true members, lets clients and watchers use it while faults drawn from the seed befall it,
-//! then mends everything and demands service, and checks every invariant on what was recorded.
+//! A run forms a cluster of the real store code, drives it with clients and watchers while injecting faults drawn from
+//! the seed, then heals all faults, requires service to resume, and checks every invariant on the recorded history.
 //!
-//! What lives here: what must always hold ([`invariants`]), and the simulated run. What must not: real processes, clocks and
-//! disks. A crate of its own because it is compiled optimized: it computes, and never waits.
+//! This crate holds the [`invariants`] and the simulated run. It must not use real processes, clocks or disks. It is a
+//! separate crate so that it can be compiled with optimizations: it is CPU-bound and never waits.
 
 mod clients;
 #[cfg(test)]
 mod clock_tests;
 mod faults;
 pub mod invariants;
-mod keeper;
 mod members;
 mod observers;
+mod operator;
 mod plan;
 mod recorder;
 mod run;

@@ -1,87 +1,88 @@
-//! Members that come and go for ever while faults befall the cluster.
+//! Membership changes (joins and permanent removals) during fault injection.
 
-use crate::keeper::Keeper;
-use raftsman_store::border::{Change, ChangeError};
+use crate::operator::Operator;
+use raftsman_store::interface::{ChangeError, MemberChange};
 use raftsman_store::sim::{self, Client};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two attempts.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Whoever leads now.
-fn leader(keeper: &Keeper) -> Option<Client> {
-    let clients = keeper.world.running().into_iter().filter_map(|id| keeper.world.client(id));
+fn leader(operator: &Operator) -> Option<Client> {
+    let clients = operator.world.running().into_iter().filter_map(|id| operator.world.client(id));
     clients.into_iter().find(|client| client.leadership().leading.is_some())
 }
 
-/// A new machine asks until it is taken in or refused, as `serve --join` does; then it starts. It may come in the place of
-/// another.
-pub fn join(keeper: &Arc<Keeper>, replaces: Option<u64>, voter: bool) {
-    let Some(number) = keeper.begin_join(replaces) else { return };
-    let keeper = keeper.clone();
+/// Adds a new machine, optionally replacing a member. Like `serve --join`, retries until it is accepted or rejected;
+/// the machine then starts.
+pub fn join(operator: &Arc<Operator>, replaces: Option<u64>, voter: bool) {
+    let Some(number) = operator.begin_join(replaces) else { return };
+    let operator = operator.clone();
     sim::spawn(async move {
         let name = format!("j{number}");
         let address = format!("127.0.0.1:{}", 10_000 + number);
-        let change = Change::Add { name: name.clone(), address, voter, replaces, key: name.clone() };
+        let change = MemberChange::Add { name: name.clone(), address, voter, replaces, key: name.clone() };
         loop {
-            match change_once(&keeper, change.clone()).await {
+            match change_once(&operator, change.clone()).await {
                 Some(Ok(changed)) => {
-                    keeper.world.add(changed.member, &name);
+                    operator.world.add(changed.member, &name);
                     break;
                 }
                 Some(Err(ChangeError::Refused(_) | ChangeError::Unknown(_))) => break,
-                _ => sim::sleep(PAUSE).await,
+                _ => sim::sleep(RETRY_DELAY).await,
             }
         }
-        keeper.end_join();
+        operator.end_join();
     });
 }
 
-/// A member is removed for ever, perhaps: what the answer leaves open is settled by [`settle`].
-pub fn leave(keeper: &Arc<Keeper>, member: u64) {
-    if !keeper.begin_leave(member) {
+/// Requests a member's permanent removal. [`settle`] resolves an unknown outcome.
+pub fn leave(operator: &Arc<Operator>, member: u64) {
+    if !operator.begin_leave(member) {
         return;
     }
-    let keeper = keeper.clone();
+    let operator = operator.clone();
     sim::spawn(async move {
-        if let Some(Err(ChangeError::Refused(_))) = change_once(&keeper, Change::Remove { member }).await {
-            keeper.stays(member);
+        if let Some(Err(ChangeError::Refused(_))) = change_once(&operator, MemberChange::Remove { member }).await {
+            operator.cancel_leave(member);
         }
-        keeper.end_change();
+        operator.end_change();
     });
 }
 
-/// Ends every coming and going. Those that were removed know it and are gone then.
-pub async fn settle(keeper: &Arc<Keeper>, within: Duration) {
-    let until = sim::elapsed() + within;
-    while sim::elapsed() < until {
-        let (leaving, joining) = keeper.comings_and_goings();
+/// Completes all pending joins and removals, until every removed member has learned of it and stopped.
+pub async fn settle(operator: &Arc<Operator>, timeout: Duration) {
+    let deadline = sim::elapsed() + timeout;
+    while sim::elapsed() < deadline {
+        let (leaving, joining) = operator.pending_changes();
         if leaving.is_empty() && joining == 0 {
             return;
         }
         for member in leaving {
-            match change_once(keeper, Change::Remove { member }).await {
-                Some(Err(ChangeError::Refused(_))) => keeper.stays(member),
-                // It was removed. As an operator would.
-                Some(Err(ChangeError::Unknown(_))) if is_forgotten(keeper, member) => keeper.retire(member),
+            match change_once(operator, MemberChange::Remove { member }).await {
+                Some(Err(ChangeError::Refused(_))) => operator.cancel_leave(member),
+                // The member was removed; retire its machine as an operator would.
+                Some(Err(ChangeError::Unknown(_))) if is_forgotten(operator, member) => operator.retire(member),
                 _ => {}
             }
         }
-        sim::sleep(PAUSE).await;
+        sim::sleep(RETRY_DELAY).await;
     }
-    let (leaving, joining) = keeper.comings_and_goings();
-    keeper.recorder.fail(format!("{leaving:?} were removed and have not heard of it; {joining} joins did not end"));
+    let (leaving, joining) = operator.pending_changes();
+    operator.recorder.fail(format!("{leaving:?} have not learned of their removal; {joining} joins did not complete"));
 }
 
-/// All whom a member knows are gone: nobody can tell it that it was removed.
-fn is_forgotten(keeper: &Keeper, member: u64) -> bool {
-    let Some(client) = keeper.world.client(member) else { return false };
-    let there = keeper.world.machines();
-    !client.status().members.iter().any(|known| known.id != member && there.contains(&known.id))
+/// Whether all of a member's known peers are gone, so that none can notify it of its removal.
+fn is_forgotten(operator: &Operator, member: u64) -> bool {
+    let Some(client) = operator.world.client(member) else { return false };
+    let machines = operator.world.machines();
+    !client.status().members.iter().any(|peer| peer.id != member && machines.contains(&peer.id))
 }
 
-async fn change_once(keeper: &Keeper, change: Change) -> Option<Result<raftsman_store::border::Changed, ChangeError>> {
-    let client = leader(keeper)?;
+async fn change_once(
+    operator: &Operator,
+    change: MemberChange,
+) -> Option<Result<raftsman_store::interface::ChangeOutcome, ChangeError>> {
+    let client = leader(operator)?;
     Some(client.change_members(change).await)
 }

@@ -1,22 +1,22 @@
-//! What each life of a member shows: leadership, changes, views.
+//! Observers that record what each incarnation of a member exposes: leadership, changes and views.
 
-use crate::invariants::Seen;
+use crate::invariants::Observation;
 use crate::recorder::{Recorder, content, content_at, key, value};
 use crate::watchers::changes;
 use raftsman_state::View;
-use raftsman_store::sim::{self, Chance, Client};
+use raftsman_store::sim::{self, Client, SimRng};
 use std::time::Duration;
 
-/// Changes before the newest that a life is asked for at its beginning.
-const BACK: u64 = 400;
+/// How many past changes and log entries to read when a member starts.
+const LOOKBACK: u64 = 400;
 
-/// Puts down who leads.
-pub async fn leadership(client: Client, recorder: Recorder) {
-    let mut leadership = client.leaderships();
+/// Records the terms in which the member leads.
+pub async fn record_leadership(client: Client, recorder: Recorder) {
+    let mut leadership = client.watch_leadership();
     loop {
         let now = *leadership.borrow_and_update();
         if let Some(term) = now.leading {
-            recorder.see(Seen::Leading { member: client.member(), term });
+            recorder.record(Observation::Leading { member: client.member(), term });
         }
         if leadership.changed().await.is_err() {
             return;
@@ -24,24 +24,30 @@ pub async fn leadership(client: Client, recorder: Recorder) {
     }
 }
 
-/// Entries that are told again the next time: another life may have had others there.
-const AGAIN: u64 = 5;
+/// Number of trailing log entries that are recorded again on the next read: another incarnation may have had different
+/// entries there.
+const REREAD_ENTRIES: u64 = 5;
 
-/// Puts down what its history, its views and its log show.
-pub async fn history(client: Client, recorder: Recorder, mut chance: Chance) {
+/// Records the member's change history, views and log entries.
+pub async fn record_history(client: Client, recorder: Recorder, mut rng: SimRng) {
     let member = client.member();
-    let mut after = client.view().revision().saturating_sub(BACK);
-    let mut entries = client.status().applied.saturating_sub(BACK);
+    let mut after = client.view().revision().saturating_sub(LOOKBACK);
+    let mut entries = client.status().applied.saturating_sub(LOOKBACK);
     loop {
         let view = client.view();
         match changes(&view, after) {
             Some(found) => {
                 for change in found {
                     let value = (!change.deleted).then(|| value(&change.object));
-                    recorder.see(Seen::Change { member, revision: change.revision, key: key(&change.object), value });
+                    recorder.record(Observation::Change {
+                        member,
+                        revision: change.revision,
+                        key: key(&change.object),
+                        value,
+                    });
                 }
             }
-            // Compacted: from the floor on.
+            // Compacted: resume from the floor.
             None => {
                 let floor = floor(&view);
                 if floor > after {
@@ -51,53 +57,54 @@ pub async fn history(client: Client, recorder: Recorder, mut chance: Chance) {
             }
         }
         after = after.max(view.revision());
-        if chance.percent(10) {
-            recorder.see(Seen::View { member, revision: view.revision(), content: content(&view) });
+        if rng.percent(10) {
+            recorder.record(Observation::View { member, revision: view.revision(), content: content(&view) });
         }
-        if chance.percent(5) {
+        if rng.percent(5) {
             let floor = floor(&view);
-            let revision = chance.range(floor..view.revision().max(floor) + 1);
-            exact(&client, &recorder, revision);
+            let revision = rng.range(floor..view.revision().max(floor) + 1);
+            record_view_at(&client, &recorder, revision);
         }
-        if chance.percent(4) {
-            // Read while it goes on: what is purged meanwhile is no more to be had.
+        if rng.percent(4) {
+            // The member keeps running during the read, so entries purged meanwhile are unavailable.
             for (index, term, digest) in client.log(entries).await.unwrap_or_default() {
-                recorder.see(Seen::Entry { member, index, term, digest });
-                entries = entries.max((index + 1).saturating_sub(AGAIN));
+                recorder.record(Observation::Entry { member, index, term, digest });
+                entries = entries.max((index + 1).saturating_sub(REREAD_ENTRIES));
             }
         }
-        sim::sleep(Duration::from_millis(chance.range(5..60))).await;
-        if client.gone() {
+        sim::sleep(Duration::from_millis(rng.range(5..60))).await;
+        if client.has_crashed() {
             return;
         }
     }
 }
 
-/// From this revision on everything can be listed.
+/// The compaction floor: the oldest revision at which every table can be listed.
 pub fn floor(view: &View) -> u64 {
     view.tables_after(0).map(|(_, table)| table.floor()).max().unwrap_or(0)
 }
 
-/// Puts down what a member lists exactly at a revision, which lies at its floor or above.
-pub fn exact(client: &Client, recorder: &Recorder, revision: u64) {
+/// Records the member's contents at exactly `revision`, which must be at or above its floor.
+pub fn record_view_at(client: &Client, recorder: &Recorder, revision: u64) {
     let (member, view) = (client.member(), client.view());
     match content_at(&view, revision) {
-        Some(content) => recorder.see(Seen::View { member, revision, content }),
+        Some(content) => recorder.record(Observation::View { member, revision, content }),
         // The floor may have moved since.
         None if revision < floor(&view) => {}
-        None => {
-            recorder.fail(format!("member {member} does not list at {revision}, where its floor is {}", floor(&view)))
-        }
+        None => recorder.fail(format!(
+            "member {member} cannot list at revision {revision}, although its floor is {}",
+            floor(&view)
+        )),
     }
 }
 
-/// Puts down all that a member shows now.
-pub fn all(client: &Client, recorder: &Recorder) {
+/// Records the member's retained history and its current view.
+pub fn record_all(client: &Client, recorder: &Recorder) {
     let (member, view) = (client.member(), client.view());
     let floor = floor(&view);
     for change in changes(&view, floor).unwrap_or_default() {
         let value = (!change.deleted).then(|| value(&change.object));
-        recorder.see(Seen::Change { member, revision: change.revision, key: key(&change.object), value });
+        recorder.record(Observation::Change { member, revision: change.revision, key: key(&change.object), value });
     }
-    recorder.see(Seen::View { member, revision: view.revision(), content: content(&view) });
+    recorder.record(Observation::View { member, revision: view.revision(), content: content(&view) });
 }

@@ -1,12 +1,12 @@
-//! Where a run's events are put down.
+//! Records the events of a run.
 
-use crate::invariants::{Event, Seen};
+use crate::invariants::{Event, Observation};
 use parking_lot::Mutex;
 use raftsman_state::{Object, View};
 use raftsman_store::sim::{self, World};
 use std::sync::Arc;
 
-/// Shared by all that watch a run.
+/// Shared by all observers of a run.
 #[derive(Clone, Default)]
 pub struct Recorder(Arc<Mutex<Inner>>);
 
@@ -19,54 +19,55 @@ struct Inner {
 }
 
 impl Recorder {
-    /// Puts down what was seen now.
-    pub fn see(&self, seen: Seen) {
-        self.0.lock().events.push(Event { at: sim::elapsed(), seen });
+    /// Records an observation at the current simulated time.
+    pub fn record(&self, observation: Observation) {
+        self.0.lock().events.push(Event { at: sim::elapsed(), observation });
     }
 
-    /// Puts down what must not be.
-    pub fn fail(&self, what: String) {
+    /// Records a failure.
+    pub fn fail(&self, message: String) {
         let at = sim::elapsed();
-        self.0.lock().failures.push(format!("{:.3} ms: {what}", at.as_secs_f64() * 1e3));
+        self.0.lock().failures.push(format!("{:.3} ms: {message}", at.as_secs_f64() * 1e3));
     }
 
-    /// A value that was never written.
-    pub fn value(&self) -> u64 {
+    /// Returns a value that has never been written.
+    pub fn next_value(&self) -> u64 {
         let mut inner = self.0.lock();
         inner.values += 1;
         inner.values
     }
 
-    /// The world that is recorded, for what it can tell afterwards.
-    pub fn of(&self, world: Arc<World>) {
+    /// Sets the world whose latest messages `take` returns.
+    pub fn set_world(&self, world: Arc<World>) {
         self.0.lock().world = Some(world);
     }
 
-    /// All of it: events, what must not be, and the newest messages.
+    /// Takes the events, the failures and the latest network messages.
     pub fn take(&self) -> (Vec<Event>, Vec<String>, Vec<String>) {
         let mut inner = self.0.lock();
-        let messages = inner.world.take().map(|world| world.last()).unwrap_or_default();
+        let messages = inner.world.take().map(|world| world.recent_events()).unwrap_or_default();
         (std::mem::take(&mut inner.events), std::mem::take(&mut inner.failures), messages)
     }
 }
 
-/// A key as it is recorded.
+/// An object's key as it is recorded.
 pub fn key(object: &Object) -> String {
     object.key.to_string()
 }
 
-/// A value as it is recorded: what a client wrote, or for the store's own records something that no client writes.
+/// An object's value as it is recorded: the number that a client wrote, or, for the store's own records, a number that
+/// no client writes.
 pub fn value(object: &Object) -> u64 {
     std::str::from_utf8(&object.json).ok().and_then(|text| text.parse().ok()).unwrap_or((1 << 63) | object.revision)
 }
 
-/// All that a view shows.
+/// All keys and values of a view.
 pub fn content(view: &View) -> std::collections::BTreeMap<String, u64> {
     let objects = view.tables().flat_map(|(_, table)| table.list(None, None));
     objects.map(|object| (key(object), value(object))).collect()
 }
 
-/// All that a view shows at an earlier revision; `None`: some of it is compacted.
+/// All keys and values of a view at an earlier revision; `None` if any table is compacted past it.
 pub fn content_at(view: &View, revision: u64) -> Option<std::collections::BTreeMap<String, u64>> {
     let mut content = std::collections::BTreeMap::new();
     for (resource, _) in view.tables_after(revision) {

@@ -1,98 +1,97 @@
-//! One run from its seed.
+//! One simulation run, determined by its seed.
 
 use crate::clients::{Worker, key};
-use crate::invariants::{Event, Seen, violations};
-use crate::keeper::Keeper;
+use crate::invariants::{Event, Observation, violations};
+use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::recorder::Recorder;
 use crate::watchers::Watcher;
 use crate::{faults, members, observers};
 use raftsman_state::{Body, Meta, Op, Outcome, Txn};
 use raftsman_store::Profile;
-use raftsman_store::border::Change;
-use raftsman_store::sim::{self, Chance, Crash, World};
+use raftsman_store::interface::MemberChange;
+use raftsman_store::sim::{self, Crash, SimRng, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A cluster forms, and one that is well again serves, within so long.
-const PROMPTLY: Duration = Duration::from_secs(60);
+/// Timeout for a new or healed cluster to serve requests.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is left of a cluster serves within so long: an election, and what a member needs to be ready.
-const SOON: Duration = Duration::from_secs(5);
+/// Timeout for the surviving members to serve requests: an election, plus the time that a member needs to become ready.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for masters that are far apart.
-const SOON_FAR: Duration = Duration::from_secs(15);
+/// `FAILOVER_TIMEOUT` for masters that are far apart.
+const WAN_FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Revisions of which all members' lists are compared at the end.
-const LISTS: u64 = 6;
+/// Number of revisions at which all members' contents are compared at the end.
+const COMPARED_REVISIONS: u64 = 6;
 
-/// What became of a run.
+/// The result of a run.
 #[derive(Debug, Clone)]
 pub struct Report {
-    /// Its seed.
     pub seed: u64,
-    /// What it chose.
+    /// The run's `Plan`, in debug format.
     pub plan: String,
-    /// What broke, in words; empty if all is well.
-    pub broken: Vec<String>,
-    /// Everything that was recorded.
+    /// Failures and invariant violations; empty if the run passed.
+    pub failures: Vec<String>,
     pub events: Vec<Event>,
-    /// The newest messages and faults.
+    /// The latest messages and faults.
     pub messages: Vec<String>,
-    /// Time that passed in the simulation.
     pub simulated: Duration,
-    /// Operations of clients that were answered.
-    pub answered: u64,
-    /// Changes that were made.
+    /// Number of client operations that got a response.
+    pub completed: u64,
+    /// Number of committed changes.
     pub changes: u64,
-    /// Elections won.
+    /// Number of terms that had a leader.
     pub terms: u64,
-    /// Of all messages and faults.
-    happenings: u64,
+    /// Digest of all messages and faults.
+    world_digest: u64,
 }
 
-/// Runs a seed.
 pub fn run(seed: u64) -> Report {
-    let plan = Plan::of(seed);
+    let plan = Plan::from_seed(seed);
     let recorder = Recorder::default();
-    let ran = sim::run(seed, scenario(seed, plan.clone(), recorder.clone()));
-    let (events, mut broken, messages) = recorder.take();
-    let (happenings, simulated, answered) = match ran {
+    let result = sim::run(seed, scenario(seed, plan.clone(), recorder.clone()));
+    let (events, mut failures, messages) = recorder.take();
+    let (world_digest, simulated, completed) = match result {
         Ok(ended) => ended,
         Err(stuck) => {
-            broken.push(format!("the simulation is stuck: {stuck}"));
+            failures.push(format!("the simulation is stuck: {stuck}"));
             (0, Duration::ZERO, 0)
         }
     };
-    broken.extend(violations(&events).iter().map(ToString::to_string));
-    let count =
-        |of: fn(&Event) -> Option<u64>| events.iter().filter_map(of).collect::<std::collections::BTreeSet<_>>().len();
-    let changes = count(|event| if let Seen::Change { revision, .. } = event.seen { Some(revision) } else { None });
-    let terms = count(|event| if let Seen::Leading { term, .. } = event.seen { Some(term) } else { None });
+    failures.extend(violations(&events).iter().map(ToString::to_string));
+    let count = |extract: fn(&Event) -> Option<u64>| {
+        events.iter().filter_map(extract).collect::<std::collections::BTreeSet<_>>().len()
+    };
+    let changes =
+        count(|event| if let Observation::Change { revision, .. } = event.observation { Some(revision) } else { None });
+    let terms =
+        count(|event| if let Observation::Leading { term, .. } = event.observation { Some(term) } else { None });
     let plan = format!("{plan:?}");
     Report {
         seed,
         plan,
-        broken,
+        failures,
         events,
         messages,
         simulated,
-        answered,
+        completed,
         changes: changes as u64,
         terms: terms as u64,
-        happenings,
+        world_digest,
     }
 }
 
-fn fold(digest: u64, event: &Event) -> u64 {
+fn hash_event(digest: u64, event: &Event) -> u64 {
     format!("{event:?}").bytes().fold(digest, |digest, byte| (digest ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, u64) {
-    let mut chance = Chance::new(seed);
-    let world = World::new(chance.number(), plan.size, move |config| {
+    let mut rng = SimRng::new(seed);
+    let world = World::new(rng.next_u64(), plan.size, move |config| {
         config.snapshot_every = plan.snapshot_every;
         config.snapshot_bytes = plan.snapshot_bytes;
         config.log_bytes = plan.log_bytes;
@@ -106,16 +105,16 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
         config.profile = if plan.wan { Profile::Wan } else { Profile::Lan };
     });
     let world = Arc::new(world);
-    recorder.of(world.clone());
-    let keeper = Keeper::new(world.clone(), recorder.clone(), chance.fork());
-    let answered = Arc::new(AtomicU64::new(0));
-    keeper.calm();
-    sim::spawn(keeper.clone().keep());
-    if !serve(&world, &recorder, "a new cluster", &world.machines(), PROMPTLY).await {
+    recorder.set_world(world.clone());
+    let operator = Operator::new(world.clone(), recorder.clone(), rng.fork());
+    let completed = Arc::new(AtomicU64::new(0));
+    operator.begin_calm_period();
+    sim::spawn(operator.clone().run());
+    if !wait_until_serving(&world, &recorder, "a new cluster", &world.machines(), RECOVERY_TIMEOUT).await {
         return (world.digest(), sim::elapsed(), 0);
     }
-    keeper.storm();
-    world.set_weather(plan.weather.clone());
+    operator.begin_fault_period();
+    world.set_network_faults(plan.weather.clone());
 
     let stop = Arc::new(AtomicBool::new(false));
     let mut workers = Vec::new();
@@ -125,54 +124,57 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
             keys: plan.keys,
             world: world.clone(),
             recorder: recorder.clone(),
-            chance: chance.fork(),
+            rng: rng.fork(),
             stop: stop.clone(),
-            answered: answered.clone(),
-            memory: Default::default(),
+            completed: completed.clone(),
+            last_seen: Default::default(),
         };
-        workers.push(sim::spawn(worker.work()));
+        workers.push(sim::spawn(worker.run()));
     }
     let mut reached = Vec::new();
     for number in 0..plan.watchers {
         let (world, recorder, at) = (world.clone(), recorder.clone(), Arc::new(AtomicU64::new(0)));
         reached.push(at.clone());
-        let (chance, history) = (chance.fork(), plan.history as u64);
-        sim::spawn(Watcher { number, world, recorder, chance, history, reached: at }.watch());
+        let (rng, history) = (rng.fork(), plan.history as u64);
+        sim::spawn(Watcher { number, world, recorder, rng, history, reached: at }.watch());
     }
-    faults::storm(plan.clone(), world.clone(), keeper.clone(), chance.fork()).await;
+    faults::inject_faults(plan.clone(), world.clone(), operator.clone(), rng.fork()).await;
 
-    faults::heal(&keeper);
-    // What failed before may be seen a moment later.
+    faults::heal(&operator);
+    // A failure caused by a fault may surface shortly after it is healed.
     sim::sleep(Duration::from_millis(100)).await;
-    keeper.calm();
+    operator.begin_calm_period();
     stop.store(true, Ordering::Relaxed);
     for worker in workers {
-        worker.done().await;
+        worker.join().await;
     }
-    members::settle(&keeper, PROMPTLY).await;
-    // Members that were made learners vote again, so that the end is like the beginning.
+    members::settle(&operator, RECOVERY_TIMEOUT).await;
+    // Promote demoted members again, so that the cluster ends as it began.
     for id in world.machines() {
         promote(&world, id).await;
     }
     let all = world.machines();
-    let well = serve(&world, &recorder, "a cluster that is well again", &all, PROMPTLY).await;
-    let soon = if plan.wan { SOON_FAR } else { SOON };
-    if well && endure(&world, &keeper, &mut chance, soon).await {
-        agree(&world, &recorder, &reached).await;
+    let recovered = wait_until_serving(&world, &recorder, "the healed cluster", &all, RECOVERY_TIMEOUT).await;
+    let failover_timeout = if plan.wan { WAN_FAILOVER_TIMEOUT } else { FAILOVER_TIMEOUT };
+    if recovered && check_failover(&world, &operator, &mut rng, failover_timeout).await {
+        check_convergence(&world, &recorder, &reached).await;
     }
-    (world.digest(), sim::elapsed(), answered.load(Ordering::Relaxed))
+    (world.digest(), sim::elapsed(), completed.load(Ordering::Relaxed))
 }
 
 async fn promote(world: &World, member: u64) {
     for id in world.running() {
         if let Some(client) = world.client(id) {
-            let _ = sim::timeout(PROMPTLY, client.change_members(Change::Promote { member, force: false })).await;
+            let _ =
+                sim::timeout(RECOVERY_TIMEOUT, client.change_members(MemberChange::Promote { member, force: false }))
+                    .await;
         }
     }
 }
 
-/// The leader goes, and as many others as a cluster survives: the rest serves on. Then they come back.
-async fn endure(world: &World, keeper: &Arc<Keeper>, chance: &mut Chance, soon: Duration) -> bool {
+/// Crashes the leader and as many other voters as the cluster tolerates, checks that the rest keep serving, then
+/// restarts them.
+async fn check_failover(world: &World, operator: &Arc<Operator>, rng: &mut SimRng, failover_timeout: Duration) -> bool {
     let all = world.machines();
     let mut leaders = all.iter().filter_map(|id| world.client(*id));
     let Some(leader) = leaders.find(|client| client.leadership().leading.is_some()) else { return true };
@@ -180,31 +182,52 @@ async fn endure(world: &World, keeper: &Arc<Keeper>, chance: &mut Chance, soon: 
         leader.status().members.iter().filter(|member| member.voter).map(|member| member.id).collect();
     let mut down = vec![leader.member()];
     let mut others: Vec<u64> = voters.iter().copied().filter(|id| !down.contains(id)).collect();
-    let survives = voters.len().saturating_sub(1) / 2;
-    while down.len() < survives && !others.is_empty() {
-        down.push(others.remove(chance.range(0..others.len() as u64) as usize));
+    let tolerated = voters.len().saturating_sub(1) / 2;
+    while down.len() < tolerated && !others.is_empty() {
+        down.push(others.remove(rng.range(0..others.len() as u64) as usize));
     }
-    down.truncate(survives);
+    down.truncate(tolerated);
     if down.is_empty() {
         return true;
     }
-    keeper.hold(&down);
+    operator.hold(&down);
     for id in &down {
-        world.crash(*id, if chance.percent(50) { Crash::Power } else { Crash::Process });
+        world.crash(*id, if rng.percent(50) { Crash::Power } else { Crash::Process });
     }
     let rest: Vec<u64> = all.iter().copied().filter(|id| !down.contains(id)).collect();
-    let served = serve(world, &keeper.recorder, &format!("what is left without {down:?}"), &rest, soon).await;
-    keeper.hold(&[]);
-    served && serve(world, &keeper.recorder, "a cluster whose members came back", &all, PROMPTLY).await
+    let served = wait_until_serving(
+        world,
+        &operator.recorder,
+        &format!("the cluster without {down:?}"),
+        &rest,
+        failover_timeout,
+    )
+    .await;
+    operator.hold(&[]);
+    served
+        && wait_until_serving(
+            world,
+            &operator.recorder,
+            "the cluster with its members restarted",
+            &all,
+            RECOVERY_TIMEOUT,
+        )
+        .await
 }
 
-/// Each of these members takes a write, gives a linearizable read, and is ready.
-async fn serve(world: &World, recorder: &Recorder, what: &str, members: &[u64], within: Duration) -> bool {
-    let began = sim::elapsed();
-    let mut missing: BTreeMap<u64, String> = members.iter().map(|id| (*id, "it is not up".into())).collect();
+/// Waits until each of `members` commits a write, serves a linearizable read and is ready.
+async fn wait_until_serving(
+    world: &World,
+    recorder: &Recorder,
+    label: &str,
+    members: &[u64],
+    timeout: Duration,
+) -> bool {
+    let start = sim::elapsed();
+    let mut missing: BTreeMap<u64, String> = members.iter().map(|id| (*id, "not running".into())).collect();
     let mut writes = 0;
-    while sim::elapsed() < began + within {
-        // One that was removed, as its replacement may bring about late, is gone.
+    while sim::elapsed() < start + timeout {
+        // Skip members that have been removed; a replacement may cause that late.
         missing.retain(|id, _| world.machines().contains(id));
         for id in missing.keys().copied().collect::<Vec<_>>() {
             let Some(client) = world.client(id) else { continue };
@@ -212,9 +235,9 @@ async fn serve(world: &World, recorder: &Recorder, what: &str, members: &[u64], 
             let op = Op::Put {
                 key: key(1_000 + id),
                 meta: Arc::new(Meta::default()),
-                body: Body::plain(recorder.value().to_string()),
+                body: Body::plain(recorder.next_value().to_string()),
             };
-            let asked = async {
+            let probe = async {
                 match client.propose(Txn { ops: vec![op], ..Txn::default() }).await {
                     Ok(Outcome::Committed(_)) => {
                         client.read().await.map_err(|error| format!("read: {error}"))?;
@@ -225,10 +248,10 @@ async fn serve(world: &World, recorder: &Recorder, what: &str, members: &[u64], 
                     Err(error) => Err(format!("write: {error}")),
                 }
             };
-            match sim::timeout(Duration::from_secs(15), asked).await {
+            match sim::timeout(Duration::from_secs(15), probe).await {
                 Some(Ok(())) => drop(missing.remove(&id)),
                 Some(Err(error)) => drop(missing.insert(id, error)),
-                None => drop(missing.insert(id, "no answer".into())),
+                None => drop(missing.insert(id, "timed out".into())),
             }
         }
         if missing.is_empty() {
@@ -236,22 +259,23 @@ async fn serve(world: &World, recorder: &Recorder, what: &str, members: &[u64], 
         }
         sim::sleep(Duration::from_millis(100)).await;
     }
-    recorder.fail(format!("{what} does not serve within {within:?} ({writes} attempts): {missing:?}"));
+    recorder.fail(format!("{label} did not serve within {timeout:?} ({writes} attempts): {missing:?}"));
     false
 }
 
-/// All members come to the same state and the same log, and watchers to the end of it.
-async fn agree(world: &World, recorder: &Recorder, reached: &[Arc<AtomicU64>]) {
-    let began = sim::elapsed();
+/// Waits until all members and watchers reach the same revision, then records every member's state and log for
+/// comparison.
+async fn check_convergence(world: &World, recorder: &Recorder, reached: &[Arc<AtomicU64>]) {
+    let start = sim::elapsed();
     loop {
         let revisions: Vec<u64> =
             world.machines().iter().filter_map(|id| world.client(*id)).map(|c| c.view().revision()).collect();
         let newest = revisions.iter().copied().max().unwrap_or(0);
-        let whole = revisions.len() == world.machines().len() && revisions.iter().all(|at| *at == newest);
-        if whole && reached.iter().all(|at| at.load(Ordering::Relaxed) == newest) {
+        let converged = revisions.len() == world.machines().len() && revisions.iter().all(|at| *at == newest);
+        if converged && reached.iter().all(|at| at.load(Ordering::Relaxed) == newest) {
             break;
         }
-        if sim::elapsed() > began + PROMPTLY {
+        if sim::elapsed() > start + RECOVERY_TIMEOUT {
             recorder.fail(format!("members are at revisions {revisions:?}, watchers at {reached:?}"));
             return;
         }
@@ -262,40 +286,44 @@ async fn agree(world: &World, recorder: &Recorder, reached: &[Arc<AtomicU64>]) {
     let newest = clients.iter().map(|client| client.view().revision()).min().unwrap_or(0);
     for client in clients {
         let id = client.member();
-        observers::all(&client, recorder);
-        for part in 0..LISTS {
-            observers::exact(&client, recorder, floor + newest.saturating_sub(floor) * part / LISTS);
+        observers::record_all(&client, recorder);
+        for step in 0..COMPARED_REVISIONS {
+            observers::record_view_at(
+                &client,
+                recorder,
+                floor + newest.saturating_sub(floor) * step / COMPARED_REVISIONS,
+            );
         }
         match client.log(0).await {
             Ok(entries) => {
                 for (index, term, digest) in entries {
-                    recorder.see(Seen::Entry { member: id, index, term, digest });
+                    recorder.record(Observation::Entry { member: id, index, term, digest });
                 }
             }
-            Err(error) => recorder.fail(format!("the log of member {id} cannot be read: {error}")),
+            Err(error) => recorder.fail(format!("failed to read the log of member {id}: {error}")),
         }
     }
 }
 
 impl Report {
-    /// Of all messages, faults and events: equal for equal runs. It takes a while.
+    /// Digest of all messages, faults and events; equal for identical runs. Slow to compute.
     pub fn digest(&self) -> u64 {
-        self.events.iter().fold(self.happenings, fold)
+        self.events.iter().fold(self.world_digest, hash_event)
     }
 
-    /// A run that ended in a panic.
-    pub fn panicked(seed: u64, what: &str) -> Self {
+    /// The report of a run that panicked.
+    pub fn panicked(seed: u64, message: &str) -> Self {
         Self {
             seed,
-            plan: format!("{:?}", Plan::of(seed)),
-            broken: vec![format!("panic: {what}")],
+            plan: format!("{:?}", Plan::from_seed(seed)),
+            failures: vec![format!("panic: {message}")],
             events: Vec::new(),
             messages: Vec::new(),
             simulated: Duration::ZERO,
-            answered: 0,
+            completed: 0,
             changes: 0,
             terms: 0,
-            happenings: 0,
+            world_digest: 0,
         }
     }
 }
@@ -304,38 +332,38 @@ impl Report {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
-    use raftsman_store::sim::Weather;
+    use raftsman_store::sim::NetworkFaults;
 
     #[test]
-    fn a_seed_is_one_run() {
+    fn seed_is_deterministic() {
         for seed in [3, 20] {
             let (first, second) = (run(seed), run(seed));
-            assert_eq!(first.broken, Vec::<String>::new());
-            assert!(first.answered > 0);
+            assert_eq!(first.failures, Vec::<String>::new());
+            assert!(first.completed > 0);
             assert_eq!(first.digest(), second.digest(), "seed {seed}");
         }
         assert_ne!(run(3).digest(), run(4).digest());
     }
 
     #[test]
-    fn a_member_that_is_down_is_called_only_now_and_then() {
+    fn calls_to_a_down_member_are_rate_limited() {
         let calls = sim::run(1, async {
             let world = Arc::new(World::new(1, 3, |_| {}));
-            // On the way no time passes: who does not wait by itself never waits.
-            world.set_weather(Weather { most: 1, ..Weather::default() });
+            // Messages take no time in transit, so a caller without its own backoff would never wait.
+            world.set_network_faults(NetworkFaults { max_delay_ms: 1, ..NetworkFaults::default() });
             let (recorder, all) = (Recorder::default(), world.machines());
             for id in &all {
                 world.start(*id).await.unwrap();
             }
-            assert!(serve(&world, &recorder, "a new cluster", &all, PROMPTLY).await);
+            assert!(wait_until_serving(&world, &recorder, "a new cluster", &all, RECOVERY_TIMEOUT).await);
             world.crash(3, Crash::Process);
-            assert!(serve(&world, &recorder, "what is left", &[1, 2], PROMPTLY).await);
-            let before = world.events();
+            assert!(wait_until_serving(&world, &recorder, "the surviving members", &[1, 2], RECOVERY_TIMEOUT).await);
+            let before = world.event_count();
             sim::sleep(Duration::from_secs(5)).await;
-            world.events() - before
+            world.event_count() - before
         });
         // Heartbeats are four messages in 30 ms.
-        let calls = calls.expect("it is stuck: a member that is down is called without end");
+        let calls = calls.expect("stuck: a member that is down is called in a busy loop");
         assert!(calls < 2_000, "{calls} messages in 5 s");
     }
 }

@@ -1,27 +1,27 @@
-//! Watchers: cursors into History that move between members.
+//! Simulated watchers: cursors into the change history that move between members.
 
-use crate::invariants::Seen;
+use crate::invariants::Observation;
 use crate::observers::floor;
 use crate::recorder::{Recorder, key, value};
 use raftsman_state::{Change, Resource};
-use raftsman_store::sim::{self, Chance, World};
+use raftsman_store::sim::{self, SimRng, World};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A cursor that stays with one member for a while and then goes on at another.
+/// A watch cursor that repeatedly resumes on a random member.
 pub struct Watcher {
     pub number: u64,
     pub world: Arc<World>,
     pub recorder: Recorder,
-    pub chance: Chance,
-    /// Changes of a resource that are never forgotten.
+    pub rng: SimRng,
+    /// Number of changes per resource that the history must retain.
     pub history: u64,
-    /// How far it is.
+    /// The last revision that the watcher has seen.
     pub reached: Arc<AtomicU64>,
 }
 
-/// All changes of a view after a revision, in order; `None`: some are compacted.
+/// All changes in a view after a revision, in order; `None` if some are compacted.
 pub fn changes(view: &raftsman_state::View, after: u64) -> Option<Vec<Arc<Change>>> {
     let resources: Vec<Resource> = view.tables_after(after).map(|(resource, _)| resource.clone()).collect();
     let mut found: Vec<Arc<Change>> = Vec::new();
@@ -34,27 +34,26 @@ pub fn changes(view: &raftsman_state::View, after: u64) -> Option<Vec<Arc<Change
 }
 
 impl Watcher {
-    /// Watches for ever.
     pub async fn watch(mut self) {
         let mut after = 0;
-        self.recorder.see(Seen::Watching { watcher: self.number, after });
+        self.recorder.record(Observation::Watching { watcher: self.number, after });
         loop {
-            sim::sleep(Duration::from_millis(self.chance.range(1..200))).await;
+            sim::sleep(Duration::from_millis(self.rng.range(1..200))).await;
             let running = self.world.running();
-            let Some(client) = self.chance.pick(&running).and_then(|id| self.world.client(*id)) else { continue };
-            // As at another master: what it has not reached yet is waited for.
+            let Some(client) = self.rng.pick(&running).and_then(|id| self.world.client(*id)) else { continue };
+            // As when resuming on another master, wait until the member has reached the cursor's revision.
             let Ok(view) = client.at_least(after, Duration::from_secs(3)).await else { continue };
             let Some(found) = changes(&view, after) else {
-                // 410: a new list, and on from there.
-                self.check(after, &view, client.member());
+                // 410 Gone: relist and resume from the current revision.
+                self.check_expired(after, &view, client.member());
                 after = view.revision();
-                self.recorder.see(Seen::Watching { watcher: self.number, after });
+                self.recorder.record(Observation::Watching { watcher: self.number, after });
                 self.reached.store(after, Ordering::Relaxed);
                 continue;
             };
             for change in found {
                 after = change.revision;
-                self.recorder.see(Seen::Watched {
+                self.recorder.record(Observation::Watched {
                     watcher: self.number,
                     member: client.member(),
                     revision: after,
@@ -66,9 +65,9 @@ impl Watcher {
         }
     }
 
-    /// A 410 is right below the floor only, and the floor only below what must be kept, whatever restarts and snapshots came
-    /// between.
-    fn check(&self, after: u64, view: &raftsman_state::View, member: u64) {
+    /// Checks that a 410 is justified: the cursor is below the floor and older than the history that must be retained,
+    /// regardless of restarts and snapshots.
+    fn check_expired(&self, after: u64, view: &raftsman_state::View, member: u64) {
         let (floor, newest) = (floor(view), view.revision());
         if after >= floor || newest - after <= self.history {
             let number = self.number;

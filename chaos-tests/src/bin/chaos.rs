@@ -1,15 +1,16 @@
-//! `raftsman-chaos`: faults against a local cluster of real processes, with workloads, verdicts and a report.
+//! `raftsman-chaos`: injects faults into a local cluster of real processes, with workloads, invariant checks and a
+//! report.
 //!
-//! `RAFTSMAN` and `KUBECTL` name other binaries than those on the PATH.
+//! `RAFTSMAN` and `KUBECTL` override the binaries on the PATH.
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;
+use raftsman_chaos::checks::check_all;
 use raftsman_chaos::cluster::Cluster;
-use raftsman_chaos::conduct::conduct;
 use raftsman_chaos::lab::Lab;
-use raftsman_chaos::report::{FILE, Model, Run, overall, page, summary};
+use raftsman_chaos::report::{RECORD_FILE, ReportModel, SavedRun, overall, page, summary};
+use raftsman_chaos::runner::run_schedule;
 use raftsman_chaos::schedule::{Schedule, find, generate, scenarios};
-use raftsman_chaos::verdicts::judge;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -17,48 +18,48 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Every scenario, one after the other.
+/// The scenario name that runs every scenario in turn.
 const ALL: &str = "all";
-/// The page, in the directory of a run.
+/// The HTML report, in a run's output directory.
 const REPORT: &str = "report.html";
-/// What hosts said, where something broke.
+/// The directory for host logs, kept when a run fails.
 const LOGS: &str = "logs";
 
-/// Kills anything, and says what became of it.
+/// Run chaos tests against a local cluster and report the results.
 #[derive(Parser, Clone)]
 #[command(name = "raftsman-chaos")]
 struct Options {
-    /// How long things happen
+    /// Duration of fault injection, in minutes
     #[arg(long, default_value_t = 3.0)]
     minutes: f64,
-    /// What the schedule is made from [default: a new one every time]
+    /// Seed for generating the schedule [default: a new one every time]
     #[arg(long)]
     seed: Option<u64>,
-    /// Which mixture (see --list); all: each of them once, for so long, one after the other
+    /// Scenario to run (see --list); all: run each scenario in turn, each for --minutes
     #[arg(long, default_value = "mixed")]
     scenario: String,
-    /// List the scenarios and do nothing
+    /// List the scenarios and exit
     #[arg(long)]
     list: bool,
-    /// Print the schedule and do nothing
+    /// Print the schedule and exit
     #[arg(long)]
     print: bool,
-    /// Do what this file says, not what a seed makes
+    /// Run the schedule in this file instead of generating one from a seed
     #[arg(long, value_name = "FILE")]
     replay: Option<PathBuf>,
-    /// Add up the runs below these directories in one table, and do nothing else
+    /// Summarize the runs under these directories in one table and exit
     #[arg(long, value_name = "DIR", num_args = 1..)]
     summary: Vec<PathBuf>,
-    /// Where report.html, record.json, schedule.yaml and, if something broke, the logs go
+    /// Output directory for report.html, record.json, schedule.yaml and, on failure, the logs
     #[arg(long, value_name = "DIR", default_value = "/tmp/raftsman-chaos")]
     out: PathBuf,
-    /// The local cluster's name
+    /// Name of the local cluster
     #[arg(long, default_value = "chaos")]
     name: String,
-    /// Where the images are
+    /// Directory that contains the container images
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_IMAGES")]
     image_dir: Option<PathBuf>,
-    /// Leave the cluster as it is afterwards
+    /// Keep the cluster after the run
     #[arg(long)]
     keep: bool,
 }
@@ -73,10 +74,10 @@ impl Options {
         }
         let Some(scenario) = find(&self.scenario) else {
             let names: Vec<&str> = scenarios().iter().map(|scenario| scenario.name).collect();
-            bail!("there is no scenario {:?}; there are {}, and {ALL}", self.scenario, names.join(", "));
+            bail!("unknown scenario {:?}; available: {}, and {ALL}", self.scenario, names.join(", "));
         };
         if !(0.2..=24.0 * 60.0).contains(&self.minutes) {
-            bail!("--minutes {}: say 0.2 to 1440", self.minutes);
+            bail!("--minutes {}: must be between 0.2 and 1440", self.minutes);
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(generate(scenario, self.seed.unwrap_or(now.as_secs()), (self.minutes * 60.0).round() as u64))
@@ -87,11 +88,11 @@ impl Options {
         self.image_dir.clone().unwrap_or_else(|| home().join(".cache/raftsman/images"))
     }
 
-    /// The one command that does the same again.
-    fn again(&self, schedule: &Schedule) -> String {
+    /// The command that reproduces this run.
+    fn replay_command(&self, schedule: &Schedule) -> String {
         match (&self.replay, schedule.seed) {
             (None, Some(seed)) => {
-                // To a hundredth: enough to find the second.
+                // Two decimal places are enough to recover the exact number of seconds.
                 let minutes = (schedule.seconds as f64 / 0.6).round() / 100.0;
                 format!("scripts/chaos.sh --scenario {} --minutes {minutes} --seed {seed}", schedule.scenario)
             }
@@ -101,18 +102,18 @@ impl Options {
     }
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     println!("{line}");
 }
 
-/// An interrupt ends the run early, and everything is healed and removed all the same.
+/// A signal ends the run early; faults are still healed and the cluster removed.
 fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
         let (mut signals, stop) = (signal(kind)?, Arc::clone(stop));
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
-                println!("asked to end: healing everything first");
+                println!("interrupted: healing all faults before exiting");
                 stop.store(true, Ordering::Relaxed);
             }
         });
@@ -120,9 +121,9 @@ fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
     Ok(())
 }
 
-/// What an earlier run left here: a run that comes to no verdict must not be taken for that one.
-fn forget(out: &Path) -> Result<()> {
-    for name in [REPORT, FILE] {
+/// Removes an earlier run's results, so that they are not mistaken for this run's if it produces none.
+fn remove_previous_results(out: &Path) -> Result<()> {
+    for name in [REPORT, RECORD_FILE] {
         let file = out.join(name);
         match std::fs::remove_file(&file) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error).context(file.display().to_string()),
@@ -155,40 +156,40 @@ async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> R
     let (images, disks, clocks) = (options.images(), schedule.breaks_disks(), schedule.moves_clocks());
     let lab = Arc::new(Lab::new(cluster.clone(), clocks)?);
     let up = Arc::clone(&lab);
-    let raised = tokio::task::spawn_blocking(move || up.up(&images, disks)).await?;
+    let started = tokio::task::spawn_blocking(move || up.up(&images, disks)).await?;
     let scratch = cluster.dir().join("diary");
-    let done = match raised {
-        Ok(()) => conduct(Arc::clone(&lab), schedule, &scratch, stop, say).await,
-        Err(error) => Err(error.context("bring the cluster up")),
+    let recorded = match started {
+        Ok(()) => run_schedule(Arc::clone(&lab), schedule, &scratch, stop, print_line).await,
+        Err(error) => Err(error.context("failed to start the cluster")),
     };
-    let told = match done {
-        Ok(record) => tell(options, schedule, &record, &cluster),
+    let outcome = match recorded {
+        Ok(record) => write_report(options, schedule, &record, &cluster),
         Err(error) => {
-            if let Err(missing) = keep_logs(&cluster, &options.out) {
-                println!("no logs could be kept: {missing:#}");
+            if let Err(log_error) = keep_logs(&cluster, &options.out) {
+                println!("failed to save the logs: {log_error:#}");
             }
             Err(error)
         }
     };
     if options.keep {
-        println!("the cluster stays; `raftsman down --name {}` removes it", cluster.name);
-        return told;
+        println!("keeping the cluster; remove it with `raftsman down --name {}`", cluster.name);
+        return outcome;
     }
     let down = tokio::task::spawn_blocking(move || lab.down()).await?;
-    told.and_then(|passed| down.map(|()| passed))
+    outcome.and_then(|passed| down.map(|()| passed))
 }
 
-fn tell(
+fn write_report(
     options: &Options,
     schedule: &Schedule,
-    record: &raftsman_chaos::record::Record,
+    record: &raftsman_chaos::record::RunRecord,
     cluster: &Cluster,
 ) -> Result<bool> {
-    let judged = judge(record);
-    let model = Model::new(record, schedule, &judged, options.again(schedule));
+    let results = check_all(record);
+    let model = ReportModel::new(record, schedule, &results, options.replay_command(schedule));
     let report = options.out.join(REPORT);
     std::fs::write(&report, page(&model))?;
-    std::fs::write(options.out.join(FILE), serde_json::to_string_pretty(&Run::of(&model))?)?;
+    std::fs::write(options.out.join(RECORD_FILE), serde_json::to_string_pretty(&SavedRun::from_model(&model))?)?;
     println!("\n{}\nreport: {}", summary(&model), report.display());
     if !model.passed() {
         keep_logs(cluster, &options.out)?;
@@ -196,58 +197,63 @@ fn tell(
     Ok(model.passed())
 }
 
-/// One run: it is judged, and everything holds.
-async fn one(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> {
+/// Runs one scenario. Returns whether all checks passed.
+async fn run_scenario(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> {
     let schedule = options.schedule()?;
     let text = serde_yaml::to_string(&schedule).context("the schedule")?;
     std::fs::create_dir_all(&options.out).with_context(|| options.out.display().to_string())?;
-    forget(&options.out)?;
+    remove_previous_results(&options.out)?;
     std::fs::write(options.out.join("schedule.yaml"), text)?;
-    println!("{} faults in {} s; again: {}", schedule.steps.len(), schedule.seconds, options.again(&schedule));
+    println!(
+        "{} faults in {} s; reproduce with: {}",
+        schedule.steps.len(),
+        schedule.seconds,
+        options.replay_command(&schedule)
+    );
     run(options, &schedule, stop).await
 }
 
-/// Every scenario once: each is judged, and everything holds.
-async fn every(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> {
+/// Runs every scenario once. Returns whether all checks passed.
+async fn run_all_scenarios(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> {
     if options.keep {
-        bail!("--keep: of one scenario only, for each begins with a cluster of its own");
+        bail!("--keep requires a single scenario, because each scenario starts its own cluster");
     }
     let mut passed = true;
-    // All at once: the table at the end has no run of another time, also if this one is ended early.
-    scenarios().iter().try_for_each(|scenario| forget(&options.out.join(scenario.name)))?;
+    // Remove all old results up front, so that the final table has no stale runs even if this one is interrupted.
+    scenarios().iter().try_for_each(|scenario| remove_previous_results(&options.out.join(scenario.name)))?;
     for scenario in scenarios() {
         if stop.load(Ordering::Relaxed) {
             break;
         }
         println!("\n== {}: {}", scenario.name, scenario.about);
-        let own =
+        let scenario_options =
             Options { scenario: scenario.name.to_owned(), out: options.out.join(scenario.name), ..options.clone() };
-        // One that could not be run is no reason not to run the others.
-        passed &= one(&own, Arc::clone(&stop)).await.unwrap_or_else(|error| {
+        // Continue with the other scenarios if one cannot be run.
+        passed &= run_scenario(&scenario_options, Arc::clone(&stop)).await.unwrap_or_else(|error| {
             eprintln!("{}: {error:#}", scenario.name);
             false
         });
     }
-    println!("\n{}", overall(&kept(std::slice::from_ref(&options.out))?));
+    println!("\n{}", overall(&load_runs(std::slice::from_ref(&options.out))?));
     Ok(passed)
 }
 
-/// The runs that were kept in these directories and below.
-fn kept(dirs: &[PathBuf]) -> Result<Vec<Run>> {
-    let (mut runs, mut open) = (Vec::new(), dirs.to_vec());
-    while let Some(dir) = open.pop() {
+/// Loads the saved runs under these directories, recursively.
+fn load_runs(dirs: &[PathBuf]) -> Result<Vec<SavedRun>> {
+    let (mut runs, mut pending) = (Vec::new(), dirs.to_vec());
+    while let Some(dir) = pending.pop() {
         for entry in std::fs::read_dir(&dir).with_context(|| dir.display().to_string())?.flatten() {
             let path = entry.path();
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                open.push(path);
-            } else if entry.file_name() == FILE {
+                pending.push(path);
+            } else if entry.file_name() == RECORD_FILE {
                 let text = std::fs::read_to_string(&path)?;
                 runs.push(serde_json::from_str(&text).with_context(|| path.display().to_string())?);
             }
         }
     }
     if runs.is_empty() {
-        bail!("there is no {FILE} in these directories: a run of raftsman-chaos leaves one in its --out");
+        bail!("no {RECORD_FILE} found in these directories; raftsman-chaos writes one to its --out directory");
     }
     Ok(runs)
 }
@@ -262,7 +268,7 @@ async fn main() -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if !options.summary.is_empty() {
-        println!("{}", overall(&kept(&options.summary)?));
+        println!("{}", overall(&load_runs(&options.summary)?));
         return Ok(ExitCode::SUCCESS);
     }
     if options.print {
@@ -272,7 +278,7 @@ async fn main() -> Result<ExitCode> {
     let stop = Arc::new(AtomicBool::new(false));
     on_signals(&stop)?;
     let all = options.scenario == ALL && options.replay.is_none();
-    let passed = if all { every(&options, stop).await } else { one(&options, stop).await };
+    let passed = if all { run_all_scenarios(&options, stop).await } else { run_scenario(&options, stop).await };
     match passed {
         Ok(true) => Ok(ExitCode::SUCCESS),
         Ok(false) => Ok(ExitCode::FAILURE),
@@ -288,19 +294,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_run_that_does_not_come_up_leaves_no_earlier_verdict() -> Result<()> {
+    async fn failed_startup_removes_previous_results() -> Result<()> {
         let scratch = tempfile::tempdir()?;
         let file = |name: &str| scratch.path().join(name);
         std::fs::create_dir(file(LOGS))?;
-        for name in [REPORT, FILE, "mine", "logs/m1"] {
+        for name in [REPORT, RECORD_FILE, "mine", "logs/m1"] {
             std::fs::write(file(name), "all hold")?;
         }
         let out = scratch.path().display().to_string();
-        // No cluster can have this name.
-        let words = ["raftsman-chaos", "--scenario", "short", "--name", "a_b", "--out", &out];
-        let ended = one(&Options::parse_from(words), Arc::default()).await;
-        assert!(ended.is_err_and(|error| format!("{error:#}").contains("a_b")));
-        assert!(!file(REPORT).exists() && !file(FILE).exists() && !file(LOGS).join("m1").exists());
+        // An invalid cluster name.
+        let args = ["raftsman-chaos", "--scenario", "short", "--name", "a_b", "--out", &out];
+        let result = run_scenario(&Options::parse_from(args), Arc::default()).await;
+        assert!(result.is_err_and(|error| format!("{error:#}").contains("a_b")));
+        assert!(!file(REPORT).exists() && !file(RECORD_FILE).exists() && !file(LOGS).join("m1").exists());
         assert!(file("mine").exists());
         Ok(())
     }

@@ -1,9 +1,9 @@
-//! `raftsman-e2e NAME [--lane life|deaths|losses|fence] [WORDS]`: the end-to-end steps of a lane (of all without) whose names hold
-//! one of the words (all without), on the running local cluster NAME. `RAFTSMAN` and `KUBECTL` name other binaries than those
-//! on the PATH.
+//! `raftsman-e2e NAME [--lane life|deaths|losses|fence] [WORDS]`: runs end-to-end steps on the running local cluster
+//! NAME. `--lane` selects one lane, and WORDS select the steps whose names contain any of them; by default all steps
+//! run. `RAFTSMAN` and `KUBECTL` override the binaries on the PATH.
 
 use raftsman_chaos::cluster::Cluster;
-use raftsman_chaos::figures::Figures;
+use raftsman_chaos::measurements::Measurements;
 use raftsman_chaos::steps::{self, Lane};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -16,42 +16,42 @@ fn main() -> ExitCode {
         );
         return ExitCode::from(2);
     };
-    let mut words: Vec<String> = args.collect();
+    let mut filters: Vec<String> = args.collect();
     let mut chosen = steps::all();
-    if words.first().is_some_and(|word| word == "--lane") {
-        let Some(lane) = words.get(1).and_then(|name| Lane::named(name)) else {
-            eprintln!("--lane: there are life, deaths, losses and fence");
+    if filters.first().is_some_and(|filter| filter == "--lane") {
+        let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
+            eprintln!("--lane must be one of life, deaths, losses or fence");
             return ExitCode::from(2);
         };
         chosen = lane.steps();
-        words.drain(..2);
+        filters.drain(..2);
     }
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
-    let mut figures = Figures::default();
+    let mut measurements = Measurements::default();
     let (mut passed, mut failed) = (0, 0);
     for (step, run) in chosen {
-        if !words.is_empty() && !words.iter().any(|word| step.contains(word.as_str())) {
+        if !filters.is_empty() && !filters.iter().any(|filter| step.contains(filter.as_str())) {
             continue;
         }
-        let begin = Instant::now();
-        match run(&cluster, &mut figures) {
+        let start = Instant::now();
+        match run(&cluster, &mut measurements) {
             Ok(()) => {
                 passed += 1;
-                println!("ok      {step} ({:.1} s)", begin.elapsed().as_secs_f32());
+                println!("ok      {step} ({:.1} s)", start.elapsed().as_secs_f32());
             }
             Err(error) => {
                 failed += 1;
                 println!("FAILED  {step}: {error:#}");
-                println!("        again: raftsman-e2e {} '{step}'", cluster.name);
-                cluster.shown().lines().for_each(|line| println!("        | {line}"));
+                println!("        reproduce with: raftsman-e2e {} '{step}'", cluster.name);
+                cluster.diagnostics().lines().for_each(|line| println!("        | {line}"));
                 if let Err(error) = cluster.restore() {
-                    println!("        the cluster stays broken: {error:#}");
+                    println!("        failed to restore the cluster: {error:#}");
                 }
             }
         }
     }
-    figures.lines().iter().for_each(|line| println!("figure  {line}"));
+    measurements.lines().iter().for_each(|line| println!("figure  {line}"));
     println!("{passed} passed, {failed} failed");
     if failed == 0 && passed > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,12 +1,11 @@
-//! A host's wall clock jumps, and jumps back.
+//! Shifts a host's wall clock, and shifts it back on healing.
 
-use super::{Fault, NothingToHit};
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use super::{Fault, NoTarget};
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 
-/// See the module.
 pub struct ClockJump {
     pub(super) host: String,
     pub(super) seconds: i64,
@@ -17,19 +16,19 @@ impl Fault for ClockJump {
         format!("clock of {} {:+} s", self.host, self.seconds)
     }
 
-    fn touch(&self) -> Touch {
-        // Whoever has a wrong time may refuse certificates and tokens, and be refused.
-        Touch::of_process(&self.host)
+    fn impact(&self) -> FaultImpact {
+        // A host with the wrong time may reject certificates and tokens, and have its own rejected.
+        FaultImpact::from_process(&self.host)
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.host], &[Part::Clock])
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&[&self.host], &[HostResource::Clock])
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        let clocks = lab.clocks.as_ref().context("the hosts do not run with clocks of their own")?;
-        if !lab.obeys_clock(&self.host) {
-            return Err(NothingToHit(format!("{} does not run with a clock of its own", self.host)).into());
+        let clocks = lab.clocks.as_ref().context("hosts were not started with fake clocks")?;
+        if !lab.has_fake_clock(&self.host) {
+            return Err(NoTarget(format!("{} was not started with a fake clock", self.host)).into());
         }
         clocks.set(&self.host, self.seconds)
     }

@@ -1,26 +1,24 @@
-//! One process of one pod: its supervisor, the guard of a fenced one, or a container's first process.
+//! Signals one process of one pod: its supervisor, the guard of a fenced pod, or a container's init process.
 
-use super::{Fault, NothingToHit};
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use super::{Fault, NoTarget};
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
 
-/// Which.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// What holds a pod.
+    /// The process that supervises a pod.
     Supervisor,
-    /// What freezes a fenced pod at the end of its promise, beside its supervisor.
+    /// The process beside the supervisor that freezes a fenced pod when its fencing lease expires.
     Guard,
-    /// The first process of a container.
+    /// A container's init process.
     Container,
 }
 
-/// See the module.
 pub struct PodFault {
     node: String,
     pick: u64,
@@ -34,7 +32,7 @@ impl PodFault {
         Box::new(Self { node, pick, signal, target, pid: None })
     }
 
-    fn all(&self, lab: &Lab) -> Vec<i32> {
+    fn candidate_pids(&self, lab: &Lab) -> Vec<i32> {
         match self.target {
             Target::Supervisor => lab.supervisors(&self.node).0,
             Target::Guard => lab.supervisors(&self.node).1,
@@ -45,41 +43,41 @@ impl PodFault {
 
 impl Fault for PodFault {
     fn describe(&self) -> String {
-        let what = match self.target {
+        let process = match self.target {
             Target::Supervisor => "a pod's supervisor",
             Target::Guard => "a fenced pod's guard",
             Target::Container => "a container",
         };
-        format!("{} to {what} on {}", self.signal.as_str(), self.node)
+        format!("{} to {process} on {}", self.signal.as_str(), self.node)
     }
 
-    fn touch(&self) -> Touch {
-        // Requests from other nodes reach the container, too; of supervisors and guards nobody takes notice.
-        Touch { pods: self.target == Target::Container, ..Touch::default() }
+    fn impact(&self) -> FaultImpact {
+        // Requests from other nodes also reach the container. Supervisors and guards are invisible to clients.
+        FaultImpact { pods: self.target == Target::Container, ..FaultImpact::default() }
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.node], &[Part::Pods])
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&[&self.node], &[HostResource::Pods])
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        let mut all = self.all(lab);
-        all.sort_unstable();
-        let at = usize::try_from(self.pick).unwrap_or_default() % all.len().max(1);
-        let none = || NothingToHit(format!("nothing of that kind runs on {}", self.node));
-        let pid = *all.get(at).ok_or_else(none)?;
+        let mut pids = self.candidate_pids(lab);
+        pids.sort_unstable();
+        let at = usize::try_from(self.pick).unwrap_or_default() % pids.len().max(1);
+        let no_target = || NoTarget(format!("no such process runs on {}", self.node));
+        let pid = *pids.get(at).ok_or_else(no_target)?;
         self.pid = Some(pid);
         match kill(Pid::from_raw(pid), self.signal) {
             Ok(()) => Ok(()),
-            Err(Errno::ESRCH) => Err(NothingToHit("it has just ended by itself".to_owned()).into()),
+            Err(Errno::ESRCH) => Err(NoTarget("the process has already exited".to_owned()).into()),
             Err(error) => Err(error).with_context(|| format!("{} to {pid}", self.signal)),
         }
     }
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {
         let stopped = self.pid.filter(|_| self.signal == Signal::SIGSTOP);
-        // The pid may be somebody else's by now.
-        if let Some(pid) = stopped.filter(|pid| self.all(lab).contains(pid)) {
+        // The PID may have been reused by now.
+        if let Some(pid) = stopped.filter(|pid| self.candidate_pids(lab).contains(pid)) {
             match kill(Pid::from_raw(pid), Signal::SIGCONT) {
                 Ok(()) | Err(Errno::ESRCH) => {}
                 Err(error) => return Err(error).with_context(|| format!("SIGCONT to {pid}")),

@@ -1,73 +1,72 @@
-//! Everything that a host says and hears is late: a relay of our own stands between its link and the bridge.
+//! Network latency: delays all traffic to and from a host with a relay between its link and the bridge.
 
 use super::Fault;
 use super::relay::Relay;
-use crate::lab::{Lab, Part, run, try_run};
-use crate::record::Touch;
+use crate::lab::{HostResource, Lab, run, try_run};
+use crate::record::FaultImpact;
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// See the module.
 pub struct Delay {
     host: String,
-    by: Duration,
+    latency: Duration,
     relay: Option<Relay>,
 }
 
 impl Delay {
-    pub(super) fn new(host: String, by: Duration) -> Self {
-        Self { host, by, relay: None }
+    pub(super) fn new(host: String, latency: Duration) -> Self {
+        Self { host, latency, relay: None }
     }
 
-    /// The relay's end, and its peer in the bridge.
-    fn pair(&self, lab: &Lab) -> (String, String) {
+    /// The relay's end of the veth pair, and its peer on the bridge.
+    fn veth_pair(&self, lab: &Lab) -> (String, String) {
         let link = lab.rules.link(&self.host);
         (format!("{link}a"), format!("{link}b"))
     }
 
-    fn offloads(&self, lab: &Lab, word: &str) -> Result<()> {
-        // A frame on a packet socket must be whole: its sum computed, and no longer than the link carries.
+    fn set_offloads(&self, lab: &Lab, state: &str) -> Result<()> {
+        // Frames on a packet socket must be complete: checksum computed, and no larger than the MTU.
         let inside = lab.rules.link(&self.host);
-        let off = ["tx", word, "tso", word, "gso", word];
-        let host = [&["netns", "exec", &inside, "ethtool", "-K", "eth0"][..], &off].concat();
+        let features = ["tx", state, "tso", state, "gso", state];
+        let host = [&["netns", "exec", &inside, "ethtool", "-K", "eth0"][..], &features].concat();
         run("ip", &host).map(drop)
     }
 }
 
 impl Fault for Delay {
     fn describe(&self) -> String {
-        format!("everything to and from {} {} ms late", self.host, self.by.as_millis())
+        format!("traffic to and from {} delayed by {} ms", self.host, self.latency.as_millis())
     }
 
-    fn touch(&self) -> Touch {
-        Touch { slow: true, ..Touch::of(&[&self.host]) }
+    fn impact(&self) -> FaultImpact {
+        FaultImpact { slow: true, ..FaultImpact::from_hosts(&[&self.host]) }
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.host], &[Part::Link])
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&[&self.host], &[HostResource::Link])
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
         let (link, bridge) = (lab.rules.link(&self.host), format!("{}-br", lab.cluster.name));
-        let (near, far) = self.pair(lab);
-        self.offloads(lab, "off").context("offloads")?;
+        let (near, far) = self.veth_pair(lab);
+        self.set_offloads(lab, "off").context("offloads")?;
         run("ip", &["link", "add", &near, "type", "veth", "peer", "name", &far])?;
         run("ethtool", &["-K", &far, "tx", "off", "tso", "off", "gso", "off"])?;
         run("ip", &["link", "set", &far, "master", &bridge, "up"])?;
         run("ip", &["link", "set", &near, "arp", "off", "promisc", "on", "up"])?;
         run("ip", &["link", "set", &link, "nomaster", "arp", "off", "promisc", "on"])?;
-        self.relay = Some(Relay::between(&link, &near, self.by / 2)?);
+        self.relay = Some(Relay::between(&link, &near, self.latency / 2)?);
         Ok(())
     }
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {
         let (link, bridge) = (lab.rules.link(&self.host), format!("{}-br", lab.cluster.name));
         self.relay = None;
-        try_run("ip", &["link", "del", &self.pair(lab).0]);
-        // A host that was lost meanwhile has a new link, in the bridge already.
+        try_run("ip", &["link", "del", &self.veth_pair(lab).0]);
+        // A host that was lost in the meantime has a new link, which is already on the bridge.
         try_run("ethtool", &["-K", &link, "tx", "on"]);
         run("ip", &["link", "set", &link, "arp", "on", "promisc", "off", "master", &bridge])?;
-        self.offloads(lab, "on").context("offloads")
+        self.set_offloads(lab, "on").context("offloads")
     }
 }

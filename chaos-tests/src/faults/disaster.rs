@@ -1,9 +1,9 @@
 //! Disaster recovery: the masters lose acknowledged writes while nodes and pods keep running.
 
 use super::Fault;
-use super::members::WAIT;
-use crate::lab::{Lab, Part, run};
-use crate::record::{Span, Touch};
+use super::members::CLAIM_TIMEOUT;
+use crate::lab::{HostResource, Lab, run};
+use crate::record::{FaultImpact, FaultSpan};
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -31,7 +31,7 @@ pub struct Disaster {
 }
 
 /// Whether healing this fault takes the masters back to their state at its injection.
-pub(crate) fn rolls_back(span: &Span) -> bool {
+pub(crate) fn rolls_back(span: &FaultSpan) -> bool {
     matches!(span.kind.as_str(), "restore" | "roll-back-disks")
 }
 
@@ -82,7 +82,7 @@ impl Disaster {
                 MASTERS.iter().filter(|master| *master != survivor).try_for_each(|master| erase_store(lab, master))?;
                 lab.raftsman(&format!("recover --config {} --yes", config(lab, survivor)))?;
                 lab.start(survivor)?;
-                lab.cluster.masters_ready(&[survivor])
+                lab.cluster.wait_for_masters(&[survivor])
             }
             Procedure::RollBackDisks => MASTERS.iter().try_for_each(|master| {
                 erase_store(lab, master)?;
@@ -101,25 +101,25 @@ impl Fault for Disaster {
         }
     }
 
-    fn touch(&self) -> Touch {
+    fn impact(&self) -> FaultImpact {
         // Pods that were created or deleted after the saved state are replaced.
-        Touch { pods: true, ..Touch::of(&MASTERS) }
+        FaultImpact { pods: true, ..FaultImpact::from_hosts(&MASTERS) }
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&MASTERS, &Part::ALL)
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&MASTERS, &HostResource::ALL)
     }
 
-    fn patience(&self) -> Option<Duration> {
-        Some(WAIT)
+    fn claim_timeout(&self) -> Option<Duration> {
+        Some(CLAIM_TIMEOUT)
     }
 
-    fn asks(&self) -> bool {
+    fn is_cluster_request(&self) -> bool {
         matches!(self.procedure, Procedure::Restore)
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        lab.cluster.masters_ready(&MASTERS)?;
+        lab.cluster.wait_for_masters(&MASTERS)?;
         let saved = tempfile::tempdir().context("create a directory for the saved state")?;
         match &self.procedure {
             Procedure::Restore => drop(lab.raftsman(&format!("backup {}", saved.path().join("backup").display()))?),
@@ -140,6 +140,6 @@ impl Fault for Disaster {
             self.saved = None;
         }
         start_masters(lab)?;
-        lab.cluster.masters_ready(&MASTERS)
+        lab.cluster.wait_for_masters(&MASTERS)
     }
 }

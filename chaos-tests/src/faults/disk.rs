@@ -1,8 +1,8 @@
-//! A host's disk is slow, full, read-only, hangs, or fails.
+//! Disk faults: a host's disk is slow, full, read-only, hung or failed.
 
-use super::{Fault, on_disk};
-use crate::lab::{Lab, Part, run, try_run};
-use crate::record::Touch;
+use super::{Fault, ensure_on_disk};
+use crate::lab::{HostResource, Lab, run, try_run};
+use crate::record::FaultImpact;
 use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
@@ -10,55 +10,54 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// cgroup v1, limits by device: the journal's thread, which writes most, is in the root group.
-const THROTTLE: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_iops_device";
-/// cgroup v2 has no limits in the root group. A host's own group has: what its process writes and syncs is limited, and so
-/// is, on ext4, what the journal writes in its name.
-const V2: &str = "/sys/fs/cgroup";
+/// The cgroup v1 per-device limit. It is set on the root cgroup, where the journal thread, the main writer, runs.
+const CGROUP_V1_WRITE_IOPS: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_iops_device";
+/// cgroup v2 has no limits on the root cgroup, so the host's cgroup is limited instead. That covers what its process
+/// writes and syncs and, on ext4, what the journal writes on its behalf.
+const CGROUP_V2_ROOT: &str = "/sys/fs/cgroup";
 /// The longest that a master takes to exit after its store has failed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See the module.
-pub enum What {
-    /// So many writes a second.
+pub enum DiskFaultKind {
+    /// Limited to this many writes per second.
     Slow(u32),
-    /// Nothing fits.
+    /// No free space.
     Full,
-    /// An error was found, and it remounted itself.
+    /// The file system remounted itself read-only after an error.
     ReadOnly,
-    /// Writes wait until it is thawed.
+    /// Writes block until the file system is thawed.
     Hung,
     /// Every call fails.
     Failed,
 }
 
-/// See the module.
-pub struct Disk {
+pub struct DiskFault {
     host: String,
-    what: What,
-    done: bool,
+    kind: DiskFaultKind,
+    injected: bool,
 }
 
-impl Disk {
-    pub(super) fn new(host: String, what: What) -> Self {
-        Self { host, what, done: false }
+impl DiskFault {
+    pub(super) fn new(host: String, kind: DiskFaultKind) -> Self {
+        Self { host, kind, injected: false }
     }
 
     fn throttle(&self, lab: &Lab, iops: u32) -> Result<()> {
         let device = lab.disks.device(&self.host)?;
         let number = std::fs::read_to_string(format!("/sys/block/{device}/dev"))?;
-        if Path::new(THROTTLE).exists() {
-            return std::fs::write(THROTTLE, format!("{} {iops}", number.trim())).context(THROTTLE);
+        if Path::new(CGROUP_V1_WRITE_IOPS).exists() {
+            return std::fs::write(CGROUP_V1_WRITE_IOPS, format!("{} {iops}", number.trim()))
+                .context(CGROUP_V1_WRITE_IOPS);
         }
         let group = Path::new("raftsman").join(&lab.cluster.name).join(&self.host);
-        // The controller is passed on from group to group.
-        let mut above = PathBuf::from(V2);
+        // Enable the controller at every level of the hierarchy.
+        let mut ancestor = PathBuf::from(CGROUP_V2_ROOT);
         for name in std::iter::once(std::ffi::OsStr::new("")).chain(group.iter()) {
-            above.push(name);
-            std::fs::write(above.join("cgroup.subtree_control"), "+io")
-                .with_context(|| format!("the io controller of {}", above.display()))?;
+            ancestor.push(name);
+            std::fs::write(ancestor.join("cgroup.subtree_control"), "+io")
+                .with_context(|| format!("the io controller of {}", ancestor.display()))?;
         }
-        let file = Path::new(V2).join(&group).join("host").join("io.max");
+        let file = Path::new(CGROUP_V2_ROOT).join(&group).join("host").join("io.max");
         std::fs::write(&file, io_max(number.trim(), iops)).with_context(|| file.display().to_string())
     }
 
@@ -66,7 +65,7 @@ impl Disk {
         lab.disks.mount_point(&self.host).join("ballast")
     }
 
-    /// A master whose disk was full may still be shutting down, and a start would take it for running.
+    /// A master whose disk was full may still be shutting down, and a start would mistake it for running.
     fn await_ready_or_exit(&self, lab: &Lab) {
         let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
         let is_ready = || {
@@ -78,11 +77,11 @@ impl Disk {
         }
     }
 
-    /// As an administrator would: end the process, mount the disk anew, start it.
-    fn mount_again(&self, lab: &Lab) -> Result<()> {
+    /// Recovers as an administrator would: kills the process, remounts the disk and restarts the host.
+    fn remount(&self, lab: &Lab) -> Result<()> {
         let pid = lab.pid(&self.host);
         lab.signal(&self.host, Signal::SIGKILL)?;
-        lab.await_end(&self.host, pid)?;
+        lab.wait_for_exit(&self.host, pid)?;
         lab.host("kill", &self.host)?;
         lab.disks.unmount(&self.host)?;
         lab.disks.mount(&self.host)?;
@@ -96,45 +95,49 @@ fn io_max(device: &str, iops: u32) -> String {
     format!("{device} wiops={limit}")
 }
 
-impl Fault for Disk {
+impl Fault for DiskFault {
     fn describe(&self) -> String {
-        let what = match self.what {
-            What::Slow(iops) => format!("slow: {iops} writes/s"),
-            What::Full => "full".to_owned(),
-            What::ReadOnly => "read-only".to_owned(),
-            What::Hung => "hanging".to_owned(),
-            What::Failed => "failing (EIO)".to_owned(),
+        let state = match self.kind {
+            DiskFaultKind::Slow(iops) => format!("slow: {iops} writes/s"),
+            DiskFaultKind::Full => "full".to_owned(),
+            DiskFaultKind::ReadOnly => "read-only".to_owned(),
+            DiskFaultKind::Hung => "hanging".to_owned(),
+            DiskFaultKind::Failed => "failing (EIO)".to_owned(),
         };
-        format!("disk of {} {what}", self.host)
+        format!("disk of {} {state}", self.host)
     }
 
-    fn touch(&self) -> Touch {
-        Touch { slow: matches!(self.what, What::Slow(_)), ..Touch::of(&[&self.host]) }
+    fn impact(&self) -> FaultImpact {
+        FaultImpact { slow: matches!(self.kind, DiskFaultKind::Slow(_)), ..FaultImpact::from_hosts(&[&self.host]) }
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        let parts: &[Part] = match self.what {
-            What::Slow(_) | What::Full => &[Part::Disk],
-            // Its pods go with it.
-            _ if self.host.starts_with('n') => &Part::ALL,
-            // The process is started again, or waits in the kernel and cannot even die.
-            What::ReadOnly | What::Hung | What::Failed => &[Part::Disk, Part::Process],
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        let parts: &[HostResource] = match self.kind {
+            DiskFaultKind::Slow(_) | DiskFaultKind::Full => &[HostResource::Disk],
+            // A node's pods go down with it.
+            _ if self.host.starts_with('n') => &HostResource::ALL,
+            // The process is restarted, or blocks in the kernel and cannot even be killed.
+            DiskFaultKind::ReadOnly | DiskFaultKind::Hung | DiskFaultKind::Failed => {
+                &[HostResource::Disk, HostResource::Process]
+            }
         };
-        Part::of(&[&self.host], parts)
+        HostResource::on_hosts(&[&self.host], parts)
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        on_disk(lab, &self.host)?;
-        self.done = true;
-        match self.what {
-            What::Slow(iops) => self.throttle(lab, iops),
-            What::Full => {
-                let room = run("stat", &["-f", "-c", "%a %S", &lab.disks.mount_point(&self.host).to_string_lossy()])?;
-                let mut numbers = room.split_whitespace().filter_map(|word| word.parse::<u64>().ok());
+        ensure_on_disk(lab, &self.host)?;
+        self.injected = true;
+        match self.kind {
+            DiskFaultKind::Slow(iops) => self.throttle(lab, iops),
+            DiskFaultKind::Full => {
+                let free_space =
+                    run("stat", &["-f", "-c", "%a %S", &lab.disks.mount_point(&self.host).to_string_lossy()])?;
+                let mut numbers = free_space.split_whitespace().filter_map(|field| field.parse::<u64>().ok());
                 let bytes = numbers.next().unwrap_or(0) * numbers.next().unwrap_or(0);
-                // Most of it at once; the rest, which also holds what describes the file, until nothing fits.
-                let most = bytes / 100 * 98;
-                run("fallocate", &["-l", &most.to_string(), &self.ballast(lab).to_string_lossy()])?;
+                // Allocate most of the space at once, then write until the disk is full; the rest also holds the file's
+                // metadata.
+                let bulk = bytes / 100 * 98;
+                run("fallocate", &["-l", &bulk.to_string(), &self.ballast(lab).to_string_lossy()])?;
                 let mut file = std::fs::OpenOptions::new().append(true).open(self.ballast(lab))?;
                 for block in [1 << 16, 1 << 12] {
                     let zeroes = vec![0; block];
@@ -142,36 +145,38 @@ impl Fault for Disk {
                 }
                 Ok(())
             }
-            What::ReadOnly => lab.disks.stumble(&self.host),
-            What::Hung => run("fsfreeze", &["-f", &lab.disks.mount_point(&self.host).to_string_lossy()]).map(drop),
-            What::Failed => lab.disks.go_down(&self.host),
+            DiskFaultKind::ReadOnly => lab.disks.trigger_fs_error(&self.host),
+            DiskFaultKind::Hung => {
+                run("fsfreeze", &["-f", &lab.disks.mount_point(&self.host).to_string_lossy()]).map(drop)
+            }
+            DiskFaultKind::Failed => lab.disks.shut_down(&self.host),
         }
     }
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {
-        if !self.done {
+        if !self.injected {
             return Ok(());
         }
-        match self.what {
-            What::Slow(_) => {
+        match self.kind {
+            DiskFaultKind::Slow(_) => {
                 self.throttle(lab, 0)?;
                 lab.start(&self.host)
             }
-            What::Full => {
+            DiskFaultKind::Full => {
                 std::fs::remove_file(self.ballast(lab)).context("ballast")?;
                 self.await_ready_or_exit(lab);
-                // It may have ended: a full disk is reason enough.
+                // The process may have exited because the disk was full.
                 lab.start(&self.host)
             }
-            What::Hung => {
+            DiskFaultKind::Hung => {
                 try_run("fsfreeze", &["-u", &lab.disks.mount_point(&self.host).to_string_lossy()]);
-                if lab.dying(&self.host) {
-                    // It was killed and could not die: only now it does, and a start would take it for running.
-                    lab.await_end(&self.host, lab.pid(&self.host))?;
+                if lab.is_dying(&self.host) {
+                    // The process was killed but could not exit until now, and a start would mistake it for running.
+                    lab.wait_for_exit(&self.host, lab.pid(&self.host))?;
                 }
                 lab.start(&self.host)
             }
-            What::ReadOnly | What::Failed => self.mount_again(lab),
+            DiskFaultKind::ReadOnly | DiskFaultKind::Failed => self.remount(lab),
         }
     }
 }
@@ -181,16 +186,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_set_and_lifted_in_the_words_of_cgroup_v2() {
+    fn io_max_sets_and_lifts_the_limit() {
         assert_eq!((io_max("7:3", 15), io_max("7:3", 0)), ("7:3 wiops=15".to_owned(), "7:3 wiops=max".to_owned()));
     }
 
     #[test]
-    fn who_starts_a_process_again_has_it_in_hand() {
-        let parts = |what| Disk::new("m1".to_owned(), what).parts();
-        assert!(parts(What::Hung).contains(&("m1".to_owned(), Part::Process)));
-        assert!(!parts(What::Full).contains(&("m1".to_owned(), Part::Process)));
-        let node = Disk::new("n1".to_owned(), What::ReadOnly).parts();
-        assert!(node.contains(&("n1".to_owned(), Part::Pods)), "a node is ended with all its pods");
+    fn fault_that_restarts_a_process_claims_it() {
+        let parts = |kind| DiskFault::new("m1".to_owned(), kind).resources();
+        assert!(parts(DiskFaultKind::Hung).contains(&("m1".to_owned(), HostResource::Process)));
+        assert!(!parts(DiskFaultKind::Full).contains(&("m1".to_owned(), HostResource::Process)));
+        let node = DiskFault::new("n1".to_owned(), DiskFaultKind::ReadOnly).resources();
+        assert!(node.contains(&("n1".to_owned(), HostResource::Pods)), "a node goes down with all its pods");
     }
 }

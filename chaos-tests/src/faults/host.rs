@@ -1,12 +1,12 @@
-//! A whole host is gone, or off the network.
+//! Host faults: a whole host is lost, or disconnected from the network.
 
 use super::Fault;
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::Result;
 use std::collections::BTreeSet;
 
-/// Everything on the host is killed and its network is gone; its disk stays.
+/// Kills everything on the host and removes its network, but keeps its disk.
 pub struct HostLoss {
     pub(super) host: String,
 }
@@ -16,12 +16,12 @@ impl Fault for HostLoss {
         format!("host {} lost with everything on it", self.host)
     }
 
-    fn touch(&self) -> Touch {
-        Touch::of(&[&self.host])
+    fn impact(&self) -> FaultImpact {
+        FaultImpact::from_hosts(&[&self.host])
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.host], &Part::ALL)
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&[&self.host], &HostResource::ALL)
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
@@ -33,7 +33,7 @@ impl Fault for HostLoss {
     }
 }
 
-/// Its link is down; everything on it runs on.
+/// Takes the host's link down; its processes keep running.
 pub struct Unplug {
     pub(super) host: String,
 }
@@ -43,12 +43,12 @@ impl Fault for Unplug {
         format!("host {} off the network", self.host)
     }
 
-    fn touch(&self) -> Touch {
-        Touch::of(&[&self.host])
+    fn impact(&self) -> FaultImpact {
+        FaultImpact::from_hosts(&[&self.host])
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.host], &[Part::Link])
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&[&self.host], &[HostResource::Link])
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {

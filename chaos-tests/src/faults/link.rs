@@ -1,49 +1,50 @@
-//! A host's link loses packets, doubles them, or carries little.
+//! Link faults: packet loss, packet duplication or a bandwidth limit.
 
 use super::Fault;
-use crate::lab::{Lab, Part, run, try_run};
-use crate::record::Touch;
+use crate::lab::{HostResource, Lab, run, try_run};
+use crate::record::FaultImpact;
 use anyhow::Result;
 use std::collections::BTreeSet;
 
-/// See the module.
-pub enum What {
-    /// So many of a hundred packets from the host are lost.
+pub enum LinkFaultKind {
+    /// Percentage of packets from the host that are dropped.
     Loss(u32),
-    /// So many to it come twice.
+    /// Percentage of packets to the host that are duplicated.
     Duplicate(u32),
-    /// It hears so many kbit a second.
+    /// Bandwidth towards the host, in kbit/s.
     Rate(u32),
 }
 
-/// See the module.
-pub struct Link {
+pub struct LinkFault {
     pub(super) host: String,
-    pub(super) what: What,
+    pub(super) kind: LinkFaultKind,
 }
 
-impl Fault for Link {
+impl Fault for LinkFault {
     fn describe(&self) -> String {
-        match self.what {
-            What::Loss(percent) => format!("{percent} % of the packets from {} lost", self.host),
-            What::Duplicate(percent) => format!("{percent} % of the packets to {} doubled", self.host),
-            What::Rate(kbit) => format!("link to {} carries {kbit} kbit/s", self.host),
+        match self.kind {
+            LinkFaultKind::Loss(percent) => format!("{percent} % of the packets from {} lost", self.host),
+            LinkFaultKind::Duplicate(percent) => format!("{percent} % of the packets to {} duplicated", self.host),
+            LinkFaultKind::Rate(kbit) => format!("link to {} limited to {kbit} kbit/s", self.host),
         }
     }
 
-    fn touch(&self) -> Touch {
-        Touch { slow: !matches!(self.what, What::Duplicate(_)), ..Touch::of(&[&self.host]) }
+    fn impact(&self) -> FaultImpact {
+        FaultImpact {
+            slow: !matches!(self.kind, LinkFaultKind::Duplicate(_)),
+            ..FaultImpact::from_hosts(&[&self.host])
+        }
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.host], &[Part::Link])
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&[&self.host], &[HostResource::Link])
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        match self.what {
-            What::Loss(percent) => lab.rules.lose(&self.host, percent),
-            What::Duplicate(percent) => lab.rules.double(&self.host, percent),
-            What::Rate(kbit) => {
+        match self.kind {
+            LinkFaultKind::Loss(percent) => lab.rules.drop_packets(&self.host, percent),
+            LinkFaultKind::Duplicate(percent) => lab.rules.duplicate_packets(&self.host, percent),
+            LinkFaultKind::Rate(kbit) => {
                 let (link, rate) = (lab.rules.link(&self.host), format!("{kbit}kbit"));
                 let queue = ["tbf", "rate", &rate, "burst", "16k", "latency", "2s"];
                 run("tc", &[&["qdisc", "replace", "dev", &link, "root"][..], &queue].concat()).map(drop)
@@ -52,10 +53,10 @@ impl Fault for Link {
     }
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {
-        match self.what {
-            What::Loss(_) => lab.rules.clear(&self.host, "loss"),
-            What::Duplicate(_) => lab.rules.clear(&self.host, "double"),
-            What::Rate(_) => try_run("tc", &["qdisc", "del", "dev", &lab.rules.link(&self.host), "root"]),
+        match self.kind {
+            LinkFaultKind::Loss(_) => lab.rules.clear(&self.host, "loss"),
+            LinkFaultKind::Duplicate(_) => lab.rules.clear(&self.host, "double"),
+            LinkFaultKind::Rate(_) => try_run("tc", &["qdisc", "del", "dev", &lab.rules.link(&self.host), "root"]),
         }
         Ok(())
     }

@@ -1,40 +1,40 @@
-//! Masters and nodes come and go, and leadership is handed over.
+//! Membership faults: adding, removing and replacing hosts, and leadership transfer.
 
 use super::Fault;
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Longer than most other faults last.
-pub(super) const WAIT: Duration = Duration::from_secs(40);
+pub(super) const CLAIM_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Leadership goes to a master.
-pub struct Transfer {
+/// Transfers leadership to a master.
+pub struct TransferLeadership {
     pub(super) to: String,
 }
 
-impl Fault for Transfer {
+impl Fault for TransferLeadership {
     fn describe(&self) -> String {
-        format!("leadership handed to {}", self.to)
+        format!("leadership transferred to {}", self.to)
     }
 
-    fn touch(&self) -> Touch {
-        // A handover loses nothing, and a request waits for its end.
-        Touch::default()
+    fn impact(&self) -> FaultImpact {
+        // A transfer loses nothing, and requests wait for it to finish.
+        FaultImpact::default()
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        // Who is down or away cannot take over.
-        Part::of(&[&self.to], &[Part::Process, Part::Link])
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        // A master that is down or unreachable cannot take over.
+        HostResource::on_hosts(&[&self.to], &[HostResource::Process, HostResource::Link])
     }
 
-    fn lasts(&self) -> bool {
+    fn lasts_until_healed(&self) -> bool {
         false
     }
 
-    fn asks(&self) -> bool {
+    fn is_cluster_request(&self) -> bool {
         true
     }
 
@@ -47,13 +47,13 @@ impl Fault for Transfer {
     }
 }
 
-/// A host that joins, and leaves again.
-pub struct Added {
+/// Adds a host, and removes it on healing.
+pub struct AddHost {
     node: bool,
     host: Option<String>,
 }
 
-impl Added {
+impl AddHost {
     pub(super) fn master() -> Self {
         Self { node: false, host: None }
     }
@@ -64,33 +64,33 @@ impl Added {
 }
 
 fn hosts(lab: &Lab) -> Result<BTreeSet<String>> {
-    let plan = raftsman_local::command::members::read(&lab.cluster.dir())?.context("no cluster")?;
+    let plan = raftsman_local::command::cluster_dir::read(&lab.cluster.dir())?.context("no cluster")?;
     Ok(plan.hosts.into_iter().map(|host| host.name).collect())
 }
 
-impl Fault for Added {
+impl Fault for AddHost {
     fn describe(&self) -> String {
         format!("a {} joins, and leaves again", if self.node { "node" } else { "master" })
     }
 
-    fn touch(&self) -> Touch {
-        // It is taken away as it is: what runs on it is lost.
-        Touch { api: !self.node, pods: self.node, ..Touch::default() }
+    fn impact(&self) -> FaultImpact {
+        // The host is removed without draining, so whatever runs on it is lost.
+        FaultImpact { api: !self.node, pods: self.node, ..FaultImpact::default() }
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        // Nobody else knows it.
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        // No other fault targets the new host.
         BTreeSet::new()
     }
 
-    fn asks(&self) -> bool {
+    fn is_cluster_request(&self) -> bool {
         true
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
         let before = hosts(lab)?;
-        let more = if self.node { " --node" } else { "" };
-        let added = lab.raftsman(&format!("host add --name {}{more}", lab.cluster.name));
+        let node_flag = if self.node { " --node" } else { "" };
+        let added = lab.raftsman(&format!("host add --name {}{node_flag}", lab.cluster.name));
         self.host = hosts(lab)?.difference(&before).next().cloned();
         added.map(drop)
     }
@@ -103,14 +103,14 @@ impl Fault for Added {
     }
 }
 
-/// A master's machine is lost for good, and an empty one takes its place.
-pub struct Replaced {
+/// Permanently loses a master's machine and replaces it with an empty one.
+pub struct ReplaceMaster {
     host: String,
-    /// The old one is gone, and the new one not yet there.
+    /// The old machine is gone and its replacement has not joined yet.
     lost: bool,
 }
 
-impl Replaced {
+impl ReplaceMaster {
     pub(super) fn new(host: String) -> Self {
         Self { host, lost: false }
     }
@@ -122,31 +122,31 @@ impl Replaced {
     }
 }
 
-impl Fault for Replaced {
+impl Fault for ReplaceMaster {
     fn describe(&self) -> String {
         format!("{} replaced by an empty host", self.host)
     }
 
-    fn touch(&self) -> Touch {
-        Touch::of(&[&self.host])
+    fn impact(&self) -> FaultImpact {
+        FaultImpact::from_hosts(&[&self.host])
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        // One at a time: two lost masters of three are a disaster, which this fault does not stand for.
-        let mut parts = Part::of(&[&self.host], &Part::ALL);
-        parts.insert(("the cluster".to_owned(), Part::Replacement));
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        // One replacement at a time: losing two of three masters is a disaster, which this fault does not model.
+        let mut parts = HostResource::on_hosts(&[&self.host], &HostResource::ALL);
+        parts.insert(("the cluster".to_owned(), HostResource::Replacement));
         parts
     }
 
-    fn patience(&self) -> Option<Duration> {
-        Some(WAIT)
+    fn claim_timeout(&self) -> Option<Duration> {
+        Some(CLAIM_TIMEOUT)
     }
 
-    fn lasts(&self) -> bool {
+    fn lasts_until_healed(&self) -> bool {
         false
     }
 
-    fn asks(&self) -> bool {
+    fn is_cluster_request(&self) -> bool {
         true
     }
 

@@ -1,4 +1,4 @@
-//! What may happen to a cluster, one file each: done, undone, and told in words.
+//! The faults of a chaos run, one file per kind. Each can be injected, healed and described.
 
 mod certificate;
 mod clock;
@@ -19,9 +19,9 @@ mod rolling;
 
 pub(crate) use disaster::rolls_back;
 
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
-use crate::schedule::{Spec, Who};
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
+use crate::schedule::{FaultSpec, HostSelector};
 use anyhow::Result;
 use container::{PodFault, Target};
 use disaster::{Disaster, Procedure};
@@ -30,119 +30,156 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-/// A fault at work on named hosts.
+/// A fault bound to specific hosts.
 pub trait Fault: Send {
-    /// In words.
+    /// A human-readable description.
     fn describe(&self) -> String;
 
-    /// What it may disturb.
-    fn touch(&self) -> Touch;
+    /// What the fault may disturb.
+    fn impact(&self) -> FaultImpact;
 
-    /// What it takes in hand, for itself alone.
-    fn parts(&self) -> BTreeSet<(String, Part)>;
+    /// The host resources that the fault needs exclusively.
+    fn resources(&self) -> BTreeSet<(String, HostResource)>;
 
-    /// How long it waits until nobody else has that in hand; `None`: as long as it would last.
-    fn patience(&self) -> Option<Duration> {
+    /// How long to wait for those resources; `None`: for the fault's scheduled duration.
+    fn claim_timeout(&self) -> Option<Duration> {
         None
     }
 
-    /// It goes on until it is healed; else it is over once it was done.
-    fn lasts(&self) -> bool {
+    /// Whether the fault lasts until it is healed, rather than ending once it is injected.
+    fn lasts_until_healed(&self) -> bool {
         true
     }
 
-    /// The cluster itself is asked to do it, which may refuse while other faults disturb it.
-    fn asks(&self) -> bool {
+    /// Whether the fault is a request to the cluster, which may reject it while other faults are active.
+    fn is_cluster_request(&self) -> bool {
         false
     }
 
-    /// Does it.
+    /// Injects the fault.
     ///
     /// # Errors
-    /// It could not be done; [`Fault::heal`] is called all the same.
+    /// Injection failed; [`Fault::heal`] is still called.
     fn inject(&mut self, lab: &Lab) -> Result<()>;
 
-    /// Undoes it, as far as it was done.
+    /// Undoes as much of the fault as was injected.
     ///
     /// # Errors
-    /// It could not be undone.
+    /// The fault could not be undone.
     fn heal(&mut self, lab: &Lab) -> Result<()>;
 }
 
-/// There is nothing that a fault could be done to, because of what else has happened: no failure of anybody's.
+/// The fault has no target because of other faults. It is skipped, and this is not a failure.
 #[derive(Debug)]
-pub struct NothingToHit(pub String);
+pub struct NoTarget(pub String);
 
-impl fmt::Display for NothingToHit {
+impl fmt::Display for NoTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for NothingToHit {}
+impl std::error::Error for NoTarget {}
 
-/// Of a host whose directory is on its own disk.
-fn on_disk(lab: &Lab, host: &str) -> Result<()> {
-    match lab.on_disk(host) {
+/// Fails with `NoTarget` unless the host's directory is on its own test disk.
+fn ensure_on_disk(lab: &Lab, host: &str) -> Result<()> {
+    match lab.is_on_disk(host) {
         true => Ok(()),
-        false => Err(NothingToHit(format!("{host} was replaced, and is not on its disk any more")).into()),
+        false => Err(NoTarget(format!("{host} was replaced and is no longer on its test disk")).into()),
     }
 }
 
-/// The fault of a step. `named` tells who a [`Who`] is now; `number` is the step's own.
+/// Builds a step's fault. `resolve_host` maps a [`HostSelector`] to the host that it currently denotes; `number` is the
+/// step's index.
 ///
 /// # Errors
-/// A host is not known.
-pub fn build(spec: &Spec, number: usize, named: &dyn Fn(&Who) -> Result<String>) -> Result<Box<dyn Fault>> {
-    let pod = |what, signal, who: &Who, pick| Ok::<_, anyhow::Error>(PodFault::boxed(named(who)?, pick, signal, what));
-    let all = |who: &[Who]| who.iter().map(named).collect::<Result<Vec<String>>>();
+/// A host is unknown.
+pub fn build(
+    spec: &FaultSpec,
+    number: usize,
+    resolve_host: &dyn Fn(&HostSelector) -> Result<String>,
+) -> Result<Box<dyn Fault>> {
+    let pod = |process, signal, target: &HostSelector, pick| {
+        Ok::<_, anyhow::Error>(PodFault::boxed(resolve_host(target)?, pick, signal, process))
+    };
+    let resolve_all = |target: &[HostSelector]| target.iter().map(resolve_host).collect::<Result<Vec<String>>>();
     Ok(match spec {
-        Spec::Kill { who } => process::ProcessFault::boxed(named(who)?, Signal::SIGKILL),
-        Spec::Terminate { who } => process::ProcessFault::boxed(named(who)?, Signal::SIGTERM),
-        Spec::Pause { who } => process::ProcessFault::boxed(named(who)?, Signal::SIGSTOP),
-        Spec::KillSupervisor { who, pick } => pod(Target::Supervisor, Signal::SIGKILL, who, *pick)?,
-        Spec::TerminateSupervisor { who, pick } => pod(Target::Supervisor, Signal::SIGTERM, who, *pick)?,
-        Spec::PauseSupervisor { who, pick } => pod(Target::Supervisor, Signal::SIGSTOP, who, *pick)?,
-        Spec::KillContainer { who, pick } => pod(Target::Container, Signal::SIGKILL, who, *pick)?,
-        Spec::TerminateContainer { who, pick } => pod(Target::Container, Signal::SIGTERM, who, *pick)?,
-        Spec::PauseContainer { who, pick } => pod(Target::Container, Signal::SIGSTOP, who, *pick)?,
-        Spec::KillGuard { who, pick } => pod(Target::Guard, Signal::SIGKILL, who, *pick)?,
-        Spec::TerminateGuard { who, pick } => pod(Target::Guard, Signal::SIGTERM, who, *pick)?,
-        Spec::PauseGuard { who, pick } => pod(Target::Guard, Signal::SIGSTOP, who, *pick)?,
-        Spec::HostLoss { who } => Box::new(host::HostLoss { host: named(who)? }),
-        Spec::Unplug { who } => Box::new(host::Unplug { host: named(who)? }),
-        Spec::PowerCut { who } => Box::new(power::PowerCut::of(all(who)?)),
-        Spec::Partition { from, to, one_way } => {
-            Box::new(partition::Partition::new(number, all(from)?, all(to)?, *one_way))
+        FaultSpec::Kill { who: target } => process::ProcessFault::boxed(resolve_host(target)?, Signal::SIGKILL),
+        FaultSpec::Terminate { who: target } => process::ProcessFault::boxed(resolve_host(target)?, Signal::SIGTERM),
+        FaultSpec::Pause { who: target } => process::ProcessFault::boxed(resolve_host(target)?, Signal::SIGSTOP),
+        FaultSpec::KillSupervisor { who: target, pick } => pod(Target::Supervisor, Signal::SIGKILL, target, *pick)?,
+        FaultSpec::TerminateSupervisor { who: target, pick } => {
+            pod(Target::Supervisor, Signal::SIGTERM, target, *pick)?
         }
-        Spec::Flap { from, to, period_ms } => {
-            Box::new(partition::Flap::new(number, all(from)?, all(to)?, Duration::from_millis(*period_ms)))
+        FaultSpec::PauseSupervisor { who: target, pick } => pod(Target::Supervisor, Signal::SIGSTOP, target, *pick)?,
+        FaultSpec::KillContainer { who: target, pick } => pod(Target::Container, Signal::SIGKILL, target, *pick)?,
+        FaultSpec::TerminateContainer { who: target, pick } => pod(Target::Container, Signal::SIGTERM, target, *pick)?,
+        FaultSpec::PauseContainer { who: target, pick } => pod(Target::Container, Signal::SIGSTOP, target, *pick)?,
+        FaultSpec::KillGuard { who: target, pick } => pod(Target::Guard, Signal::SIGKILL, target, *pick)?,
+        FaultSpec::TerminateGuard { who: target, pick } => pod(Target::Guard, Signal::SIGTERM, target, *pick)?,
+        FaultSpec::PauseGuard { who: target, pick } => pod(Target::Guard, Signal::SIGSTOP, target, *pick)?,
+        FaultSpec::HostLoss { who: target } => Box::new(host::HostLoss { host: resolve_host(target)? }),
+        FaultSpec::Unplug { who: target } => Box::new(host::Unplug { host: resolve_host(target)? }),
+        FaultSpec::PowerCut { who: target } => Box::new(power::PowerCut::new(resolve_all(target)?)),
+        FaultSpec::Partition { from, to, one_way } => {
+            Box::new(partition::Partition::new(number, resolve_all(from)?, resolve_all(to)?, *one_way))
         }
-        Spec::Loss { who, percent } => Box::new(link::Link { host: named(who)?, what: link::What::Loss(*percent) }),
-        Spec::Duplicate { who, percent } => {
-            Box::new(link::Link { host: named(who)?, what: link::What::Duplicate(*percent) })
+        FaultSpec::Flap { from, to, period_ms } => Box::new(partition::Flap::new(
+            number,
+            resolve_all(from)?,
+            resolve_all(to)?,
+            Duration::from_millis(*period_ms),
+        )),
+        FaultSpec::Loss { who: target, percent } => {
+            Box::new(link::LinkFault { host: resolve_host(target)?, kind: link::LinkFaultKind::Loss(*percent) })
         }
-        Spec::SlowLink { who, kbit } => Box::new(link::Link { host: named(who)?, what: link::What::Rate(*kbit) }),
-        Spec::Delay { who, ms } => Box::new(delay::Delay::new(named(who)?, Duration::from_millis(*ms))),
-        Spec::SlowDisk { who, iops } => Box::new(disk::Disk::new(named(who)?, disk::What::Slow(*iops))),
-        Spec::FullDisk { who } => Box::new(disk::Disk::new(named(who)?, disk::What::Full)),
-        Spec::ReadOnlyDisk { who } => Box::new(disk::Disk::new(named(who)?, disk::What::ReadOnly)),
-        Spec::HungDisk { who } => Box::new(disk::Disk::new(named(who)?, disk::What::Hung)),
-        Spec::FailedDisk { who } => Box::new(disk::Disk::new(named(who)?, disk::What::Failed)),
-        Spec::Starve { who, percent } => Box::new(cpu::Starve::process(named(who)?, *percent)),
-        Spec::StarveHost { who, percent } => Box::new(cpu::Starve::host(named(who)?, *percent)),
-        Spec::ClockJump { who, seconds } => Box::new(clock::ClockJump { host: named(who)?, seconds: *seconds }),
-        Spec::ExpiredCertificate { who } => Box::new(certificate::Expired::new(named(who)?)),
-        Spec::RollingRestart => Box::new(rolling::RollingRestart),
-        Spec::Transfer { who } => Box::new(members::Transfer { to: named(who)? }),
-        Spec::AddMaster => Box::new(members::Added::master()),
-        Spec::AddNode => Box::new(members::Added::node()),
-        Spec::ReplaceMaster { who } => Box::new(members::Replaced::new(named(who)?)),
-        Spec::QuorumLoss { who } => Box::new(quorum::QuorumLoss { masters: all(who)? }),
-        Spec::Restore => Box::new(Disaster::new(Procedure::Restore)),
-        Spec::Recover { who } => Box::new(Disaster::new(Procedure::Recover(named(who)?))),
-        Spec::RollBackDisks => Box::new(Disaster::new(Procedure::RollBackDisks)),
-        // Who deletes a pod without grace gives up what these runs judge: that no identity runs twice.
-        Spec::DeletePod { .. } => anyhow::bail!("delete-pod is for `raftsman chaos run`"),
+        FaultSpec::Duplicate { who: target, percent } => {
+            Box::new(link::LinkFault { host: resolve_host(target)?, kind: link::LinkFaultKind::Duplicate(*percent) })
+        }
+        FaultSpec::SlowLink { who: target, kbit } => {
+            Box::new(link::LinkFault { host: resolve_host(target)?, kind: link::LinkFaultKind::Rate(*kbit) })
+        }
+        FaultSpec::Delay { who: target, ms } => {
+            Box::new(delay::Delay::new(resolve_host(target)?, Duration::from_millis(*ms)))
+        }
+        FaultSpec::SlowDisk { who: target, iops } => {
+            Box::new(disk::DiskFault::new(resolve_host(target)?, disk::DiskFaultKind::Slow(*iops)))
+        }
+        FaultSpec::FullDisk { who: target } => {
+            Box::new(disk::DiskFault::new(resolve_host(target)?, disk::DiskFaultKind::Full))
+        }
+        FaultSpec::ReadOnlyDisk { who: target } => {
+            Box::new(disk::DiskFault::new(resolve_host(target)?, disk::DiskFaultKind::ReadOnly))
+        }
+        FaultSpec::HungDisk { who: target } => {
+            Box::new(disk::DiskFault::new(resolve_host(target)?, disk::DiskFaultKind::Hung))
+        }
+        FaultSpec::FailedDisk { who: target } => {
+            Box::new(disk::DiskFault::new(resolve_host(target)?, disk::DiskFaultKind::Failed))
+        }
+        FaultSpec::Starve { who: target, percent } => {
+            Box::new(cpu::CpuStarvation::process(resolve_host(target)?, *percent))
+        }
+        FaultSpec::StarveHost { who: target, percent } => {
+            Box::new(cpu::CpuStarvation::host(resolve_host(target)?, *percent))
+        }
+        FaultSpec::ClockJump { who: target, seconds } => {
+            Box::new(clock::ClockJump { host: resolve_host(target)?, seconds: *seconds })
+        }
+        FaultSpec::ExpiredCertificate { who: target } => {
+            Box::new(certificate::ExpiredCertificate::new(resolve_host(target)?))
+        }
+        FaultSpec::RollingRestart => Box::new(rolling::RollingRestart),
+        FaultSpec::Transfer { who: target } => Box::new(members::TransferLeadership { to: resolve_host(target)? }),
+        FaultSpec::AddMaster => Box::new(members::AddHost::master()),
+        FaultSpec::AddNode => Box::new(members::AddHost::node()),
+        FaultSpec::ReplaceMaster { who: target } => Box::new(members::ReplaceMaster::new(resolve_host(target)?)),
+        FaultSpec::QuorumLoss { who: target } => Box::new(quorum::QuorumLoss { masters: resolve_all(target)? }),
+        FaultSpec::Restore => Box::new(Disaster::new(Procedure::Restore)),
+        FaultSpec::Recover { who: target } => Box::new(Disaster::new(Procedure::Recover(resolve_host(target)?))),
+        FaultSpec::RollBackDisks => Box::new(Disaster::new(Procedure::RollBackDisks)),
+        // Deleting a pod without a grace period gives up the guarantee that these runs check: that no identity runs
+        // twice.
+        FaultSpec::DeletePod { .. } => anyhow::bail!("delete-pod is only supported by `raftsman chaos run`"),
     })
 }

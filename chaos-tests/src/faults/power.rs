@@ -1,20 +1,19 @@
-//! Hosts lose their power: everything on them is gone, and their disks forget what was not synced.
+//! Power loss: everything on the hosts is killed, and their disks lose unsynced writes.
 
-use super::{Fault, on_disk};
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use super::{Fault, ensure_on_disk};
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 
-/// See the module.
 pub struct PowerCut {
     hosts: Vec<String>,
-    done: bool,
+    injected: bool,
 }
 
 impl PowerCut {
-    pub(super) fn of(hosts: Vec<String>) -> Self {
-        Self { hosts, done: false }
+    pub(super) fn new(hosts: Vec<String>) -> Self {
+        Self { hosts, injected: false }
     }
 }
 
@@ -23,26 +22,26 @@ impl Fault for PowerCut {
         format!("power cut of {}, unsynced writes lost", self.hosts.join(", "))
     }
 
-    fn touch(&self) -> Touch {
-        Touch::of(&self.hosts.iter().map(String::as_str).collect::<Vec<_>>())
+    fn impact(&self) -> FaultImpact {
+        FaultImpact::from_hosts(&self.hosts.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&self.hosts, &Part::ALL)
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&self.hosts, &HostResource::ALL)
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        self.hosts.iter().try_for_each(|host| on_disk(lab, host))?;
-        self.done = true;
-        // The disks first, and all at the same moment: from here on nothing more is kept.
+        self.hosts.iter().try_for_each(|host| ensure_on_disk(lab, host))?;
+        self.injected = true;
+        // Shut down all disks first, at the same moment, so that nothing more is persisted.
         for host in &self.hosts {
-            lab.disks.go_down(host).with_context(|| format!("power cut of {host}"))?;
+            lab.disks.shut_down(host).with_context(|| format!("power cut of {host}"))?;
         }
         self.hosts.iter().try_for_each(|host| lab.host("kill", host))
     }
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {
-        if !self.done {
+        if !self.injected {
             return Ok(());
         }
         for host in &self.hosts {

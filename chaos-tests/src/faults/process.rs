@@ -1,17 +1,16 @@
-//! A signal to a host's own process: its pods run on.
+//! Signals a host's raftsman process; its pods keep running.
 
-use super::{Fault, NothingToHit};
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use super::{Fault, NoTarget};
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::Result;
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
 
-/// See the module.
 pub struct ProcessFault {
     host: String,
     signal: Signal,
-    /// What was hit.
+    /// The process that was signaled.
     pid: Option<i32>,
 }
 
@@ -28,19 +27,19 @@ impl Fault for ProcessFault {
         format!("{name} to the {process} on {}", self.host)
     }
 
-    fn touch(&self) -> Touch {
-        Touch::of_process(&self.host)
+    fn impact(&self) -> FaultImpact {
+        FaultImpact::from_process(&self.host)
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.host], &[Part::Process])
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&[&self.host], &[HostResource::Process])
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
         self.pid = lab.pid(&self.host);
         match lab.signal(&self.host, self.signal)? {
             true => Ok(()),
-            false => Err(NothingToHit(format!("{} does not run", self.host)).into()),
+            false => Err(NoTarget(format!("{} is not running", self.host)).into()),
         }
     }
 
@@ -49,11 +48,11 @@ impl Fault for ProcessFault {
             return Ok(());
         }
         if self.signal == Signal::SIGTERM {
-            // It may still be ending.
+            // The process may still be shutting down.
             lab.stop(&self.host)?;
         } else if self.signal == Signal::SIGKILL {
-            // It may still be dying, and a start would take it for running.
-            lab.await_end(&self.host, self.pid)?;
+            // The process may not have exited yet, and a start would mistake it for running.
+            lab.wait_for_exit(&self.host, self.pid)?;
         }
         lab.start(&self.host)
     }

@@ -1,9 +1,9 @@
 //! Loss of quorum: a majority of the masters, or all of them, are down at the same time.
 
 use super::Fault;
-use super::members::WAIT;
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use super::members::CLAIM_TIMEOUT;
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::Result;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,16 +18,16 @@ impl Fault for QuorumLoss {
         format!("quorum lost: {} down", self.masters.join(", "))
     }
 
-    fn touch(&self) -> Touch {
-        Touch::of(&self.masters.iter().map(String::as_str).collect::<Vec<_>>())
+    fn impact(&self) -> FaultImpact {
+        FaultImpact::from_hosts(&self.masters.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&self.masters, &Part::ALL)
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        HostResource::on_hosts(&self.masters, &HostResource::ALL)
     }
 
-    fn patience(&self) -> Option<Duration> {
-        Some(WAIT)
+    fn claim_timeout(&self) -> Option<Duration> {
+        Some(CLAIM_TIMEOUT)
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {

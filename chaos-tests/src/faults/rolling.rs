@@ -1,16 +1,16 @@
-//! All hosts are started again, one after the other, as for an upgrade.
+//! Rolling restart of all hosts, as for an upgrade.
 
 use super::Fault;
-use super::members::WAIT;
-use crate::lab::{Lab, Part};
-use crate::record::Touch;
+use super::members::CLAIM_TIMEOUT;
+use crate::lab::{HostResource, Lab};
+use crate::record::FaultImpact;
 use anyhow::Result;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 const HOSTS: [&str; 6] = ["m1", "m2", "m3", "n1", "n2", "n3"];
 
-/// Nothing may fail meanwhile, but requests to the one master that is away.
+/// During a rolling restart, only requests to the master that is down may fail.
 pub struct RollingRestart;
 
 impl Fault for RollingRestart {
@@ -18,25 +18,25 @@ impl Fault for RollingRestart {
         "rolling restart of all hosts".to_owned()
     }
 
-    fn touch(&self) -> Touch {
+    fn impact(&self) -> FaultImpact {
         let hosts = HOSTS.map(str::to_owned).into();
-        Touch { hosts, ..Touch::default() }
+        FaultImpact { hosts, ..FaultImpact::default() }
     }
 
-    fn parts(&self) -> BTreeSet<(String, Part)> {
-        // It promises something only while everybody else is well.
-        Part::of(&HOSTS, &Part::ALL)
+    fn resources(&self) -> BTreeSet<(String, HostResource)> {
+        // Its guarantees hold only while no other fault is active on any host.
+        HostResource::on_hosts(&HOSTS, &HostResource::ALL)
     }
 
-    fn patience(&self) -> Option<Duration> {
-        Some(WAIT)
+    fn claim_timeout(&self) -> Option<Duration> {
+        Some(CLAIM_TIMEOUT)
     }
 
-    fn lasts(&self) -> bool {
+    fn lasts_until_healed(&self) -> bool {
         false
     }
 
-    fn asks(&self) -> bool {
+    fn is_cluster_request(&self) -> bool {
         true
     }
 

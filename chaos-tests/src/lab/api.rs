@@ -1,4 +1,4 @@
-//! Requests to one master, without moving on to another: what a test needs to know who said what.
+//! API requests to a specific master, without failover, so that a test knows which master returned which response.
 
 use crate::cluster::Cluster;
 use anyhow::{Result, ensure};
@@ -8,47 +8,47 @@ use futures::io::Lines;
 use http::{Method, Request};
 use kube::client::Body;
 use kube::{Client, Config};
-use raftsman_cli::connect::{Cluster as Connection, Unanswered, alone};
+use raftsman_cli::connect::{Cluster as Connection, NoResponse, single_server_client};
 use raftsman_cli::kubeconfig::{Access, Target};
 use serde_json::Value;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// Longer than anything takes on a machine that has too much to do. How long nobody was answered is judged apart.
-const PATIENCE: Duration = Duration::from_secs(8);
+/// Longer than any request takes, even on an overloaded machine. Periods without responses are checked separately.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The masters.
+/// One API client per master.
 #[derive(Clone)]
-pub struct Api {
+pub struct MasterClients {
     connection: Connection,
     names: Vec<String>,
-    /// To whoever has the virtual address.
-    address: Config,
+    /// Client configuration for the virtual IP.
+    vip_config: Config,
 }
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
-    /// A master answered.
-    Said(u16, Value),
-    /// It was certainly not carried out: no connection was made.
+pub enum ApiResult {
+    /// A master responded with this status code and body.
+    Response(u16, Value),
+    /// The request was certainly not executed, because no connection was made.
     NotSent(String),
-    /// Nobody knows.
-    Lost(String),
+    /// No response arrived; the request may or may not have been executed.
+    Unknown(String),
 }
 
 /// Lines of a watch.
 pub type WatchLines = Lines<Pin<Box<dyn AsyncBufRead + Send>>>;
 
-impl Api {
-    /// To a cluster's masters, by the admin's kubeconfig.
+impl MasterClients {
+    /// Creates clients for a cluster's masters from the admin kubeconfig.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The kubeconfig cannot be read.
     pub async fn open(cluster: &Cluster) -> Result<Self> {
         let kubeconfig = Some(cluster.dir().join("admin.kubeconfig"));
         let access = Access::find(&Target { kubeconfig, ..Target::default() }).await?;
-        let connection = Connection::of(&access)?;
+        let connection = Connection::from_access(&access)?;
         let mut names = Vec::new();
         for server in connection.masters().servers() {
             let host = server.host().unwrap_or_default();
@@ -56,72 +56,72 @@ impl Api {
             names.extend(named.map(str::to_owned));
         }
         let host = access.config.cluster_url.host().unwrap_or_default();
-        let of_a_master = |name: &&str| cluster.address(name).is_ok_and(|ip| ip == host);
-        ensure!(!cluster.masters().iter().any(of_a_master), "the kubeconfig knows no virtual address");
-        Ok(Self { connection, names, address: access.config })
+        let is_master_address = |name: &&str| cluster.address(name).is_ok_and(|ip| ip == host);
+        ensure!(!cluster.masters().iter().any(is_master_address), "the kubeconfig does not use a virtual IP");
+        Ok(Self { connection, names, vip_config: access.config })
     }
 
-    /// A client of the virtual address, without a connection yet.
+    /// Creates a client for the virtual IP; it has no connection yet.
     ///
     /// # Errors
-    /// The credentials do not serve.
-    pub fn at_address(&self) -> Result<Client> {
-        alone(self.address.clone())
+    /// The credentials are invalid.
+    pub fn vip_client(&self) -> Result<Client> {
+        single_server_client(self.vip_config.clone())
     }
 
-    /// Their names, in the order of their numbers here.
+    /// The masters' names, in index order.
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// Asks one.
-    pub async fn ask(&self, at: usize, method: Method, path: &str, body: Option<&Value>) -> Answer {
-        match self.connection.masters().client(at) {
-            Some(client) => ask(client, method, path, body).await,
-            None => Answer::NotSent("there is no such master".to_owned()),
+    /// Sends a request to the master at `index`.
+    pub async fn request(&self, index: usize, method: Method, path: &str, body: Option<&Value>) -> ApiResult {
+        match self.connection.masters().client(index) {
+            Some(client) => request(client, method, path, body).await,
+            None => ApiResult::NotSent("no such master".to_owned()),
         }
     }
 
-    /// Reads from one; it must answer with success.
+    /// GETs a path from the master at `index`.
     ///
     /// # Errors
-    /// It does not.
-    pub async fn get(&self, at: usize, path: &str) -> Result<Value> {
-        match self.ask(at, Method::GET, path, None).await {
-            Answer::Said(200..=299, value) => Ok(value),
-            other => anyhow::bail!("{path} of {}: {}", self.name(at), other.words()),
+    /// There is no successful response.
+    pub async fn get(&self, index: usize, path: &str) -> Result<Value> {
+        match self.request(index, Method::GET, path, None).await {
+            ApiResult::Response(200..=299, value) => Ok(value),
+            other => anyhow::bail!("{path} of {}: {}", self.name(index), other.describe()),
         }
     }
 
-    /// Its name.
-    pub fn name(&self, at: usize) -> &str {
-        self.names.get(at).map_or("?", String::as_str)
+    pub fn name(&self, index: usize) -> &str {
+        self.names.get(index).map_or("?", String::as_str)
     }
 
-    /// Begins a watch at one.
+    /// Starts a watch on the master at `index`.
     ///
     /// # Errors
-    /// The code and what it said; 0 if nothing came back.
-    pub async fn watch(&self, at: usize, path: &str) -> Result<WatchLines, (u16, String)> {
-        let begun = async {
-            let odd = |why: String| (0, why);
-            let client = self.connection.masters().client(at).ok_or_else(|| odd("no such master".to_owned()))?;
-            let request = Request::get(path).body(Vec::new()).map_err(|error| odd(error.to_string()))?;
+    /// The status code and message; the code is 0 if there was no response.
+    pub async fn watch(&self, index: usize, path: &str) -> Result<WatchLines, (u16, String)> {
+        let opening = async {
+            let no_response = |reason: String| (0, reason);
+            let client =
+                self.connection.masters().client(index).ok_or_else(|| no_response("no such master".to_owned()))?;
+            let request = Request::get(path).body(Vec::new()).map_err(|error| no_response(error.to_string()))?;
             match client.request_stream(request).await {
                 Ok(read) => {
                     let read: Pin<Box<dyn AsyncBufRead + Send>> = Box::pin(read);
                     Ok(read.lines())
                 }
                 Err(kube::Error::Api(status)) => Err((status.code, status.message.clone())),
-                Err(error) => Err(odd(Unanswered::of(&error).to_string())),
+                Err(error) => Err(no_response(NoResponse::from_error(&error).to_string())),
             }
         };
-        tokio::time::timeout(PATIENCE, begun).await.unwrap_or_else(|_| Err((0, "no answer".to_owned())))
+        tokio::time::timeout(REQUEST_TIMEOUT, opening).await.unwrap_or_else(|_| Err((0, "no response".to_owned())))
     }
 }
 
-/// Asks whomever a client is connected to.
-pub async fn ask(client: &Client, method: Method, path: &str, body: Option<&Value>) -> Answer {
+/// Sends a request to the server that `client` is connected to.
+pub async fn request(client: &Client, method: Method, path: &str, body: Option<&Value>) -> ApiResult {
     let sent = async {
         let mut request = Request::builder().method(&method).uri(path).header("accept", "application/json");
         if body.is_some() {
@@ -131,46 +131,46 @@ pub async fn ask(client: &Client, method: Method, path: &str, body: Option<&Valu
         }
         let bytes = body.map(|body| body.to_string().into_bytes()).unwrap_or_default();
         let Ok(request) = request.body(Body::from(bytes)) else {
-            return Answer::NotSent(format!("{path} is no path"));
+            return ApiResult::NotSent(format!("invalid path {path}"));
         };
-        let answer = match client.send(request).await {
-            Ok(answer) => answer,
+        let response = match client.send(request).await {
+            Ok(response) => response,
             Err(error) => {
-                return match Unanswered::of(&error) {
-                    // Nobody listened, so nobody read it.
-                    why @ Unanswered::Refused => Answer::NotSent(why.to_string()),
-                    why => Answer::Lost(why.to_string()),
+                return match NoResponse::from_error(&error) {
+                    // The connection was refused, so the request was never read.
+                    reason @ NoResponse::Refused => ApiResult::NotSent(reason.to_string()),
+                    reason => ApiResult::Unknown(reason.to_string()),
                 };
             }
         };
-        let code = answer.status().as_u16();
-        match answer.into_body().collect_bytes().await {
-            Ok(bytes) => Answer::Said(code, serde_json::from_slice(&bytes).unwrap_or_else(|_| text(&bytes))),
-            Err(error) => Answer::Lost(format!("the answer broke off: {error}")),
+        let code = response.status().as_u16();
+        match response.into_body().collect_bytes().await {
+            Ok(bytes) => ApiResult::Response(code, serde_json::from_slice(&bytes).unwrap_or_else(|_| text(&bytes))),
+            Err(error) => ApiResult::Unknown(format!("the response was interrupted: {error}")),
         }
     };
-    let late = || Answer::Lost(format!("no answer within {} s", PATIENCE.as_secs()));
-    tokio::time::timeout(PATIENCE, sent).await.unwrap_or_else(|_| late())
+    let timed_out = || ApiResult::Unknown(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
+    tokio::time::timeout(REQUEST_TIMEOUT, sent).await.unwrap_or_else(|_| timed_out())
 }
 
 fn text(bytes: &[u8]) -> Value {
     Value::String(String::from_utf8_lossy(bytes).into_owned())
 }
 
-impl Answer {
-    /// It went over a connection.
-    pub fn sent(&self) -> bool {
+impl ApiResult {
+    /// Whether the request may have reached a master.
+    pub fn was_sent(&self) -> bool {
         !matches!(self, Self::NotSent(_))
     }
 
-    /// For people.
-    pub fn words(&self) -> String {
+    /// A human-readable description.
+    pub fn describe(&self) -> String {
         match self {
-            Self::Said(code, value) => match value["message"].as_str().or(value.as_str()) {
+            Self::Response(code, value) => match value["message"].as_str().or(value.as_str()) {
                 Some(message) => format!("{code}: {message}"),
                 None => code.to_string(),
             },
-            Self::NotSent(why) | Self::Lost(why) => why.clone(),
+            Self::NotSent(reason) | Self::Unknown(reason) => reason.clone(),
         }
     }
 }

@@ -1,102 +1,97 @@
-//! Which part of which host a fault has in hand: two that work on the same part would undo each other's work.
+//! Exclusive claims on host resources. Two faults on the same resource would undo each other's work.
 
 use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A part of a host.
+/// A resource of a host that a fault can claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
-    /// Its own process.
+pub enum HostResource {
+    /// The host's raftsman process.
     Process,
-    /// Its link.
     Link,
-    /// Its disk.
     Disk,
-    /// Its pods.
     Pods,
-    /// Its clock.
     Clock,
-    /// Whom it hears.
+    /// Connectivity to other hosts.
     Paths,
-    /// The replacement of any master; of the cluster, not of a host.
+    /// The replacement of any master; belongs to the cluster, not to a host.
     Replacement,
 }
 
-impl Part {
-    /// All parts of a host.
+impl HostResource {
+    /// All per-host resources.
     pub const ALL: [Self; 6] = [Self::Process, Self::Link, Self::Disk, Self::Pods, Self::Clock, Self::Paths];
 
-    /// These parts of these hosts.
-    pub fn of<S: AsRef<str>>(hosts: &[S], parts: &[Self]) -> BTreeSet<(String, Self)> {
-        hosts.iter().flat_map(|host| parts.iter().map(|part| (host.as_ref().to_owned(), *part))).collect()
+    /// Each of `resources` on each of `hosts`.
+    pub fn on_hosts<S: AsRef<str>>(hosts: &[S], resources: &[Self]) -> BTreeSet<(String, Self)> {
+        hosts.iter().flat_map(|host| resources.iter().map(|resource| (host.as_ref().to_owned(), *resource))).collect()
     }
 }
 
-type Parts = BTreeSet<(String, Part)>;
+type ResourceSet = BTreeSet<(String, HostResource)>;
 
 #[derive(Default)]
 struct State {
-    taken: Parts,
-    /// Waited for, by who came when: whoever comes later waits behind.
-    queue: BTreeMap<u64, Parts>,
-    /// Who comes next.
-    next: u64,
+    claimed: ResourceSet,
+    /// Pending claims by ticket, served in FIFO order.
+    queue: BTreeMap<u64, ResourceSet>,
+    next_ticket: u64,
 }
 
 impl State {
-    /// A part that is in another's hand, or is waited for by one who came earlier.
-    fn busy(&self, parts: &Parts, turn: u64) -> Option<(String, Part)> {
-        let earlier = self.queue.range(..turn).map(|(_, waited)| waited);
-        earlier.chain([&self.taken]).find_map(|other| parts.intersection(other).next().cloned())
+    /// Returns a resource that is claimed, or that an earlier waiter wants.
+    fn first_conflict(&self, resources: &ResourceSet, ticket: u64) -> Option<(String, HostResource)> {
+        let earlier = self.queue.range(..ticket).map(|(_, wanted)| wanted);
+        earlier.chain([&self.claimed]).find_map(|other| resources.intersection(other).next().cloned())
     }
 }
 
-/// All that is in somebody's hands.
+/// The claims of all active faults.
 #[derive(Clone, Default)]
 pub struct Claims {
     shared: Arc<(Mutex<State>, Condvar)>,
 }
 
-/// Given back when dropped.
+/// Releases its resources when dropped.
 pub struct Claim {
     claims: Claims,
-    parts: Parts,
+    resources: ResourceSet,
 }
 
 impl Claims {
-    /// Takes all of them, or none; waits for what is taken so long.
+    /// Claims all of `resources` or none, waiting up to `timeout`.
     ///
     /// # Errors
-    /// What is in another's hands.
-    pub fn take(&self, parts: Parts, patience: Duration) -> Result<Claim, String> {
+    /// Names a resource that another fault holds.
+    pub fn acquire(&self, resources: ResourceSet, timeout: Duration) -> Result<Claim, String> {
         let (state, freed) = &*self.shared;
         let mut state = state.lock();
-        let end = Instant::now() + patience;
-        let turn = state.next;
-        state.next += 1;
-        state.queue.insert(turn, parts.clone());
-        let mut busy = state.busy(&parts, turn);
-        while busy.is_some() && !freed.wait_until(&mut state, end).timed_out() {
-            busy = state.busy(&parts, turn);
+        let deadline = Instant::now() + timeout;
+        let ticket = state.next_ticket;
+        state.next_ticket += 1;
+        state.queue.insert(ticket, resources.clone());
+        let mut conflict = state.first_conflict(&resources, ticket);
+        while conflict.is_some() && !freed.wait_until(&mut state, deadline).timed_out() {
+            conflict = state.first_conflict(&resources, ticket);
         }
-        state.queue.remove(&turn);
-        // Whoever is behind may have waited for this one alone.
+        state.queue.remove(&ticket);
+        // Later waiters may have been blocked only by this one.
         freed.notify_all();
-        if let Some((host, part)) = busy {
-            return Err(format!("another fault has {host} ({part:?}) in hand"));
+        if let Some((host, resource)) = conflict {
+            return Err(format!("another fault holds {host} ({resource:?})"));
         }
-        state.taken.extend(parts.iter().cloned());
+        state.claimed.extend(resources.iter().cloned());
         drop(state);
-        Ok(Claim { claims: self.clone(), parts })
+        Ok(Claim { claims: self.clone(), resources })
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
         let (state, freed) = &*self.claims.shared;
-        state.lock().taken.retain(|part| !self.parts.contains(part));
+        state.lock().claimed.retain(|resource| !self.resources.contains(resource));
         freed.notify_all();
     }
 }
@@ -106,32 +101,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_in_one_hand_only_and_who_waits_gets_it_next() {
+    fn claims_are_exclusive_and_granted_in_order() {
         let claims = Claims::default();
-        let process = || Part::of(&["m1"], &[Part::Process]);
-        let first = claims.take(process(), Duration::ZERO);
+        let process = || HostResource::on_hosts(&["m1"], &[HostResource::Process]);
+        let first = claims.acquire(process(), Duration::ZERO);
         assert!(first.is_ok());
-        assert!(claims.take(process(), Duration::ZERO).is_err());
-        assert!(claims.take(Part::of(&["m1"], &[Part::Link]), Duration::ZERO).is_ok());
-        assert!(claims.take(Part::of(&["m2"], &Part::ALL), Duration::ZERO).is_ok());
+        assert!(claims.acquire(process(), Duration::ZERO).is_err());
+        assert!(claims.acquire(HostResource::on_hosts(&["m1"], &[HostResource::Link]), Duration::ZERO).is_ok());
+        assert!(claims.acquire(HostResource::on_hosts(&["m2"], &HostResource::ALL), Duration::ZERO).is_ok());
         let waiting = claims.clone();
         let waiter = std::thread::spawn(move || {
-            waiting.take(Part::of(&["m1", "m2"], &Part::ALL), Duration::from_secs(60)).is_ok()
+            waiting.acquire(HostResource::on_hosts(&["m1", "m2"], &HostResource::ALL), Duration::from_secs(60)).is_ok()
         });
         while claims.shared.0.lock().queue.is_empty() {
             std::thread::yield_now();
         }
-        // What is waited for is nobody else's, though it is free; who waits behind gets it after that.
-        assert!(claims.take(Part::of(&["m2"], &[Part::Disk]), Duration::ZERO).is_err());
+        // A resource that a waiter wants is reserved even while free; later waiters get it afterwards.
+        assert!(claims.acquire(HostResource::on_hosts(&["m2"], &[HostResource::Disk]), Duration::ZERO).is_err());
         let behind = claims.clone();
-        let last =
-            std::thread::spawn(move || behind.take(Part::of(&["m2"], &[Part::Disk]), Duration::from_secs(60)).is_ok());
+        let last = std::thread::spawn(move || {
+            behind.acquire(HostResource::on_hosts(&["m2"], &[HostResource::Disk]), Duration::from_secs(60)).is_ok()
+        });
         while claims.shared.0.lock().queue.len() < 2 {
             std::thread::yield_now();
         }
         drop(first);
         assert!(last.join().is_ok_and(|got| got));
         assert!(waiter.join().is_ok_and(|got| got));
-        assert!(claims.take(process(), Duration::ZERO).is_ok());
+        assert!(claims.acquire(process(), Duration::ZERO).is_ok());
     }
 }

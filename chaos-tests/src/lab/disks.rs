@@ -1,6 +1,7 @@
-//! A disk of its own for each host: an ext4 image on a loop device, below a link where the host's directory would be.
+//! A separate disk for each host: an ext4 image on a loop device, with a symlink to it in place of the host's
+//! directory.
 //!
-//! The link keeps the mount out of the cluster's directory, so that a lost host does not lose its disk.
+//! The symlink keeps the mount out of the cluster's directory, so that a lost host does not lose its disk.
 
 use crate::lab::shell::{run, try_run};
 use anyhow::{Context, Result};
@@ -8,14 +9,14 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Large enough for a long run; sparse. Nodes have images and containers, too.
+/// Sparse, and large enough for a long run. Nodes also store images and containers.
 const MASTER_BYTES: u64 = 768 << 20;
 const NODE_BYTES: u64 = 3 << 30;
-/// The host's directory on it: what cleans up below that must not meet the disk's own mount.
-const INSIDE: &str = "host";
-/// ext4's "go down" (EXT4_IOC_SHUTDOWN) with "do not flush the journal": what was not synced is lost. The ioctl is made by
-/// Debian's perl-base, which is always there.
-const GO_DOWN: &str =
+/// The host's subdirectory on the disk, so that cleanup of mounts below it does not touch the disk's own mount.
+const HOST_SUBDIR: &str = "host";
+/// Perl script that calls `EXT4_IOC_SHUTDOWN` without flushing the journal, so unsynced writes are lost. Debian's
+/// perl-base is always installed.
+const SHUTDOWN_SCRIPT: &str =
     "open(my $d, '<', $ARGV[0]) or die $!; my $f = pack('L', 2); ioctl($d, 0x8004587D, $f) or die $!;";
 
 /// The disks of a cluster's hosts.
@@ -25,8 +26,7 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Of a cluster.
-    pub fn of(cluster: &str) -> Self {
+    pub fn new(cluster: &str) -> Self {
         Self { root: PathBuf::from("/var/lib/raftsman-disks").join(cluster) }
     }
 
@@ -34,28 +34,28 @@ impl Disks {
         self.root.join(format!("{host}.img"))
     }
 
-    /// Where it is mounted.
+    /// The mount point of a host's disk.
     pub fn mount_point(&self, host: &str) -> PathBuf {
         self.root.join(host)
     }
 
-    /// The host has one.
-    pub fn has(&self, host: &str) -> bool {
+    /// Whether the host has a disk.
+    pub fn exists(&self, host: &str) -> bool {
         self.image(host).exists()
     }
 
-    /// The host's directory is on it. That of a host which was replaced may be elsewhere.
+    /// Whether `dir` is on the host's disk. A replaced host's directory may be elsewhere.
     pub fn holds(&self, host: &str, dir: &Path) -> bool {
         let device = |path: &Path| std::fs::metadata(path).ok().map(|file| file.dev());
-        let own = device(dir);
-        own.is_some() && own == device(&self.mount_point(host))
+        let dir_device = device(dir);
+        dir_device.is_some() && dir_device == device(&self.mount_point(host))
     }
 
-    /// Makes and mounts one, and a link at `dir` to a directory on it.
+    /// Creates and mounts a disk, and makes `dir` a symlink to a directory on it.
     ///
     /// # Errors
-    /// What the system said.
-    pub fn make(&self, host: &str, dir: &Path) -> Result<()> {
+    /// A system command fails.
+    pub fn create(&self, host: &str, dir: &Path) -> Result<()> {
         let point = self.mount_point(host);
         std::fs::create_dir_all(&point)?;
         let image = self.image(host);
@@ -63,73 +63,74 @@ impl Disks {
         File::create(&image)?.set_len(bytes).with_context(|| image.display().to_string())?;
         run("mkfs.ext4", &["-q", "-m0", "-E", "lazy_itable_init=1,lazy_journal_init=1,nodiscard", &text(&image)])?;
         self.mount(host)?;
-        let inside = point.join(INSIDE);
-        std::fs::create_dir(&inside).with_context(|| inside.display().to_string())?;
+        let host_dir = point.join(HOST_SUBDIR);
+        std::fs::create_dir(&host_dir).with_context(|| host_dir.display().to_string())?;
         if let Some(parent) = dir.parent() {
             std::fs::create_dir_all(parent)?;
         }
-        std::os::unix::fs::symlink(&inside, dir).with_context(|| dir.display().to_string())
+        std::os::unix::fs::symlink(&host_dir, dir).with_context(|| dir.display().to_string())
     }
 
-    /// Mounts it, on a new device: what pods still hold of an old mount is a file system that has gone down, and stays so.
+    /// Mounts a disk on a new loop device. Pods may still hold the old mount, whose file system is shut down and stays
+    /// so.
     ///
     /// # Errors
-    /// What the system said.
+    /// A system command fails.
     pub fn mount(&self, host: &str) -> Result<()> {
         let device = run("losetup", &["-f", "--show", &text(&self.image(host))])?;
         run("mount", &["-o", "errors=remount-ro", device.trim(), &text(&self.mount_point(host))]).map(drop)
     }
 
-    /// Unmounts it; nobody may use it. Its device goes with its last user.
+    /// Unmounts a disk, which must not be in use. Its loop device is released when its last user is gone.
     ///
     /// # Errors
-    /// What the system said.
+    /// A system command fails.
     pub fn unmount(&self, host: &str) -> Result<()> {
         let device = self.device(host)?;
         run("umount", &[&text(&self.mount_point(host))])?;
-        // Pods of another cluster may hold the old mount as well. What it has still to write goes now, not over what the next one
-        // writes.
+        // Pods of another cluster may also hold the old mount. Flush its pending writes now, so that they do not
+        // overwrite those of the next mount.
         run("sync", &[&format!("/dev/{device}")])?;
         try_run("losetup", &["-d", &format!("/dev/{device}")]);
         Ok(())
     }
 
-    /// The kernel's name of its device: loopN.
+    /// The kernel's name of the disk's device: loopN.
     ///
     /// # Errors
-    /// It has none.
+    /// The disk is not mounted from a device.
     pub fn device(&self, host: &str) -> Result<String> {
         let source = run("findmnt", &["-n", "-o", "SOURCE", &text(&self.mount_point(host))])?;
-        let name = source.trim().strip_prefix("/dev/").context("the disk is no device")?;
+        let name = source.trim().strip_prefix("/dev/").context("the disk is not mounted from a device")?;
         Ok(name.to_owned())
     }
 
-    /// From now on every call fails, and what was not synced is gone.
+    /// Shuts the file system down: every later call fails, and unsynced writes are lost.
     ///
     /// # Errors
-    /// What the system said.
-    pub fn go_down(&self, host: &str) -> Result<()> {
-        run("perl", &["-e", GO_DOWN, &text(&self.mount_point(host))]).map(drop)
+    /// The ioctl fails.
+    pub fn shut_down(&self, host: &str) -> Result<()> {
+        run("perl", &["-e", SHUTDOWN_SCRIPT, &text(&self.mount_point(host))]).map(drop)
     }
 
-    /// The file system finds an error and remounts itself read-only.
+    /// Triggers a file system error, so that the disk is remounted read-only.
     ///
     /// # Errors
-    /// What the system said.
-    pub fn stumble(&self, host: &str) -> Result<()> {
+    /// The error cannot be triggered.
+    pub fn trigger_fs_error(&self, host: &str) -> Result<()> {
         let file = format!("/sys/fs/ext4/{}/trigger_fs_error", self.device(host)?);
         std::fs::write(&file, "1").context(file)
     }
 
-    /// Everything that was written is on the disk.
+    /// Flushes all writes to the disk.
     ///
     /// # Errors
-    /// What the system said.
+    /// `sync` fails.
     pub fn sync(&self, host: &str) -> Result<()> {
         run("sync", &["-f", &text(&self.mount_point(host))]).map(drop)
     }
 
-    /// Removes all of them.
+    /// Removes all disks.
     pub fn remove(&self) {
         for entry in std::fs::read_dir(&self.root).into_iter().flatten().flatten() {
             if entry.path().is_dir() {
@@ -155,14 +156,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_beside_the_disk_is_not_on_it() -> Result<()> {
+    fn holds_only_directories_on_the_disk() -> Result<()> {
         let scratch = tempfile::tempdir()?;
         let disks = Disks { root: scratch.path().join("disks") };
         std::fs::create_dir_all(disks.mount_point("m1"))?;
         let link = scratch.path().join("m1");
         std::os::unix::fs::symlink(disks.mount_point("m1"), &link)?;
         assert!(disks.holds("m1", &link));
-        // Another file system, and nothing at all.
+        // Another file system, and a missing path.
         assert!(!disks.holds("m1", Path::new("/proc")) && !disks.holds("m1", &scratch.path().join("m2")));
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The cluster under test: brought up with disks and clocks that can be broken, asked, and taken down.
+//! The test bed: a local cluster with breakable disks, links and clocks, and API clients for it.
 
 mod api;
 mod claims;
@@ -9,11 +9,11 @@ mod rules;
 mod shell;
 mod testbed;
 
-pub use api::{Answer, Api, ask};
-pub use claims::{Claim, Claims, Part};
-pub use clock::Clocks;
+pub use api::{ApiResult, MasterClients, request};
+pub use claims::{Claim, Claims, HostResource};
+pub use clock::FakeClocks;
 pub use disks::Disks;
 pub use https::HttpsServer;
-pub use rules::Rules;
+pub use rules::NetworkRules;
 pub use shell::{run, try_run};
 pub use testbed::Lab;

@@ -1,16 +1,17 @@
-//! Links that are cut, lossy, doubling: one nftables table for the bridge and one for each host's link.
+//! nftables rules for partitions, packet loss and duplication: one table for the bridge, and others for each host's
+//! link.
 
 use crate::lab::shell::try_run;
 use anyhow::{Context, Result, bail};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// What a host's link may have a table for: its name ends with this.
-const OF_LINKS: [&str; 2] = ["loss", "double"];
+/// Name suffixes of the per-link tables.
+const LINK_TABLE_SUFFIXES: [&str; 2] = ["loss", "double"];
 
-/// Rules of one cluster.
+/// The fault rules of one cluster.
 #[derive(Debug, Clone)]
-pub struct Rules {
+pub struct NetworkRules {
     cluster: String,
 }
 
@@ -32,17 +33,16 @@ fn nft(script: &str) -> Result<()> {
     Ok(())
 }
 
-impl Rules {
-    /// Of a cluster.
-    pub fn of(cluster: &str) -> Self {
+impl NetworkRules {
+    pub fn new(cluster: &str) -> Self {
         Self { cluster: cluster.to_owned() }
     }
 
-    /// Nothing is cut yet.
+    /// Removes all rules and creates the empty bridge table.
     ///
     /// # Errors
-    /// nft refuses.
-    pub fn begin(&self) -> Result<()> {
+    /// nft fails.
+    pub fn reset(&self) -> Result<()> {
         self.remove();
         let table = self.table();
         nft(&format!(
@@ -54,10 +54,10 @@ impl Rules {
         format!("chaos_{}", self.cluster.replace('-', "_"))
     }
 
-    /// `chaos_NAME_HOST_loss`: and not of a cluster whose name begins with ours.
-    fn is_own(&self, table: &str) -> bool {
+    /// Matches tables such as `chaos_NAME_HOST_loss`, but not those of a cluster whose name starts with this one's.
+    fn owns_link_table(&self, table: &str) -> bool {
         let rest = table.strip_prefix(&self.table()).and_then(|rest| rest.strip_prefix('_'));
-        rest.and_then(|rest| rest.split_once('_')).is_some_and(|(_, what)| OF_LINKS.contains(&what))
+        rest.and_then(|rest| rest.split_once('_')).is_some_and(|(_, suffix)| LINK_TABLE_SUFFIXES.contains(&suffix))
     }
 
     /// A host's interface on the bridge.
@@ -65,10 +65,10 @@ impl Rules {
         format!("{}-{host}", self.cluster)
     }
 
-    /// Cuts pairs of hosts, from the first to the second, under a name.
+    /// Drops packets from the first to the second host of each pair, as a partition called `name`.
     ///
     /// # Errors
-    /// nft refuses.
+    /// nft fails.
     pub fn cut(&self, name: &str, pairs: &[(String, String)]) -> Result<()> {
         let table = self.table();
         let quoted = |host: &str| format!("\"{}\"", self.link(host));
@@ -80,10 +80,10 @@ impl Rules {
         ))
     }
 
-    /// Takes the pairs out, or puts them in again.
+    /// Switches a partition on or off.
     ///
     /// # Errors
-    /// nft refuses.
+    /// nft fails.
     pub fn toggle(&self, name: &str, pairs: &[(String, String)], cut: bool) -> Result<()> {
         let quoted = |host: &str| format!("\"{}\"", self.link(host));
         let elements: Vec<String> = pairs.iter().map(|(a, b)| format!("{} . {}", quoted(a), quoted(b))).collect();
@@ -100,19 +100,19 @@ impl Rules {
         format!("{verb} element bridge {} {name} {{ {} }}\n", self.table(), elements.join(", "))
     }
 
-    /// Nothing under this name is cut any more.
+    /// Heals the partition called `name`.
     ///
     /// # Errors
-    /// nft refuses.
+    /// nft fails.
     pub fn heal(&self, name: &str) -> Result<()> {
         nft(&format!("flush set bridge {} {name}", self.table()))
     }
 
-    /// Packets from a host: so many of a hundred are lost.
+    /// Drops a percentage of the packets from a host.
     ///
     /// # Errors
-    /// nft refuses.
-    pub fn lose(&self, host: &str, percent: u32) -> Result<()> {
+    /// nft fails.
+    pub fn drop_packets(&self, host: &str, percent: u32) -> Result<()> {
         let link = self.link(host);
         nft(&format!(
             "table netdev {table}_{host}_loss {{\n chain in {{\n type filter hook ingress device \"{link}\" priority 0;\n \
@@ -121,11 +121,11 @@ impl Rules {
         ))
     }
 
-    /// Packets to a host: so many of a hundred come twice.
+    /// Duplicates a percentage of the packets to a host.
     ///
     /// # Errors
-    /// nft refuses.
-    pub fn double(&self, host: &str, percent: u32) -> Result<()> {
+    /// nft fails.
+    pub fn duplicate_packets(&self, host: &str, percent: u32) -> Result<()> {
         let link = self.link(host);
         nft(&format!(
             "table netdev {table}_{host}_double {{\n chain out {{\n type filter hook egress device \"{link}\" priority 0;\n \
@@ -134,17 +134,17 @@ impl Rules {
         ))
     }
 
-    /// Loss (`loss`) or duplication (`double`) of a host is over.
-    pub fn clear(&self, host: &str, what: &str) {
-        try_run("nft", &["delete", "table", "netdev", &format!("{}_{host}_{what}", self.table())]);
+    /// Ends a host's packet loss (`loss`) or duplication (`double`).
+    pub fn clear(&self, host: &str, suffix: &str) {
+        try_run("nft", &["delete", "table", "netdev", &format!("{}_{host}_{suffix}", self.table())]);
     }
 
-    /// Everything is over.
+    /// Removes all of the cluster's rules.
     pub fn remove(&self) {
         try_run("nft", &["delete", "table", "bridge", &self.table()]);
         let tables = crate::lab::shell::run("nft", &["list", "tables", "netdev"]).unwrap_or_default();
         for name in tables.lines().filter_map(|line| line.strip_prefix("table netdev ")) {
-            if self.is_own(name.trim()) {
+            if self.owns_link_table(name.trim()) {
                 try_run("nft", &["delete", "table", "netdev", name.trim()]);
             }
         }
@@ -156,16 +156,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_cluster_leaves_the_links_of_another_alone() {
-        let (ours, other) = (Rules::of("ca"), Rules::of("ca-b"));
+    fn link_tables_of_other_clusters_are_not_matched() {
+        let (ours, other) = (NetworkRules::new("ca"), NetworkRules::new("ca-b"));
         for table in ["chaos_ca_m1_loss", "chaos_ca_n3_double"] {
-            assert!(ours.is_own(table) && !other.is_own(table), "{table}");
+            assert!(ours.owns_link_table(table) && !other.owns_link_table(table), "{table}");
         }
         for table in ["chaos_ca_b_m1_loss", "chaos_ca_b_n3_double"] {
-            assert!(other.is_own(table) && !ours.is_own(table), "{table}");
+            assert!(other.owns_link_table(table) && !ours.owns_link_table(table), "{table}");
         }
         for table in ["chaos_cab_m1_loss", "chaos_ca", "chaos_ca_b", "raftsman-ca"] {
-            assert!(!ours.is_own(table), "{table}");
+            assert!(!ours.owns_link_table(table), "{table}");
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Schedules of our own runs, made from a seed.
+//! Fault schedules for chaos runs, generated from a seed.
 
 mod generate;
 mod scenarios;
 
 pub use generate::generate;
-pub use raftsman_trial::schedule::{Alone, Schedule, Spec, Step, Who, resolve};
+pub use raftsman_trial::schedule::{FaultSpec, HostSelector, IsolatedFault, Schedule, Step, resolve};
 pub use scenarios::{Lane, Recipe, Scenario, find, scenarios};
 
 #[cfg(test)]

@@ -1,19 +1,19 @@
-//! The named scenarios: a table.
+//! The table of named chaos scenarios.
 
-/// Faults that follow one another at random; several lanes run side by side.
+/// A random sequence of faults. Several lanes run concurrently.
 #[derive(Debug, Clone, Copy)]
 pub struct Lane {
-    /// With their weights.
+    /// The recipes to draw from, with their weights.
     pub recipes: &'static [(u32, Recipe)],
-    /// Seconds without a fault between two.
+    /// Range of seconds between two faults.
     pub gap: (u64, u64),
-    /// Seconds that a fault lasts.
+    /// Range of seconds that a fault lasts.
     pub hold: (u64, u64),
 }
 
-/// What a lane makes steps of.
+/// A template that a lane expands into steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is the fault of its name")]
+#[allow(missing_docs, reason = "variants are named after their faults")]
 pub enum Recipe {
     KillLeader,
     KillMaster,
@@ -34,19 +34,19 @@ pub enum Recipe {
     TerminateContainer,
     PauseContainer,
     LoseNode,
-    /// A node is away for longer than its promise holds, and leaders, supervisors and guards are hit about then.
-    HoldNode,
+    /// A node is away for longer than its fencing lease, and leaders, supervisors and guards are hit around its expiry.
+    FenceNode,
     UnplugNode,
-    /// The leader is alone: no other host hears it.
+    /// The leader is partitioned from all other hosts.
     IsolateLeader,
-    /// Some masters against the others, nodes on both sides.
+    /// Splits the masters, with nodes on both sides.
     SplitHosts,
     OneWay,
     FlapMaster,
     NodesWithoutMasters,
-    /// A node that hears and is heard now and then.
+    /// A node's connectivity flaps.
     FlapNode,
-    /// A node whose words arrive, and who hears no answer.
+    /// A node's packets reach the masters, but their replies are dropped.
     OneWayNode,
     Loss,
     Duplicate,
@@ -57,20 +57,20 @@ pub enum Recipe {
     ReadOnlyDisk,
     HungDisk,
     FailedDisk,
-    /// One master loses its power.
+    /// One master loses power.
     PowerCutOne,
-    /// All do, at the same moment.
+    /// All masters lose power at once.
     PowerCutAll,
-    /// One node does.
+    /// One node loses power.
     PowerCutNode,
-    /// Masters and nodes, all at the same moment.
+    /// All masters and nodes lose power at once.
     PowerCutCluster,
-    /// A follower that heard nothing for a while decides with one that lost its power.
+    /// A follower that was isolated forms a majority with a master that lost power.
     PowerCutOutvoted,
     AllMastersKilled,
     StarveMaster,
     StarveAgent,
-    /// A node with everything on it.
+    /// Starves a node and everything on it of CPU.
     StarveHost,
     ClockJump,
     ExpiredMaster,
@@ -87,14 +87,13 @@ pub enum Recipe {
     RollBackDisks,
 }
 
-/// A named mixture.
+/// A named mix of faults.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// Its name.
     pub name: &'static str,
-    /// What it asks.
+    /// The description shown by `--list`.
     pub about: &'static str,
-    /// Side by side.
+    /// Lanes that run concurrently.
     pub lanes: &'static [Lane],
 }
 
@@ -133,7 +132,7 @@ const LINKS: &[(u32, Recipe)] = &[
 ];
 const DISKS: &[(u32, Recipe)] =
     &[(3, SlowDisk), (2, FullDisk), (2, ReadOnlyDisk), (2, HungDisk), (2, FailedDisk), (3, PowerCutOne)];
-const REST: &[(u32, Recipe)] =
+const OTHER: &[(u32, Recipe)] =
     &[(3, StarveMaster), (2, StarveAgent), (2, StarveHost), (2, Transfer), (1, ExpiredMaster), (1, ExpiredNode)];
 
 const POWER: &[(u32, Recipe)] =
@@ -142,23 +141,23 @@ const CLOCKS: &[(u32, Recipe)] = &[(1, ClockJump)];
 const MEMBERS: &[(u32, Recipe)] =
     &[(2, AddMaster), (2, ReplaceMaster), (1, AddNode), (1, RollingRestart), (1, Transfer)];
 
-/// All of them.
 pub fn scenarios() -> &'static [Scenario] {
     &[
         Scenario {
             name: "leader-kills",
-            about: "kill -9 of the leader, again and again",
-            // Times are judged where a leader is hit alone: the one before is back, and 5 s have passed.
+            about: "repeated kill -9 of the leader",
+            // Recovery times are checked only if a leader is hit in isolation: the previous one is back, and 5 s have
+            // passed.
             lanes: &[Lane { recipes: &[(1, KillLeader)], gap: (8, 11), hold: (3, 5) }],
         },
         Scenario {
             name: "masters",
-            about: "masters killed, ended, stopped, lost",
+            about: "masters killed, terminated, paused and lost",
             lanes: &[Lane { recipes: MASTERS, gap: (5, 9), hold: (4, 10) }],
         },
         Scenario {
             name: "node-losses",
-            about: "whole nodes gone, and back",
+            about: "whole nodes lost and restarted",
             lanes: &[Lane { recipes: &[(3, LoseNode), (1, UnplugNode)], gap: (14, 20), hold: (26, 38) }],
         },
         Scenario {
@@ -168,12 +167,12 @@ pub fn scenarios() -> &'static [Scenario] {
         },
         Scenario {
             name: "fencing",
-            about: "nodes away for longer than their promise holds, so that their identities are given away",
-            lanes: &[Lane { recipes: &[(1, HoldNode)], gap: (22, 28), hold: (50, 75) }],
+            about: "nodes away for longer than their fencing lease, so that their pod identities are reassigned",
+            lanes: &[Lane { recipes: &[(1, FenceNode)], gap: (22, 28), hold: (50, 75) }],
         },
         Scenario {
             name: "network",
-            about: "partitions, one-way and flapping ones, loss, duplication, delay, slow links",
+            about: "partitions (also one-way and flapping), packet loss, duplication, delay, slow links",
             lanes: &[Lane { recipes: LINKS, gap: (6, 10), hold: (6, 16) }],
         },
         Scenario {
@@ -183,7 +182,7 @@ pub fn scenarios() -> &'static [Scenario] {
         },
         Scenario {
             name: "power",
-            about: "power cuts that lose what was not synced: one host, all masters, the right ones, all six hosts at once",
+            about: "power cuts that lose unsynced writes: one host, all masters, a worst-case subset, all six hosts at once",
             lanes: &[Lane { recipes: POWER, gap: (9, 14), hold: (3, 7) }],
         },
         Scenario {
@@ -196,12 +195,12 @@ pub fn scenarios() -> &'static [Scenario] {
         },
         Scenario {
             name: "starved",
-            about: "processes without processor time, expired certificates, leadership handed over",
-            lanes: &[Lane { recipes: REST, gap: (5, 9), hold: (6, 14) }],
+            about: "CPU starvation, expired certificates, leadership transfers",
+            lanes: &[Lane { recipes: OTHER, gap: (5, 9), hold: (6, 14) }],
         },
         Scenario {
             name: "members",
-            about: "masters and nodes join, leave, are replaced and started again, while leaders are killed",
+            about: "masters and nodes join, leave, are replaced and restarted, while leaders are killed",
             lanes: &[
                 Lane { recipes: MEMBERS, gap: (6, 10), hold: (8, 16) },
                 Lane { recipes: &[(2, KillLeader), (1, PauseLeader)], gap: (24, 40), hold: (1, 3) },
@@ -209,7 +208,7 @@ pub fn scenarios() -> &'static [Scenario] {
         },
         Scenario {
             name: "no-masters",
-            about: "all masters killed at once: what runs goes on",
+            about: "all masters killed at once: running pods are unaffected",
             lanes: &[Lane { recipes: &[(1, AllMastersKilled)], gap: (18, 26), hold: (6, 14) }],
         },
         Scenario {
@@ -233,7 +232,7 @@ pub fn scenarios() -> &'static [Scenario] {
                 Lane { recipes: NODES, gap: (12, 26), hold: (10, 30) },
                 Lane { recipes: LINKS, gap: (16, 30), hold: (5, 12) },
                 Lane { recipes: DISKS, gap: (20, 40), hold: (5, 9) },
-                Lane { recipes: REST, gap: (25, 50), hold: (5, 12) },
+                Lane { recipes: OTHER, gap: (25, 50), hold: (5, 12) },
                 Lane { recipes: POWER, gap: (50, 90), hold: (3, 7) },
                 Lane { recipes: CLOCKS, gap: (40, 70), hold: (8, 16) },
                 Lane { recipes: MEMBERS, gap: (40, 80), hold: (8, 16) },
@@ -242,7 +241,7 @@ pub fn scenarios() -> &'static [Scenario] {
         },
         Scenario {
             name: "short",
-            about: "a little of everything that a short test has time for",
+            about: "a mix of faults that fits in a short test",
             lanes: &[
                 Lane {
                     recipes: &[(3, KillLeader), (1, PauseLeader), (2, IsolateLeader), (1, PowerCutOutvoted)],
@@ -255,7 +254,6 @@ pub fn scenarios() -> &'static [Scenario] {
     ]
 }
 
-/// One by its name.
 pub fn find(name: &str) -> Option<&'static Scenario> {
     scenarios().iter().find(|scenario| scenario.name == name)
 }

@@ -1,22 +1,22 @@
-//! Autoscalers that go by what an adapter of metrics says.
+//! End-to-end step for HorizontalPodAutoscalers driven by a custom and external metrics adapter.
 
 use super::BUSYBOX;
 use crate::cluster::Cluster;
-use crate::figures::Figures;
 use crate::lab::HttpsServer;
+use crate::measurements::Measurements;
 use anyhow::{Result, ensure};
 use base64::Engine as _;
 use http::{HeaderMap, Uri};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const AUTOSCALER: &str = "system:serviceaccount:kube-system:horizontal-pod-autoscaler";
-const CUSTOM: &str = "custom.metrics.k8s.io";
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const HPA_USER: &str = "system:serviceaccount:kube-system:horizontal-pod-autoscaler";
+const CUSTOM_METRICS_GROUP: &str = "custom.metrics.k8s.io";
 
-/// Answers the autoscalers alone, and only what they should ask.
+/// A fake metrics adapter. It serves only the HPA controller, and only the expected queries.
 fn adapter(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Value) {
-    let refuse = |code: u16, message: String| (code, json!({ "kind": "Status", "code": code, "message": message }));
+    let error = |code: u16, message: String| (code, json!({ "kind": "Status", "code": code, "message": message }));
     let Some((group, metric)) = uri.path().split_once("/namespaces/default/") else {
         let version = uri.path().trim_start_matches("/apis/");
         let resources =
@@ -26,8 +26,8 @@ fn adapter(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Value) {
             json!({ "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": resources }),
         );
     };
-    if headers.get("x-remote-user").is_none_or(|user| user != AUTOSCALER) {
-        return refuse(403, format!("only {AUTOSCALER} may ask"));
+    if headers.get("x-remote-user").is_none_or(|user| user != HPA_USER) {
+        return error(403, format!("only {HPA_USER} may ask"));
     }
     let values: &[(&str, &str)] = match (group.trim_start_matches("/apis/"), metric, uri.query().unwrap_or("")) {
         (
@@ -41,7 +41,7 @@ fn adapter(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Value) {
             tokio::task::block_in_place(|| std::thread::sleep(Duration::from_secs(6)));
             &[]
         }
-        _ => return refuse(404, format!("the adapter has no {uri}")),
+        _ => return error(404, format!("the adapter has no {uri}")),
     };
     let item = |(name, value): &(&str, &str)| json!({ "describedObject": { "name": name }, "value": value });
     (200, json!({ "items": values.iter().map(item).collect::<Vec<_>>() }))
@@ -61,7 +61,7 @@ fn workload(name: &str) -> Value {
     labelled("apps/v1", "StatefulSet", name, json!({ "selector": { "matchLabels": { "app": name } }, "template": pod }))
 }
 
-/// Wants ten of its metric for each pod of the workload of its name.
+/// An HPA for the workload of the same name, with a target average of ten per pod.
 fn autoscaler(name: &str, (kind, field): (&str, &str), mut source: Value) -> Value {
     source["target"] = json!({ "type": "AverageValue", "averageValue": "10" });
     let target = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": name });
@@ -69,8 +69,9 @@ fn autoscaler(name: &str, (kind, field): (&str, &str), mut source: Value) -> Val
     labelled("autoscaling/v2", "HorizontalPodAutoscaler", name, spec)
 }
 
-/// Each type of metric at each version that adapters serve; one that takes too long is told of, and holds up no other.
-pub fn by_metrics(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// Covers each metric type at each version that adapters serve. A slow metric is reported and does not block the
+/// others.
+pub fn by_metrics(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let server = HttpsServer::start(c, &["adapter.default.svc"], adapter)?;
     let api = |version: &str, group: &str| {
         let spec = json!({
@@ -90,37 +91,47 @@ pub fn by_metrics(c: &Cluster, _: &mut Figures) -> Result<()> {
     let names = ["by-pods", "by-queue", "by-object", "by-slow"];
     apply(
         c,
-        &[service, slice, api("v1beta2", CUSTOM), api("v1beta1", CUSTOM), api("v1beta1", "external.metrics.k8s.io")],
+        &[
+            service,
+            slice,
+            api("v1beta2", CUSTOM_METRICS_GROUP),
+            api("v1beta1", CUSTOM_METRICS_GROUP),
+            api("v1beta1", "external.metrics.k8s.io"),
+        ],
     )?;
     apply(c, &names.map(workload))?;
-    let is = |object: &str, path: &str, wanted: &str| {
-        c.wait(&format!("{object} {path} has {wanted:?}"), PATIENCE, || {
+    let wait_for_field = |object: &str, path: &str, wanted: &str| {
+        c.wait(&format!("{object} {path} has {wanted:?}"), WAIT_TIMEOUT, || {
             let found = c.field(object, path)?;
-            ensure!(found.contains(wanted), "it is {found:?}");
+            ensure!(found.contains(wanted), "found {found:?}");
             Ok(true)
         })
     };
     for name in names {
-        is(&format!("sts {name}"), ".status.readyReplicas", "1")?;
+        wait_for_field(&format!("sts {name}"), ".status.readyReplicas", "1")?;
     }
     let metric =
         |name: &str, labels: Value| json!({ "metric": { "name": name, "selector": { "matchLabels": labels } } });
     let object = json!({ "metric": { "name": "hits" }, "describedObject": { "apiVersion": "v1", "kind": "Service", "name": "adapter" } });
-    let all = [
+    let autoscalers = [
         autoscaler("by-slow", ("External", "external"), metric("slow", json!({}))),
         autoscaler("by-pods", ("Pods", "pods"), metric("requests", json!({ "verb": "GET" }))),
         autoscaler("by-queue", ("External", "external"), metric("waiting", json!({ "queue": "mail" }))),
         autoscaler("by-object", ("Object", "object"), object.clone()),
     ];
-    apply(c, &all)?;
-    is("sts by-pods", ".spec.replicas", "2")?;
-    is("sts by-queue", ".spec.replicas", "2")?;
-    is("hpa by-queue", ".status.currentMetrics[0].external.metric.name", "waiting")?;
-    // The newer version is asked while it is there, and the adapter's refusal is passed on.
-    is("hpa by-object", ".status.conditions[*].message", "the adapter has no /apis/custom.metrics.k8s.io/v1beta2/")?;
-    c.k(&format!("delete hpa/by-object apiservice/v1beta2.{CUSTOM}"))?;
-    is("hpa by-slow", ".status.conditions[*].message", "no answer in time")?;
+    apply(c, &autoscalers)?;
+    wait_for_field("sts by-pods", ".spec.replicas", "2")?;
+    wait_for_field("sts by-queue", ".spec.replicas", "2")?;
+    wait_for_field("hpa by-queue", ".status.currentMetrics[0].external.metric.name", "waiting")?;
+    // The newer version is queried while it exists, and the adapter's error is passed on.
+    wait_for_field(
+        "hpa by-object",
+        ".status.conditions[*].message",
+        "the adapter has no /apis/custom.metrics.k8s.io/v1beta2/",
+    )?;
+    c.k(&format!("delete hpa/by-object apiservice/v1beta2.{CUSTOM_METRICS_GROUP}"))?;
+    wait_for_field("hpa by-slow", ".status.conditions[*].message", "request timed out")?;
     apply(c, &[autoscaler("by-object", ("Object", "object"), object)])?;
-    is("sts by-object", ".spec.replicas", "2")?;
+    wait_for_field("sts by-object", ".spec.replicas", "2")?;
     c.k("delete hpa,sts,apiservice,service,endpointslice -l step=metrics --cascade=foreground --timeout=60s").map(drop)
 }

@@ -1,26 +1,27 @@
-//! How nodes reach each other's pods: every way that this kernel can do, and changes from one to the next.
+//! End-to-end step for pod network backends: every backend that this kernel supports, and live switches between them.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::poller::Poller;
 use anyhow::{Context, Result, ensure};
 use std::time::Instant;
 
-const NAME: &str = "e2e-ways";
+const CLUSTER_NAME: &str = "e2e-ways";
 
-/// `up --backend` moves a running cluster over, again and again, while a client outside counts answers of a pod that only another
-/// node leads to. `check` finds every link in order, for the largest packets too.
-pub fn changed(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    let own = Cluster { name: NAME.to_owned(), ..c.clone() };
-    let up = own.raftsman(&format!("up --name {NAME} --masters 1 --nodes 2 --no-sample --backend vxlan"))?;
-    let moved = up.ok().and_then(|_| moves(&own, figures)).with_context(|| own.shown());
-    let down = own.raftsman(&format!("down --name {NAME}"))?.ok();
-    moved?;
+/// Switches a running cluster through the backends with `up --backend`, while an external client polls a pod through
+/// another node. `check` must pass on every link, including for the largest packets.
+pub fn switching(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let cluster = Cluster { name: CLUSTER_NAME.to_owned(), ..c.clone() };
+    let up =
+        cluster.raftsman(&format!("up --name {CLUSTER_NAME} --masters 1 --nodes 2 --no-sample --backend vxlan"))?;
+    let switched = up.ok().and_then(|_| switch_backends(&cluster, measurements)).with_context(|| cluster.diagnostics());
+    let down = cluster.raftsman(&format!("down --name {CLUSTER_NAME}"))?.ok();
+    switched?;
     down.map(drop)
 }
 
-fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
+fn switch_backends(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.apply(&format!(
         r#"
 apiVersion: v1
@@ -47,25 +48,25 @@ spec:
     c.k("wait --for=condition=Ready pod web --timeout=60s")?;
     let port = c.field("service web", ".spec.ports[0].nodePort")?;
     let url = format!("http://{}:{port}/", c.address("n1")?);
-    c.wait("the pod answers through the other node", std::time::Duration::from_secs(30), || {
+    c.wait("the pod responds through the other node", std::time::Duration::from_secs(30), || {
         c.http(&url).map(|_| true)
     })?;
     let client = Poller::start(c, vec![vec![url]]);
     let check = || c.raftsman(&format!("check --image {BUSYBOX} --egress none"))?.ok().map(drop);
     check().context("vxlan")?;
     for backend in ["tunnel", "wireguard", "host-gw", "vxlan"] {
-        let begun = Instant::now();
-        let up = c.raftsman(&format!("up --name {NAME} --no-sample --backend {backend}"))?;
+        let start = Instant::now();
+        let up = c.raftsman(&format!("up --name {CLUSTER_NAME} --no-sample --backend {backend}"))?;
         if backend == "wireguard" && up.code != 0 {
-            up.refused("this kernel has no WireGuard")?;
+            up.expect_failure("this kernel has no WireGuard")?;
             continue;
         }
         up.ok().context(backend)?;
-        figures.add(&format!("up --backend {backend} with two nodes"), begun.elapsed());
+        measurements.add(&format!("up --backend {backend} with two nodes"), start.elapsed());
         check().context(backend)?;
-        client.fine().with_context(|| format!("while the nodes changed to {backend}"))?;
+        client.ensure_no_failures().with_context(|| format!("while the nodes changed to {backend}"))?;
     }
-    let answers = client.end()?;
-    ensure!(answers > 20, "the client had {answers} answers only");
+    let responses = client.finish()?;
+    ensure!(responses > 20, "the client got only {responses} responses");
     Ok(())
 }

@@ -1,105 +1,115 @@
-//! The whole cluster from a file, and from one surviving master.
+//! End-to-end steps for disaster recovery: restoring from a backup file, and recovering from one surviving master.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use crate::steps::rounds::{Rounds, held};
+use crate::steps::paired_writer::{PairedWriter, stored_round};
 use anyhow::{Context, Result, ensure};
 use rand::distr::{Alphanumeric, SampleString as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kept/configmaps";
-/// A ConfigMap and a Secret of [`workload`], which are written while a backup is made.
-const WRITTEN: [&str; 2] = ["a", "s"];
+/// A ConfigMap and a Secret of [`deploy_workload`] that are written during the backup.
+const WRITTEN_OBJECTS: [&str; 2] = ["a", "s"];
 
-/// A backup of a cluster that is written to, `down`, `up --restore`: everything is there, nothing goes back in time, pods run again.
-pub fn restored(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// Backs up a cluster under write load, then runs `down` and `up --restore`. All objects are restored, revisions do not
+/// go backwards, and pods run again.
+pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let dir = tempfile::tempdir().context("a directory for backups")?;
-    let (plain, sealed) = (dir.path().join("plain.backup"), dir.path().join("sealed.backup"));
-    let (phrase, wrong) = (dir.path().join("phrase"), dir.path().join("wrong"));
-    std::fs::write(&phrase, "correct horse battery staple\n")?;
+    let (plain, encrypted) = (dir.path().join("plain.backup"), dir.path().join("sealed.backup"));
+    let (passphrase, wrong) = (dir.path().join("phrase"), dir.path().join("wrong"));
+    std::fs::write(&passphrase, "correct horse battery staple\n")?;
     std::fs::write(&wrong, "incorrect\n")?;
-    workload(c)?;
+    deploy_workload(c)?;
     let before = revision(c)?;
-    let says = |line: String| c.raftsman(&line);
+    let raftsman = |line: String| c.raftsman(&line);
 
-    let begin = Instant::now();
-    says(format!("backup {}", plain.display()))?.ok()?;
-    figures.add("online backup, read back", begin.elapsed());
-    says(format!("backup {}", plain.display()))?.refused("--overwrite")?;
-    says(format!("backup --check {}", plain.display()))?.ok()?;
-    let listed = says(format!("backup --list {}", plain.display()))?.ok()?;
+    let start = Instant::now();
+    raftsman(format!("backup {}", plain.display()))?.ok()?;
+    measurements.add("online backup, read back", start.elapsed());
+    raftsman(format!("backup {}", plain.display()))?.expect_failure("--overwrite")?;
+    raftsman(format!("backup --check {}", plain.display()))?.ok()?;
+    let listed = raftsman(format!("backup --list {}", plain.display()))?.ok()?;
     ensure!(listed.contains("configmaps") && listed.contains("apps/deployments"), "the list: {listed}");
-    damaged(&plain)?;
-    says(format!("backup --check {}", plain.display()))?.refused("damaged")?;
-    bulk(c)?;
-    let rounds = Rounds::start(c, "kept", WRITTEN);
-    c.wait("somebody writes", Duration::from_secs(20), || Ok(rounds.whole() > 0))?;
-    let begun = rounds.whole();
-    says(format!("backup --with-keys {} --passphrase-file {}", sealed.display(), phrase.display()))?.ok()?;
-    let ended = rounds.end()?;
-    ensure!(ended > begun + 2, "of {ended} rounds {begun} were written before the backup: it was made alone");
-    says(format!("backup --check {} --passphrase-file {}", sealed.display(), wrong.display()))?
-        .refused("passphrase")?;
-    says(format!("backup --check {} --passphrase-file {}", sealed.display(), phrase.display()))?.ok()?;
+    corrupt(&plain)?;
+    raftsman(format!("backup --check {}", plain.display()))?.expect_failure("damaged")?;
+    create_bulk_data(c)?;
+    let rounds = PairedWriter::start(c, "kept", WRITTEN_OBJECTS);
+    c.wait("the writer has started", Duration::from_secs(20), || Ok(rounds.completed() > 0))?;
+    let first_round = rounds.completed();
+    raftsman(format!("backup --with-keys {} --passphrase-file {}", encrypted.display(), passphrase.display()))?.ok()?;
+    let last_round = rounds.finish()?;
+    ensure!(
+        last_round > first_round + 2,
+        "{first_round} of {last_round} rounds were written before the backup: too few concurrent writes"
+    );
+    raftsman(format!("backup --check {} --passphrase-file {}", encrypted.display(), wrong.display()))?
+        .expect_failure("passphrase")?;
+    raftsman(format!("backup --check {} --passphrase-file {}", encrypted.display(), passphrase.display()))?.ok()?;
 
     c.k("-n kept create configmap lost --from-literal=k=v")?;
-    let old = std::fs::read_to_string(c.dir().join("pki/ca.crt"))?;
+    let old_ca = std::fs::read_to_string(c.dir().join("pki/ca.crt"))?;
     let up = format!(
         "up --name {} --no-sample --restore {} --passphrase-file {}",
         c.name,
-        sealed.display(),
-        phrase.display()
+        encrypted.display(),
+        passphrase.display()
     );
-    says(up.clone())?.refused("there is a cluster")?;
-    says(format!("down --name {}", c.name))?.ok()?;
-    let begin = Instant::now();
-    says(up)?.ok().context("up --restore")?;
-    figures.add("up --restore", begin.elapsed());
-    ensure!(std::fs::read_to_string(c.dir().join("pki/ca.crt"))? == old, "the authority is another one");
+    raftsman(up.clone())?.expect_failure("already exists")?;
+    raftsman(format!("down --name {}", c.name))?.ok()?;
+    let start = Instant::now();
+    raftsman(up)?.ok().context("up --restore")?;
+    measurements.add("up --restore", start.elapsed());
+    ensure!(std::fs::read_to_string(c.dir().join("pki/ca.crt"))? == old_ca, "the CA changed");
 
     for master in c.masters() {
         ensure!(c.kubectl_at(master, &["-n", "kept", "get", "configmap", "a", "-ojsonpath={.data.k}"])?.ok()? == "one");
-        c.kubectl_at(master, &["-n", "kept", "get", "configmap", "lost"])?.refused("NotFound")?;
+        c.kubectl_at(master, &["-n", "kept", "get", "configmap", "lost"])?.expect_failure("NotFound")?;
         let watch = format!("{CONFIG_MAPS}?watch=1&resourceVersion={before}&timeoutSeconds=5");
-        let told = c.kubectl_at(master, &["get", "--raw", &watch])?;
-        ensure!(format!("{}{}", told.out, told.err).contains("410"), "a watch from before: {told:?}");
+        let output = c.kubectl_at(master, &["get", "--raw", &watch])?;
+        ensure!(
+            format!("{}{}", output.stdout, output.stderr).contains("410"),
+            "a watch from before the restore did not get 410: {output:?}"
+        );
     }
     ensure!(revision(c)? > before + 1_000_000, "the revision went from {before} to {}", revision(c)?);
-    // What was written when it began, and nothing without what was written before.
-    let round = held(c, "kept", WRITTEN)?;
-    ensure!((begun..=ended).contains(&round), "of rounds {begun} to {ended} the backup holds {round}");
-    runs(c)
+    // The backup holds everything written before it began, and no write without its predecessors.
+    let round = stored_round(c, "kept", WRITTEN_OBJECTS)?;
+    ensure!(
+        (first_round..=last_round).contains(&round),
+        "the backup holds round {round}, expected {first_round} to {last_round}"
+    );
+    wait_for_workload(c)
 }
 
-/// Two of three masters are lost with their disks: the third becomes the cluster, and takes them in again.
-pub fn recovered(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    workload(c)?;
+/// Two of three masters are lost with their disks. The third recovers the cluster, and the others rejoin it.
+pub fn recover_from_survivor(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    deploy_workload(c)?;
     let config = c.dir().join("m1/config.yaml");
     let recover = format!("recover --config {}", config.display());
-    c.raftsman(&recover)?.refused("in use")?;
+    c.raftsman(&recover)?.expect_failure("in use")?;
     c.host("stop", "m1")?;
-    c.raftsman(&recover)?.refused("start this master instead")?;
+    c.raftsman(&recover)?.expect_failure("start this master instead")?;
     for lost in ["m2", "m3"] {
         c.host("kill", lost)?;
         std::fs::remove_dir_all(c.dir().join(lost).join("store")).with_context(|| format!("the disk of {lost}"))?;
     }
-    let shown = c.raftsman(&recover)?.ok()?;
-    ensure!(shown.contains("m2 (member 2") && shown.contains("Nothing was changed"), "what it would do: {shown}");
-    ensure!(shown.contains("Could be lost: "), "it does not say what could be lost: {shown}");
-    let begin = Instant::now();
+    let plan = c.raftsman(&recover)?.ok()?;
+    ensure!(plan.contains("m2 (member 2") && plan.contains("Nothing was changed"), "unexpected dry-run output: {plan}");
+    ensure!(plan.contains("Could be lost: "), "the output does not say what could be lost: {plan}");
+    let start = Instant::now();
     c.raftsman(&format!("{recover} --yes"))?.ok()?;
     c.host("start", "m1")?;
     c.wait("the survivor serves", Duration::from_secs(20), || {
         Ok(c.kubectl_at("m1", &["-n", "kept", "get", "configmap", "a", "--request-timeout=2s"])?.code == 0)
     })?;
-    figures.add("recovery of a survivor to its first answer", begin.elapsed());
+    measurements.add("recovery of a survivor to its first response", start.elapsed());
     c.kubectl_at("m1", &["-n", "kept", "create", "configmap", "after", "--from-literal=k=v"])?.ok()?;
-    for back in ["m2", "m3"] {
-        c.host("start", back)?;
-        c.wait("an emptied master is back", Duration::from_secs(30), || {
-            Ok(c.kubectl_at(back, &["-n", "kept", "get", "configmap", "after", "--request-timeout=2s"])?.code == 0)
+    for master in ["m2", "m3"] {
+        c.host("start", master)?;
+        c.wait("a wiped master has rejoined", Duration::from_secs(30), || {
+            Ok(c.kubectl_at(master, &["-n", "kept", "get", "configmap", "after", "--request-timeout=2s"])?.code == 0)
         })?;
     }
     c.wait("all three vote", Duration::from_secs(30), || {
@@ -109,15 +119,15 @@ pub fn recovered(c: &Cluster, figures: &mut Figures) -> Result<()> {
         Ok(members.len() == 3 && members.iter().all(|member| member["voter"] == true))
     })?;
     c.host("kill", "m1")?;
-    c.wait("the other two go on", Duration::from_secs(20), || {
+    c.wait("the other two keep serving", Duration::from_secs(20), || {
         Ok(c.kubectl_at("m2", &["-n", "kept", "label", "configmap", "after", "from=two", "--overwrite"])?.code == 0)
     })?;
     c.host("start", "m1")?;
-    runs(c)?;
+    wait_for_workload(c)?;
     c.k("delete namespace kept --timeout=60s").map(drop)
 }
 
-fn workload(c: &Cluster) -> Result<()> {
+fn deploy_workload(c: &Cluster) -> Result<()> {
     c.apply(&format!(
         r#"
 apiVersion: v1
@@ -147,25 +157,26 @@ spec:
       containers: [{{name: main, image: "{BUSYBOX}", command: [sleep, "100000"]}}]
 "#
     ))?;
-    runs(c)
+    wait_for_workload(c)
 }
 
-/// What lies between the two objects that are written, and takes longer to go through than to write them.
-fn bulk(c: &Cluster) -> Result<()> {
-    let one = |n: u8| {
+/// Creates large objects between the two written ones, so that the backup takes longer to scan them than a round of
+/// writes takes.
+fn create_bulk_data(c: &Cluster) -> Result<()> {
+    let config_map = |n: u8| {
         let text = Alphanumeric.sample_string(&mut rand::rng(), 900_000);
         format!(
             "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: bulk-{n}, namespace: kept}}\ndata: {{k: \"{text}\"}}\n"
         )
     };
-    c.kubectl_with(&["create", "-f", "-"], &(0..6).map(one).collect::<String>())?.ok().map(drop)
+    c.kubectl_with(&["create", "-f", "-"], &(0..6).map(config_map).collect::<String>())?.ok().map(drop)
 }
 
-fn runs(c: &Cluster) -> Result<()> {
+fn wait_for_workload(c: &Cluster) -> Result<()> {
     c.wait("the deployment runs", Duration::from_secs(60), || {
         let pods = c.k("-n kept get pods -l app=d --field-selector=status.phase=Running -oname")?;
         let Some(pod) = pods.lines().next() else { return Ok(false) };
-        // Really: a process answers.
+        // Verify with exec that the container really runs.
         Ok(pods.lines().count() == 2 && c.k(&format!("-n kept exec {pod} -- echo here"))?.trim() == "here")
     })
     .map(drop)
@@ -177,7 +188,7 @@ fn revision(c: &Cluster) -> Result<u64> {
 }
 
 /// Flips a bit in the middle of a file.
-fn damaged(path: &Path) -> Result<()> {
+fn corrupt(path: &Path) -> Result<()> {
     let mut bytes = std::fs::read(path)?;
     let middle = bytes.len() / 2;
     let byte = bytes.get_mut(middle).context("an empty backup")?;

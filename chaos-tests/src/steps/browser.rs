@@ -1,18 +1,18 @@
-//! Chromium as a person uses it, by WebDriver.
+//! Drives Chromium through WebDriver.
 
-use crate::cluster::Said;
+use crate::cluster::CommandOutput;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A page has so long to show something: beside all other tests it gets little of the processors.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// What WebDriver calls the id of an element.
-const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
-/// Without a screen, and without what Chromium asks its makers. The tests run as root, for whom it has no sandbox.
-const ARGUMENTS: &[&str] = &[
+/// Timeout for a page to show something. It is generous because the browser competes with all other tests for CPU.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// WebDriver's key for an element ID.
+const ELEMENT_KEY: &str = "element-6066-11e4-a52e-4f735466cecf";
+/// Headless, without background requests to Google. The tests run as root, for which Chromium has no sandbox.
+const CHROMIUM_ARGS: &[&str] = &[
     "--headless",
     "--no-sandbox",
     "--disable-gpu",
@@ -32,95 +32,95 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    /// Starts one. It takes any certificate, as a person does who knows whose it is.
+    /// Starts a browser that accepts any server certificate.
     pub(super) fn start() -> Result<Self> {
         let mut command = Command::new("chromedriver");
         let mut driver = command.arg("--port=0").stdout(Stdio::piped()).spawn().context("chromedriver")?;
-        let said = driver.stdout.take().context("its output")?;
+        let stdout = driver.stdout.take().context("chromedriver has no stdout")?;
         let mut browser = Self { driver, session: String::new() };
-        let mut lines = BufReader::new(said).lines();
+        let mut lines = BufReader::new(stdout).lines();
         let port = loop {
-            let line = lines.next().context("chromedriver has ended")??;
+            let line = lines.next().context("chromedriver exited")??;
             if let Some((_, port)) = line.split_once("successfully on port ") {
                 break port.trim_end_matches('.').to_owned();
             }
         };
-        let options = json!({ "args": ARGUMENTS });
-        let wanted = json!({
+        let options = json!({ "args": CHROMIUM_ARGS });
+        let capabilities = json!({
             "acceptInsecureCerts": true, "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL" },
         });
-        let all = format!("http://127.0.0.1:{port}/session");
-        let session = ask(&all, &json!({ "capabilities": { "alwaysMatch": wanted } }))?;
-        browser.session = format!("{all}/{}", session["sessionId"].as_str().context("no session")?);
+        let sessions_url = format!("http://127.0.0.1:{port}/session");
+        let session = post(&sessions_url, &json!({ "capabilities": { "alwaysMatch": capabilities } }))?;
+        browser.session = format!("{sessions_url}/{}", session["sessionId"].as_str().context("no session")?);
         Ok(browser)
     }
 
-    fn ask(&self, what: &str, body: &Value) -> Result<Value> {
-        ask(&format!("{}/{what}", self.session), body)
+    fn post(&self, command: &str, body: &Value) -> Result<Value> {
+        post(&format!("{}/{command}", self.session), body)
     }
 
     pub(super) fn open(&self, url: &str) -> Result<()> {
-        self.ask("url", &json!({ "url": url })).map(drop)
+        self.post("url", &json!({ "url": url })).map(drop)
     }
 
-    /// What a script returns.
+    /// Runs a script and returns its result.
     pub(super) fn run(&self, script: &str) -> Result<Value> {
-        self.ask("execute/sync", &json!({ "script": script, "args": [] }))
+        self.post("execute/sync", &json!({ "script": script, "args": [] }))
     }
 
-    /// All text that a person sees in a part of the page.
-    pub(super) fn text(&self, part: &str) -> Result<String> {
-        let found = self.run(&format!("return document.querySelector({part:?})?.innerText ?? ''"))?;
+    /// The visible text of the element that matches `selector`.
+    pub(super) fn text(&self, selector: &str) -> Result<String> {
+        let found = self.run(&format!("return document.querySelector({selector:?})?.innerText ?? ''"))?;
         Ok(found.as_str().unwrap_or_default().to_owned())
     }
 
-    /// Waits until a part of the page shows a text, and says for how long.
-    pub(super) fn shows(&self, part: &str, text: &str) -> Result<Duration> {
-        let begun = Instant::now();
+    /// Waits until the element shows `text`, and returns how long that took.
+    pub(super) fn wait_for_text(&self, selector: &str, text: &str) -> Result<Duration> {
+        let start = Instant::now();
         loop {
-            let seen = self.text(part)?;
-            if seen.contains(text) {
-                return Ok(begun.elapsed());
+            let actual = self.text(selector)?;
+            if actual.contains(text) {
+                return Ok(start.elapsed());
             }
-            ensure!(begun.elapsed() < PATIENCE, "{part} does not show {text:?}, but: {seen}");
+            ensure!(start.elapsed() < PAGE_TIMEOUT, "{selector} does not show {text:?}; it shows: {actual}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
-    fn element(&self, part: &str) -> Result<String> {
-        let begun = Instant::now();
+    fn element(&self, selector: &str) -> Result<String> {
+        let start = Instant::now();
         loop {
-            match self.ask("element", &json!({ "using": "css selector", "value": part })) {
-                Ok(found) => return Ok(found[ELEMENT].as_str().context("no element")?.to_owned()),
-                Err(error) if begun.elapsed() > PATIENCE => return Err(error),
+            match self.post("element", &json!({ "using": "css selector", "value": selector })) {
+                Ok(found) => return Ok(found[ELEMENT_KEY].as_str().context("no element")?.to_owned()),
+                Err(error) if start.elapsed() > PAGE_TIMEOUT => return Err(error),
                 Err(_) => std::thread::sleep(Duration::from_millis(50)),
             }
         }
     }
 
-    /// Clicks what a person can click.
-    pub(super) fn click(&self, part: &str) -> Result<()> {
-        let element = self.element(part)?;
-        self.ask(&format!("element/{element}/click"), &json!({})).map(drop)
+    /// Waits for the element and clicks it.
+    pub(super) fn click(&self, selector: &str) -> Result<()> {
+        let element = self.element(selector)?;
+        self.post(&format!("element/{element}/click"), &json!({})).map(drop)
     }
 
     /// Types into a field.
-    pub(super) fn write(&self, part: &str, text: &str) -> Result<()> {
-        let element = self.element(part)?;
-        self.ask(&format!("element/{element}/value"), &json!({ "text": text })).map(drop)
+    pub(super) fn type_text(&self, selector: &str, text: &str) -> Result<()> {
+        let element = self.element(selector)?;
+        self.post(&format!("element/{element}/value"), &json!({ "text": text })).map(drop)
     }
 
-    /// Presses keys, wherever they go.
+    /// Sends key presses to the focused element.
     pub(super) fn press(&self, keys: &str) -> Result<()> {
-        let both = |key: char| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
-        let strokes: Vec<Value> = keys.chars().flat_map(both).collect();
+        let keystroke = |key: char| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
+        let strokes: Vec<Value> = keys.chars().flat_map(keystroke).collect();
         let keyboard = json!({ "type": "key", "id": "keyboard", "actions": strokes });
-        self.ask("actions", &json!({ "actions": [keyboard] })).map(drop)
+        self.post("actions", &json!({ "actions": [keyboard] })).map(drop)
     }
 
-    /// What the browser complained of, but for connections that broke.
-    pub(super) fn complaints(&self) -> Result<Vec<String>> {
-        let log = self.ask("se/log", &json!({ "type": "browser" }))?;
+    /// The browser's console log, excluding network errors.
+    pub(super) fn console_errors(&self) -> Result<Vec<String>> {
+        let log = self.post("se/log", &json!({ "type": "browser" }))?;
         let entries = log.as_array().into_iter().flatten().filter(|entry| entry["source"] != "network");
         Ok(entries.map(|entry| entry["message"].as_str().unwrap_or_default().to_owned()).collect())
     }
@@ -136,12 +136,12 @@ impl Drop for Browser {
     }
 }
 
-fn ask(url: &str, body: &Value) -> Result<Value> {
+fn post(url: &str, body: &Value) -> Result<Value> {
     let mut curl = Command::new("curl");
     curl.args(["-sS", "--max-time", "120", "-H", "Content-Type: application/json", "-d", &body.to_string(), url]);
-    let answer: Value = serde_json::from_str(&Said::of(curl.output()?).ok()?)?;
-    match answer["value"]["error"].as_str() {
-        Some(error) => bail!("{error}: {}", answer["value"]["message"].as_str().unwrap_or_default()),
-        None => Ok(answer["value"].clone()),
+    let response: Value = serde_json::from_str(&CommandOutput::from_output(curl.output()?).ok()?)?;
+    match response["value"]["error"].as_str() {
+        Some(error) => bail!("{error}: {}", response["value"]["message"].as_str().unwrap_or_default()),
+        None => Ok(response["value"].clone()),
     }
 }

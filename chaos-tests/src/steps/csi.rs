@@ -1,28 +1,28 @@
-//! Volumes of a driver: made for a claim, attached where its pod runs, larger when that is asked for, and shown as a device.
+//! CSI volumes: provisioning, attachment, expansion and raw block devices.
 //!
-//! What sidecars do beside a real driver (external-provisioner, -attacher, -resizer) is done here by hand, as their protocol has it.
+//! The step itself plays the CSI sidecars (external-provisioner, -attacher, -resizer), following their protocol.
 
 use crate::cluster::Cluster;
-use crate::driver::{DRIVER, Driver};
-use crate::figures::Figures;
+use crate::csi_driver::{CsiDriver, DRIVER_NAME};
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn classes() -> String {
+fn driver_and_class() -> String {
     format!(
         r#"
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
-metadata: {{name: {DRIVER}}}
+metadata: {{name: {DRIVER_NAME}}}
 spec: {{attachRequired: true, podInfoOnMount: true, fsGroupPolicy: File}}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {{name: e2e}}
-provisioner: {DRIVER}
+provisioner: {DRIVER_NAME}
 volumeBindingMode: WaitForFirstConsumer
 allowVolumeExpansion: true
 "#
@@ -40,7 +40,7 @@ spec: {{storageClassName: e2e, volumeMode: {mode}, accessModes: [ReadWriteOnce],
     )
 }
 
-fn user(name: &str, claim: &str, node: &str, uses: &str) -> String {
+fn consumer_pod(name: &str, claim: &str, node: &str, volume_usage: &str) -> String {
     format!(
         r#"
 apiVersion: v1
@@ -49,23 +49,23 @@ metadata: {{name: {name}}}
 spec:
   terminationGracePeriodSeconds: 0
   nodeSelector: {{kubernetes.io/hostname: {node}}}
-  containers: [{{name: c, image: "{BUSYBOX}", command: [sleep, "100000"], {uses}}}]
+  containers: [{{name: c, image: "{BUSYBOX}", command: [sleep, "100000"], {volume_usage}}}]
   volumes: [{{name: d, persistentVolumeClaim: {{claimName: {claim}}}}}]
 "#
     )
 }
 
-/// As external-provisioner does once the claim says that it is this driver's turn.
+/// Acts as external-provisioner: creates the PersistentVolume once the claim is annotated with this driver.
 fn provision(c: &Cluster, name: &str, mode: &str) -> Result<()> {
     let claim = format!("pvc {name}");
-    let asked = r".metadata.annotations.volume\.kubernetes\.io/storage-provisioner";
-    c.wait("the claim is left to the driver", PATIENCE, || Ok(c.field(&claim, asked)? == DRIVER))?;
+    let annotation = r".metadata.annotations.volume\.kubernetes\.io/storage-provisioner";
+    c.wait("the claim is annotated with the provisioner", TIMEOUT, || Ok(c.field(&claim, annotation)? == DRIVER_NAME))?;
     let uid = c.field(&claim, ".metadata.uid")?;
     c.apply(&format!(
         r#"
 apiVersion: v1
 kind: PersistentVolume
-metadata: {{name: e2e-{name}, annotations: {{pv.kubernetes.io/provisioned-by: {DRIVER}}}}}
+metadata: {{name: e2e-{name}, annotations: {{pv.kubernetes.io/provisioned-by: {DRIVER_NAME}}}}}
 spec:
   storageClassName: e2e
   volumeMode: {mode}
@@ -73,20 +73,21 @@ spec:
   capacity: {{storage: 16Mi}}
   persistentVolumeReclaimPolicy: Delete
   claimRef: {{kind: PersistentVolumeClaim, apiVersion: v1, namespace: default, name: {name}, uid: {uid}}}
-  csi: {{driver: {DRIVER}, volumeHandle: e2e-{name}}}
+  csi: {{driver: {DRIVER_NAME}, volumeHandle: e2e-{name}}}
 "#
     ))?;
     Ok(())
 }
 
-/// As external-attacher does for a volume on a node.
+/// Acts as external-attacher: marks the VolumeAttachment as attached.
 fn attach(c: &Cluster, volume: &str, node: &str) -> Result<()> {
-    let each = "jsonpath={range .items[*]}{.metadata.name}={.spec.source.persistentVolumeName}={.spec.nodeName};{end}";
-    let listed = || c.kubectl(&["get", "volumeattachments", "-o", each])?.ok();
-    let (mut name, wanted) = (String::new(), format!("={volume}={node}"));
-    c.wait(&format!("{volume} is to be attached to {node}"), PATIENCE, || {
-        let all = listed()?;
-        let found = all.split(';').find_map(|one| one.strip_suffix(&wanted));
+    let jsonpath =
+        "jsonpath={range .items[*]}{.metadata.name}={.spec.source.persistentVolumeName}={.spec.nodeName};{end}";
+    let list = || c.kubectl(&["get", "volumeattachments", "-o", jsonpath])?.ok();
+    let (mut name, suffix) = (String::new(), format!("={volume}={node}"));
+    c.wait(&format!("a VolumeAttachment exists for {volume} on {node}"), TIMEOUT, || {
+        let all = list()?;
+        let found = all.split(';').find_map(|item| item.strip_suffix(&suffix));
         found.unwrap_or_default().clone_into(&mut name);
         Ok(!name.is_empty())
     })?;
@@ -94,66 +95,75 @@ fn attach(c: &Cluster, volume: &str, node: &str) -> Result<()> {
     c.k(&format!("patch volumeattachment {name} --subresource=status --type=merge -p {patch}")).map(drop)
 }
 
-fn ready(c: &Cluster, pod: &str) -> Result<()> {
+fn wait_ready(c: &Cluster, pod: &str) -> Result<()> {
     c.k(&format!("wait --for=condition=Ready pod/{pod} --timeout=60s")).map(drop)
 }
 
-/// The data is there wherever the pod goes; then a device, which grows under its pod.
-pub fn volumes(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// Checks that a volume's data follows its pod to another node, and that a block device is expanded while in use.
+pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let kubelets = c.nodes().map(|node| (node, c.dir().join(node).join("kubelet")));
-    let driver = Driver::start(&kubelets, c.dir().join("e2e-volumes"))?;
-    c.apply(&classes())?;
-    let known = || -> Result<bool> {
-        Ok(c.k("get csinodes -ojsonpath={.items[*].spec.drivers[*].name}")?.matches(DRIVER).count() == 3)
+    let driver = CsiDriver::start(&kubelets, c.dir().join("e2e-volumes"))?;
+    c.apply(&driver_and_class())?;
+    let is_registered = || -> Result<bool> {
+        Ok(c.k("get csinodes -ojsonpath={.items[*].spec.drivers[*].name}")?.matches(DRIVER_NAME).count() == 3)
     };
-    c.wait("the driver is known on all nodes", PATIENCE, known)?;
+    c.wait("the driver is registered on all nodes", TIMEOUT, is_registered)?;
 
     let mounts = "volumeMounts: [{name: d, mountPath: /data}]";
-    c.apply(&[claim("e2efiles", "Filesystem"), "---".to_owned(), user("e2efirst", "e2efiles", "n1", mounts)].concat())?;
+    c.apply(
+        &[claim("e2efiles", "Filesystem"), "---".to_owned(), consumer_pod("e2efirst", "e2efiles", "n1", mounts)]
+            .concat(),
+    )?;
     provision(c, "e2efiles", "Filesystem")?;
     attach(c, "e2e-e2efiles", "n1")?;
-    ready(c, "e2efirst")?;
+    wait_ready(c, "e2efirst")?;
     c.kubectl(&["exec", "e2efirst", "--", "sh", "-c", "echo kept > /data/file"])?.ok()?;
-    // Neither the agent's end nor the pod's is the volume's.
+    // The volume survives an agent restart and the deletion of its pod.
     c.kill_process("n1")?;
     c.host("start", "n1")?;
     c.k("delete pod e2efirst --timeout=60s")?;
-    c.apply(&user("e2esecond", "e2efiles", "n2", mounts))?;
+    c.apply(&consumer_pod("e2esecond", "e2efiles", "n2", mounts))?;
     attach(c, "e2e-e2efiles", "n2")?;
-    ready(c, "e2esecond")?;
-    ensure!(c.k("exec e2esecond -- cat /data/file")?.trim() == "kept", "the data did not come along");
+    wait_ready(c, "e2esecond")?;
+    ensure!(c.k("exec e2esecond -- cat /data/file")?.trim() == "kept", "the data is missing on the second node");
 
     let devices = "volumeDevices: [{name: d, devicePath: /dev/disk}], securityContext: {runAsUser: 0}";
-    c.apply(&[claim("e2edisk", "Block"), "---".to_owned(), user("e2ethird", "e2edisk", "n3", devices)].concat())?;
+    c.apply(
+        &[claim("e2edisk", "Block"), "---".to_owned(), consumer_pod("e2ethird", "e2edisk", "n3", devices)].concat(),
+    )?;
     provision(c, "e2edisk", "Block")?;
     attach(c, "e2e-e2edisk", "n3")?;
-    ready(c, "e2ethird")?;
+    wait_ready(c, "e2ethird")?;
     let size = "wc -c < /dev/disk";
-    let sized = |bytes: &str| -> Result<bool> {
+    let has_size = |bytes: &str| -> Result<bool> {
         Ok(c.kubectl(&["exec", "e2ethird", "--", "sh", "-c", size])?.ok()?.trim() == bytes)
     };
-    ensure!(sized("16777216")?, "the device has another size");
+    ensure!(has_size("16777216")?, "the device has the wrong size");
     c.k(r#"patch pvc e2edisk -p {"spec":{"resources":{"requests":{"storage":"32Mi"}}}}"#)?;
-    // As external-resizer does when the volume is larger and its node has to follow.
+    // Act as external-resizer: the volume has been expanded, and node expansion is pending.
     c.k(r#"patch pv e2e-e2edisk -p {"spec":{"capacity":{"storage":"32Mi"}}}"#)?;
     let pending = r#"{"status":{"allocatedResourceStatuses":{"storage":"NodeResizePending"}}}"#;
     c.k(&format!("patch pvc e2edisk --subresource=status --type=merge -p {pending}"))?;
-    let grown =
-        || -> Result<bool> { Ok(c.field("pvc e2edisk", ".status.capacity.storage")? == "32Mi" && sized("33554432")?) };
-    c.wait("the device has grown", PATIENCE, grown)?;
+    let is_expanded = || -> Result<bool> {
+        Ok(c.field("pvc e2edisk", ".status.capacity.storage")? == "32Mi" && has_size("33554432")?)
+    };
+    c.wait("the device is expanded", TIMEOUT, is_expanded)?;
 
     c.k("delete pod e2esecond e2ethird --timeout=60s")?;
     c.k("delete pvc e2efiles e2edisk --timeout=30s")?;
-    let released =
+    let all_released =
         || -> Result<bool> { Ok(c.k("get pv -ojsonpath={.items[*].status.phase}")?.matches("Released").count() == 2) };
-    c.wait("the volumes are left to their driver", PATIENCE, released)?;
+    c.wait("the volumes are released", TIMEOUT, all_released)?;
     c.k("delete pv e2e-e2efiles e2e-e2edisk --timeout=30s")?;
-    c.wait("nothing is attached", PATIENCE, || Ok(c.k("get volumeattachments -oname")?.is_empty()))?;
+    c.wait("nothing is attached", TIMEOUT, || Ok(c.k("get volumeattachments -oname")?.is_empty()))?;
     c.k("delete storageclass e2e")?;
-    c.k(&format!("delete csidriver {DRIVER}"))?;
+    c.k(&format!("delete csidriver {DRIVER_NAME}"))?;
     drop(driver);
-    c.wait("the driver is forgotten", PATIENCE, || Ok(!c.k("get csinodes -oyaml")?.contains(DRIVER)))?;
-    let left = std::fs::read_to_string("/proc/self/mountinfo")?;
-    ensure!(!left.contains("kubernetes.io~csi") && !left.contains("volumeDevices"), "a volume is still mounted");
+    c.wait("the driver is unregistered", TIMEOUT, || Ok(!c.k("get csinodes -oyaml")?.contains(DRIVER_NAME)))?;
+    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")?;
+    ensure!(
+        !mountinfo.contains("kubernetes.io~csi") && !mountinfo.contains("volumeDevices"),
+        "a volume is still mounted"
+    );
     Ok(())
 }

@@ -1,17 +1,17 @@
-//! The page that masters serve, in a real browser.
+//! Dashboard test in a real browser.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::browser::Browser;
 use crate::steps::{BUSYBOX, pod};
 use anyhow::{Result, ensure};
 use std::time::Instant;
 
-const ACCOUNT: &str = "-n kube-system";
+const ACCOUNT_NAMESPACE_FLAG: &str = "-n kube-system";
 
-/// From here on the page is told that there are 5,000 pods in the namespace `default`, all like the first: the browser is tried with
-/// them, and nobody has to make them.
-const MANY: &str = "
+/// Patches `fetch` so that the page sees 5,000 copies of the first pod in the namespace `default`. This tests the
+/// browser at scale without creating the pods.
+const FAKE_PODS_SCRIPT: &str = "
     const ask = window.fetch;
     window.fetch = async (path, how) => {
         const answer = await ask(path, how);
@@ -22,10 +22,10 @@ const MANY: &str = "
         return new Response(JSON.stringify(table));
     }";
 
-/// Somebody signs in, finds what is wrong, reads a log, types into a terminal and changes an object; then the leader is killed, and
-/// the page goes on.
-pub fn used(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    c.k(&format!("{ACCOUNT} create serviceaccount visitor"))?;
+/// Signs in, finds a failing pod, reads a log, uses the terminal and edits an object. Then kills the leader and checks
+/// that the page keeps working.
+pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create serviceaccount visitor"))?;
     c.k("create clusterrolebinding visitor --clusterrole=cluster-admin --serviceaccount=kube-system:visitor")?;
     c.apply(&pod("shown", "echo the first line; sleep 100000"))?;
     c.apply(&pod("broken", "exit 3"))?;
@@ -35,74 +35,77 @@ pub fn used(c: &Cluster, figures: &mut Figures) -> Result<()> {
     let browser = Browser::start()?;
 
     browser.open(&format!("{server}/"))?;
-    browser.write("#token", "nobody's")?;
+    browser.type_text("#token", "nobody's")?;
     browser.click("button.main")?;
-    browser.shows("form", "does not know this token")?;
+    browser.wait_for_text("form", "does not know this token")?;
     browser.run("document.querySelector('#token').select()")?;
-    browser.write("#token", c.k(&format!("{ACCOUNT} create token visitor"))?.trim())?;
-    let begun = Instant::now();
+    browser.type_text("#token", c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create token visitor"))?.trim())?;
+    let start = Instant::now();
     browser.click("button.main")?;
     let leader = c.leader()?;
-    browser.shows(".masters .leads", &leader)?;
-    browser.shows("main", "n3")?;
-    figures.add("signing in to the dashboard's first page", begun.elapsed());
-    browser.shows(".problems", "Pod broken in default")?;
-    browser.shows(".problems", "exit code 3")?;
+    browser.wait_for_text(".masters .leads", &leader)?;
+    browser.wait_for_text("main", "n3")?;
+    measurements.add("dashboard sign-in to first page", start.elapsed());
+    browser.wait_for_text(".problems", "Pod broken in default")?;
+    browser.wait_for_text(".problems", "exit code 3")?;
 
-    looked_into(&browser)?;
-    crowded(&browser, figures)?;
-    changed(c, &browser)?;
+    check_logs_and_terminal(&browser)?;
+    check_large_list(&browser, measurements)?;
+    check_editor(c, &browser)?;
 
     browser.click("nav a[href='#/pods']")?;
-    browser.shows(".table", "shown")?;
-    let begun = Instant::now();
+    browser.wait_for_text(".table", "shown")?;
+    let start = Instant::now();
     c.kill_process(&leader)?;
-    // What is said of the connection, and then of the leadership, stands for a while.
-    browser.shows("main", " leads now: ")?;
+    // The notices about the connection, and then about the new leader, stay visible for a while.
+    browser.wait_for_text("main", " leads now: ")?;
     c.apply(&pod("later", "sleep 100000"))?;
-    browser.shows(".table", "later")?;
-    figures.add("leader killed to the dashboard showing what came later", begun.elapsed());
+    browser.wait_for_text(".table", "later")?;
+    measurements.add("leader killed to dashboard showing a new pod", start.elapsed());
     c.host("start", &leader)?;
-    c.masters_ready(&c.masters())?;
+    c.wait_for_masters(&c.masters())?;
 
-    let complaints = browser.complaints()?;
-    ensure!(complaints.is_empty(), "the browser complains: {complaints:?}");
+    let errors = browser.console_errors()?;
+    ensure!(errors.is_empty(), "browser console errors: {errors:?}");
     drop(browser);
     c.k("delete pod shown broken later --timeout=60s")?;
     c.k("delete configmap edited")?;
     c.k("delete clusterrolebinding visitor")?;
-    c.k(&format!("{ACCOUNT} delete serviceaccount visitor")).map(drop)
+    c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} delete serviceaccount visitor")).map(drop)
 }
 
-fn looked_into(browser: &Browser) -> Result<()> {
+fn check_logs_and_terminal(browser: &Browser) -> Result<()> {
     browser.run("location.hash = '#/pods/default/shown'")?;
-    browser.shows("main", BUSYBOX)?;
+    browser.wait_for_text("main", BUSYBOX)?;
     browser.click(".tabs a[href$='/logs']")?;
-    browser.shows(".logs pre", "the first line")?;
+    browser.wait_for_text(".logs pre", "the first line")?;
     browser.click(".tabs a[href$='/terminal']")?;
-    browser.shows(".xterm-rows", "#")?;
-    // Return is a key of its own, and a terminal takes all keys as soon as it opens.
+    browser.wait_for_text(".xterm-rows", "#")?;
+    // U+E007 is the Enter key. The terminal receives all keys as soon as it opens.
     browser.press("echo $((6 * 7)) is said\u{e007}")?;
-    browser.shows(".xterm-rows", "42 is said").map(drop)
+    browser.wait_for_text(".xterm-rows", "42 is said").map(drop)
 }
 
-fn crowded(browser: &Browser, figures: &mut Figures) -> Result<()> {
-    browser.run(MANY)?;
+fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Result<()> {
+    browser.run(FAKE_PODS_SCRIPT)?;
     browser.run("location.hash = '#/pods?in=default'")?;
-    figures.add("5,000 pods in the dashboard's list", browser.shows(".table", "many-7")?);
+    measurements.add("5,000 pods in the dashboard's list", browser.wait_for_text(".table", "many-7")?);
     let rows = browser.run("return document.querySelectorAll('.table [data-at]').length")?;
-    ensure!(rows.as_u64().is_some_and(|rows| rows < 100), "{rows} rows are in the page, whose window has room for few");
+    ensure!(
+        rows.as_u64().is_some_and(|rows| rows < 100),
+        "the page renders {rows} rows, far more than fit in the window"
+    );
     browser.run("document.querySelector('.table').scrollTop = 1e9")?;
-    browser.shows(".table", "many-4999")?;
-    browser.write("input[type=search]", "many-432")?;
-    figures.add("a filter over 5,000 pods", browser.shows("h1", "11 of 5")?);
+    browser.wait_for_text(".table", "many-4999")?;
+    browser.type_text("input[type=search]", "many-432")?;
+    measurements.add("a filter over 5,000 pods", browser.wait_for_text("h1", "11 of 5")?);
     browser.run("location.hash = '#/?in=default'")?;
-    browser.shows(".boxes", "of them drawn").map(drop)
+    browser.wait_for_text(".boxes", "of them drawn").map(drop)
 }
 
-fn changed(c: &Cluster, browser: &Browser) -> Result<()> {
+fn check_editor(c: &Cluster, browser: &Browser) -> Result<()> {
     browser.run("location.hash = '#/configmaps/default/edited/yaml'")?;
-    browser.shows(".editor pre", "colour: red")?;
+    browser.wait_for_text(".editor pre", "colour: red")?;
     let replace = |from: &str, to: &str| {
         browser.run(&format!(
             "const field = document.querySelector('textarea'), at = field.value.indexOf({from:?});
@@ -113,13 +116,13 @@ fn changed(c: &Cluster, browser: &Browser) -> Result<()> {
         ))
     };
     replace("data:", "dat:")?;
-    browser.shows(".verdict", "unknown field \"dat\"")?;
+    browser.wait_for_text(".verdict", "unknown field \"dat\"")?;
     replace("dat:", "data:")?;
     replace("red", "green")?;
-    browser.shows(".verdict", "+   colour: green")?;
-    ensure!(c.field("configmap edited", ".data.colour")? == "red", "it was only tried");
+    browser.wait_for_text(".verdict", "+   colour: green")?;
+    ensure!(c.field("configmap edited", ".data.colour")? == "red", "the dry run changed the object");
     browser.click(".draft button.main")?;
-    browser.shows(".verdict", "Ctrl+Space")?;
-    ensure!(c.field("configmap edited", ".data.colour")? == "green", "it was saved");
+    browser.wait_for_text(".verdict", "Ctrl+Space")?;
+    ensure!(c.field("configmap edited", ".data.colour")? == "green", "the edit was not saved");
     Ok(())
 }

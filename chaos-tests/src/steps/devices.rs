@@ -1,24 +1,25 @@
-//! Devices that pods claim: given by the scheduler, prepared by their driver, seen by the container, and passed on.
+//! Dynamic Resource Allocation: devices are allocated by the scheduler, prepared by their driver, visible in the
+//! container, and reused.
 
 use super::BUSYBOX;
-use super::device_driver::{DRIVER, DeviceDriver, NODE};
+use super::dra_driver::{DEVICE_NODE, DRIVER_NAME, DraDriver};
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use anyhow::{Result, ensure};
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Three cards on one node, of which two are large enough.
-fn offer() -> String {
+fn device_manifests() -> String {
     format!(
         r#"
 apiVersion: resource.k8s.io/v1
 kind: ResourceSlice
 metadata: {{name: cards}}
 spec:
-  driver: {DRIVER}
+  driver: {DRIVER_NAME}
   nodeName: n2
   pool: {{name: n2, generation: 1, resourceSliceCount: 1}}
   devices:
@@ -29,7 +30,7 @@ spec:
 apiVersion: resource.k8s.io/v1
 kind: DeviceClass
 metadata: {{name: cards}}
-spec: {{selectors: [{{cel: {{expression: "device.driver == '{DRIVER}'"}}}}]}}
+spec: {{selectors: [{{cel: {{expression: "device.driver == '{DRIVER_NAME}'"}}}}]}}
 ---
 apiVersion: resource.k8s.io/v1
 kind: ResourceClaimTemplate
@@ -41,14 +42,14 @@ spec:
       - name: card
         exactly:
           deviceClassName: cards
-          selectors: [{{cel: {{expression: "device.capacity['{DRIVER}'].memory.isGreaterThan(quantity('4Gi'))"}}}}]
+          selectors: [{{cel: {{expression: "device.capacity['{DRIVER_NAME}'].memory.isGreaterThan(quantity('4Gi'))"}}}}]
 "#
     )
 }
 
-/// Its first container has the card, and ends when the file `/done` is there.
-fn user(name: &str) -> String {
-    let waits = r#"[sh, -c, "until [ -e /done ]; do sleep 0.2; done"]"#;
+/// A pod whose first container claims a card. Each container exits when `/done` exists.
+fn consumer_pod(name: &str) -> String {
+    let command = r#"[sh, -c, "until [ -e /done ]; do sleep 0.2; done"]"#;
     format!(
         r#"
 ---
@@ -60,62 +61,65 @@ spec:
   restartPolicy: Never
   resourceClaims: [{{name: card, resourceClaimTemplateName: cards}}]
   containers:
-  - {{name: with, image: "{BUSYBOX}", command: {waits}, resources: {{claims: [{{name: card}}]}}}}
-  - {{name: without, image: "{BUSYBOX}", command: {waits}}}
+  - {{name: with, image: "{BUSYBOX}", command: {command}, resources: {{claims: [{{name: card}}]}}}}
+  - {{name: without, image: "{BUSYBOX}", command: {command}}}
 "#
     )
 }
 
-/// Two cards, three pods: the third gets the card of the one that ends.
-pub fn claims(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// Three pods compete for two cards: the third gets the card of the pod that finishes.
+pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let sh =
         |pod: &str, container: &str, script: &str| c.kubectl(&["exec", pod, "-c", container, "--", "sh", "-c", script]);
-    let phase = |pod: &str, wanted: &str| {
-        c.wait(&format!("{pod} is {wanted}"), PATIENCE, || {
-            Ok(c.field(&format!("pod {pod}"), ".status.phase")? == wanted)
+    let wait_phase = |pod: &str, expected: &str| {
+        c.wait(&format!("{pod} is {expected}"), TIMEOUT, || {
+            Ok(c.field(&format!("pod {pod}"), ".status.phase")? == expected)
         })
     };
     let card = |pod: &str| -> Result<String> {
-        phase(pod, "Running")?;
+        wait_phase(pod, "Running")?;
         Ok(sh(pod, "with", "echo $CARD")?.ok()?.trim().to_owned())
     };
-    let driver = DeviceDriver::start(c, "n2")?;
-    let said = c.kubectl_with(&["apply", "-f", "-"], &[offer(), user("first"), user("second")].concat())?;
-    ensure!(said.code == 0 && said.err.is_empty(), "{}", said.err);
+    let driver = DraDriver::start(c, "n2")?;
+    let output = c.kubectl_with(
+        &["apply", "-f", "-"],
+        &[device_manifests(), consumer_pod("first"), consumer_pod("second")].concat(),
+    )?;
+    ensure!(output.code == 0 && output.stderr.is_empty(), "{}", output.stderr);
     let cards = [card("first")?, card("second")?];
-    ensure!(cards == ["left", "right"] || cards == ["right", "left"], "they have {cards:?}");
-    let seen = sh("first", "with", "test -c /dev/cards/0 && true < /dev/cards/0 && cat /manual")?.ok()?;
-    ensure!(seen == "handle with care", "{seen}");
-    sh("first", "with", "echo more >> /manual")?.refused("Read-only")?;
+    ensure!(cards == ["left", "right"] || cards == ["right", "left"], "unexpected cards allocated: {cards:?}");
+    let manual = sh("first", "with", "test -c /dev/cards/0 && true < /dev/cards/0 && cat /manual")?.ok()?;
+    ensure!(manual == "handle with care", "{manual}");
+    sh("first", "with", "echo more >> /manual")?.expect_failure("Read-only")?;
     sh("first", "without", r#"[ -z "$CARD" ] && [ ! -e /dev/cards ] && [ ! -e /manual ]"#)?.ok()?;
-    let numbers = std::fs::metadata(NODE)?.rdev();
-    let (major, minor) = (nix::sys::stat::major(numbers), nix::sys::stat::minor(numbers));
+    let rdev = std::fs::metadata(DEVICE_NODE)?.rdev();
+    let (major, minor) = (nix::sys::stat::major(rdev), nix::sys::stat::minor(rdev));
     sh("first", "without", &format!("mknod /dev/own c {major} {minor} && true < /dev/own"))?
-        .refused("not permitted")?;
+        .expect_failure("not permitted")?;
 
-    c.apply(&user("third"))?;
-    c.wait("the third says why it waits", PATIENCE, || {
+    c.apply(&consumer_pod("third"))?;
+    c.wait("the third pod reports why it is pending", TIMEOUT, || {
         Ok(c.field("pod third", ".status.conditions[0].message")?.contains("cannot allocate all claims"))
     })?;
-    // The agent that takes the card back is not the one that had it prepared.
+    // Restart the agent, so that the card is unprepared by a different process than prepared it.
     c.kill_process("n2")?;
     c.host("start", "n2")?;
     for container in ["without", "with"] {
-        c.wait("the container is told to end", PATIENCE, || {
+        c.wait("the container is signalled to exit", TIMEOUT, || {
             sh("first", container, "(sleep 0.3; touch /done) >/dev/null 2>&1 &")?.ok().map(|_| true)
         })?;
     }
-    phase("first", "Succeeded")?;
-    let given_back = &cards[0];
-    ensure!(card("third")? == *given_back, "the third has another card than {given_back}");
+    wait_phase("first", "Succeeded")?;
+    let released_card = &cards[0];
+    ensure!(card("third")? == *released_card, "the third pod did not get card {released_card}");
     let calls = driver.calls();
     ensure!(
-        calls.get(2..) == Some(&[format!("-{given_back}"), format!("+{given_back}")]),
-        "the driver was asked: {calls:?}"
+        calls.get(2..) == Some(&[format!("-{released_card}"), format!("+{released_card}")]),
+        "unexpected driver calls: {calls:?}"
     );
 
     c.k("delete pod -l app=cards --timeout=60s")?;
-    ensure!(driver.calls().len() == 6, "not all was taken back: {:?}", driver.calls());
-    c.wait("the claims have gone with their pods", PATIENCE, || Ok(c.k("get resourceclaims -oname")?.is_empty()))?;
+    ensure!(driver.calls().len() == 6, "not all claims were unprepared: {:?}", driver.calls());
+    c.wait("the claims are deleted with their pods", TIMEOUT, || Ok(c.k("get resourceclaims -oname")?.is_empty()))?;
     c.k("delete resourceslice/cards deviceclass/cards resourceclaimtemplate/cards --ignore-not-found").map(drop)
 }

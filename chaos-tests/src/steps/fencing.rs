@@ -1,20 +1,20 @@
-//! Nodes that outlive their masters, and identities that are never there twice.
+//! Fencing: nodes keep running without masters, and a fenced pod never runs twice at the same time.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use crate::steps::diary::{Diary, Line, uptime};
-use crate::steps::watching::Watching;
+use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog, uptime};
+use crate::steps::output_watcher::OutputWatcher;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pods as they are: where, which, how often restarted, with what address.
-fn pods(c: &Cluster) -> Result<String> {
+/// The name, node, UID and IP of every running pod, sorted.
+fn running_pods(c: &Cluster) -> Result<String> {
     let path = "-ojsonpath={range .items[*]}{.metadata.namespace}/{.metadata.name} {.spec.nodeName} {.metadata.uid} {.status.podIP}{\"\\n\"}{end}";
     let text = c.kubectl(&["get", "pods", "-A", "--field-selector", "status.phase=Running", path])?.ok()?;
     let mut lines: Vec<&str> = text.lines().map(str::trim).filter(|line| line.contains('/')).collect();
@@ -22,11 +22,11 @@ fn pods(c: &Cluster) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// A node is cut off, and lives: its stateless pods run elsewhere within ten seconds, its fenced pod is frozen before
-/// another one takes its place, and when it comes back it is cleaned without running again.
-pub fn cut_off(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    let diary = Diary::new(c)?;
-    c.apply(&diary.pod("keeper", "freeze"))?;
+/// Partitions a live node. Its stateless pods run elsewhere within ten seconds. Its fenced pod is frozen before the
+/// replacement starts, and is cleaned up without running again when the node returns.
+pub fn partitioned_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let log = HeartbeatLog::new(c)?;
+    c.apply(&log.pod("keeper", "freeze"))?;
     c.apply(&format!(
         r#"
 apiVersion: apps/v1
@@ -44,150 +44,160 @@ spec:
     ))?;
     c.k("wait --for=condition=Ready pod/keeper --timeout=60s")?;
     c.k("rollout status deployment/many --timeout=60s")?;
-    c.wait("it writes", PATIENCE, || Ok(diary.last("keeper").is_ok()))?;
-    let first = diary.last("keeper")?;
-    let there = c.k(&format!("get pods -l app=many --field-selector spec.nodeName={} -oname", first.node))?;
-    ensure!(!there.is_empty(), "no stateless pod runs on {}", first.node);
-    let available = Watching::kubectl(c, "deployment many", "{.status.availableReplicas}")?;
-    witnesses_settled(c)?;
+    c.wait("the pod writes heartbeats", TIMEOUT, || Ok(log.last("keeper").is_ok()))?;
+    let first = log.last("keeper")?;
+    let on_node = c.k(&format!("get pods -l app=many --field-selector spec.nodeName={} -oname", first.node))?;
+    ensure!(!on_node.is_empty(), "no stateless pod runs on {}", first.node);
+    let available = OutputWatcher::kubectl(c, "deployment many", "{.status.availableReplicas}")?;
+    wait_for_witnesses(c)?;
     let cut = uptime()?;
-    let begun = Instant::now();
+    let start = Instant::now();
     c.host("cut", &first.node)?;
-    let lost = available.wait(c, "pods of the lost node do not count", PATIENCE, begun, |line| line != "6")?;
-    let moved = available.wait(c, "six pods run", PATIENCE, lost, |line| line == "6")? - begun;
-    c.wait("stateless pods run elsewhere", PATIENCE, || {
+    let lost = available.wait(c, "pods of the lost node become unavailable", TIMEOUT, start, |line| line != "6")?;
+    let moved = available.wait(c, "six pods run", TIMEOUT, lost, |line| line == "6")? - start;
+    c.wait("stateless pods run elsewhere", TIMEOUT, || {
         let path = "-ojsonpath={range .items[*]}{.spec.nodeName} {.metadata.deletionTimestamp}{\"\\n\"}{end}";
         let rows = c.kubectl(&["get", "pods", "-l", "app=many", path])?.ok()?;
-        // A row of one word: not on its way out.
-        let there = rows.lines().any(|row| row.trim() == first.node);
-        Ok(!there)
+        // A row with only the node name has no deletion timestamp.
+        let on_node = rows.lines().any(|row| row.trim() == first.node);
+        Ok(!on_node)
     })?;
-    figures.add("node cut off to all its stateless pods running elsewhere", moved);
-    // Whoever wants the name gets it as soon as the masters give it away.
-    let manifest = diary.pod("keeper", "freeze");
-    c.wait("the identity is given away", Duration::from_secs(60), || {
+    measurements.add("node partitioned to all its stateless pods running elsewhere", moved);
+    // The name can be reused as soon as the masters release it.
+    let manifest = log.pod("keeper", "freeze");
+    c.wait("the pod name is released", Duration::from_secs(60), || {
         Ok(c.kubectl_with(&["create", "-f", "-"], &manifest)?.code == 0)
     })?;
-    figures.add("node cut off to its fenced pod given away", begun.elapsed());
-    c.wait("the other one writes", PATIENCE, || Ok(diary.last("keeper")?.node != first.node))?;
-    let lines = diary.lines("keeper");
+    measurements.add("node partitioned to its fenced pod released", start.elapsed());
+    c.wait("the replacement writes heartbeats", TIMEOUT, || Ok(log.last("keeper")?.node != first.node))?;
+    let lines = log.heartbeats("keeper");
     let last = lines.iter().rfind(|line| line.node == first.node).context("no line")?.clone();
     let other = lines.iter().find(|line| line.node != first.node).context("no line")?.clone();
-    ensure!(last.at < other.at, "two of one name: {last:?} and {other:?}");
-    ensure!(last.at > cut + 20.0, "it was frozen after {} s already", last.at - cut);
-    figures.add("node cut off to its fenced pod frozen", Duration::from_secs_f64((last.at - cut).max(0.0)));
-    figures.add("fenced pod frozen to another in its place", Duration::from_secs_f64(other.at - last.at));
-    c.wait("an Event says why", PATIENCE, || {
+    ensure!(last.at < other.at, "two instances ran at once: {last:?} and {other:?}");
+    ensure!(last.at > cut + 20.0, "the pod was frozen too early, after {} s", last.at - cut);
+    measurements.add("node partitioned to its fenced pod frozen", Duration::from_secs_f64((last.at - cut).max(0.0)));
+    measurements.add("fenced pod frozen to replacement running", Duration::from_secs_f64(other.at - last.at));
+    c.wait("an Event reports the release", TIMEOUT, || {
         let events = c.k("get events --field-selector involvedObject.name=keeper")?;
         ensure!(events.contains("GivenAway"), "{events}");
         Ok(true)
     })?;
     c.host("heal", &first.node)?;
     c.k(&format!("wait --for=condition=Ready node/{} --timeout=60s", first.node))?;
-    c.wait("the node has cleaned up", PATIENCE, || Ok(!remembers(c, &first.node, "keeper")?))?;
-    let lines = diary.lines("keeper");
-    ensure!(lines.iter().rfind(|line| line.node == first.node) == Some(&last), "it ran again on its old node");
-    writes(c, &diary, "keeper")?;
+    c.wait("the node has cleaned up", TIMEOUT, || Ok(!node_has_pod(c, &first.node, "keeper")?))?;
+    let lines = log.heartbeats("keeper");
+    ensure!(lines.iter().rfind(|line| line.node == first.node) == Some(&last), "the pod ran again on its old node");
+    wait_for_heartbeat(c, &log, "keeper")?;
     c.k("delete pod/keeper deployment/many --timeout=30s")?;
-    ensure!(moved < Duration::from_secs(10), "it took {moved:?}");
+    ensure!(moved < Duration::from_secs(10), "moving the stateless pods took {moved:?}");
     Ok(())
 }
 
-/// A name writes now.
-fn writes(c: &Cluster, diary: &Diary, name: &str) -> Result<()> {
-    c.wait(&format!("{name} writes"), PATIENCE, || Ok(diary.silent(name)? < 1.0)).map(drop)
+/// Waits until `name` has a heartbeat less than a second old.
+fn wait_for_heartbeat(c: &Cluster, log: &HeartbeatLog, name: &str) -> Result<()> {
+    c.wait(&format!("{name} writes heartbeats"), TIMEOUT, || Ok(log.seconds_since_last(name)? < 1.0)).map(drop)
 }
 
-/// A StatefulSet of one member that writes under the set's own name, with more in its pod's spec and annotations.
-fn set(diary: &Diary, name: &str, annotations: Value, more: Value) -> String {
+/// A StatefulSet with one replica that writes heartbeats under the set's name.
+fn stateful_set(log: &HeartbeatLog, name: &str, annotations: Value, extra_spec: Value) -> String {
     let labels = json!({"app": name});
-    let mut spec = diary.spec(name);
-    for (field, value) in more.as_object().into_iter().flatten() {
+    let mut spec = log.spec(name);
+    for (field, value) in extra_spec.as_object().into_iter().flatten() {
         spec[field] = value.clone();
     }
-    let set = json!({
+    let stateful_set = json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": name},
         "spec": {
             "serviceName": name, "selector": {"matchLabels": labels},
             "template": {"metadata": {"labels": labels, "annotations": annotations}, "spec": spec},
         },
     });
-    set.to_string()
+    stateful_set.to_string()
 }
 
-/// What a name wrote last on a node, and first on another one: in this order.
-fn handed_over(diary: &Diary, name: &str, node: &str) -> Result<(Line, Line)> {
-    let lines = diary.lines(name);
+/// Returns the last heartbeat of `name` on `node` and the first one elsewhere, and checks that they are in that order.
+fn ensure_handover(log: &HeartbeatLog, name: &str, node: &str) -> Result<(Heartbeat, Heartbeat)> {
+    let lines = log.heartbeats(name);
     let last = lines.iter().rfind(|line| line.node == node).context("no line")?.clone();
     let other = lines.iter().find(|line| line.node != node).context("no line")?.clone();
-    ensure!(last.at < other.at, "two of one name: {last:?} and {other:?}");
+    ensure!(last.at < other.at, "two instances ran at once: {last:?} and {other:?}");
     Ok((last, other))
 }
 
-/// A node is cut off and lives: a member of a StatefulSet is replaced without anybody's help, and only when the first is
-/// frozen. The old one never runs again. A member that chose Kubernetes' way is neither frozen nor given away. Then the
-/// replacement's node is killed; not at the same time, because two of three nodes could be vouching for each other.
-pub fn member_given_away(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    let diary = Diary::new(c)?;
-    c.apply(&set(&diary, "keeper", json!({}), json!({})))?;
+/// Partitions a live node. A StatefulSet pod is replaced automatically, but only after it is frozen, and the old one
+/// never runs again. A pod with the `kubernetes` fencing policy is neither frozen nor released.
+///
+/// Then kills the replacement's node. The two faults are sequential, because two of three nodes could be each other's
+/// witnesses.
+pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let log = HeartbeatLog::new(c)?;
+    c.apply(&stateful_set(&log, "keeper", json!({}), json!({})))?;
     c.k("rollout status statefulset/keeper --timeout=60s")?;
     let cut_node = c.field("pod keeper-0", ".spec.nodeName")?;
-    // It runs on and on where it is, so that is where it must be.
+    // This pod keeps running where it is, so pin it to the node that gets partitioned.
     let kubernetes = json!({"raftsman.io/fencing": "kubernetes"});
-    c.apply(&set(&diary, "free", kubernetes, json!({"nodeSelector": {"kubernetes.io/hostname": cut_node}})))?;
+    c.apply(&stateful_set(&log, "free", kubernetes, json!({"nodeSelector": {"kubernetes.io/hostname": cut_node}})))?;
     c.k("rollout status statefulset/free --timeout=60s")?;
     for name in ["keeper", "free"] {
-        writes(c, &diary, name)?;
+        wait_for_heartbeat(c, &log, name)?;
     }
-    let (first, free) = (diary.last("keeper")?, diary.last("free")?);
-    ensure!(first.node == cut_node && free.node == cut_node, "they run elsewhere");
+    let (first, free) = (log.last("keeper")?, log.last("free")?);
+    ensure!(first.node == cut_node && free.node == cut_node, "the pods are not on the node to be partitioned");
     let uid = c.field("pod free-0", ".metadata.uid")?;
-    witnesses_settled(c)?;
-    let (cut, begun) = (uptime()?, Instant::now());
+    wait_for_witnesses(c)?;
+    let (cut, start) = (uptime()?, Instant::now());
     c.host("cut", &cut_node)?;
-    let moved_from = |node: &str| {
-        c.wait("the replacement writes", Duration::from_secs(120), || Ok(diary.last("keeper")?.node != node)).map(drop)
+    let wait_moved_from = |node: &str| {
+        c.wait("the replacement writes heartbeats", Duration::from_secs(120), || Ok(log.last("keeper")?.node != node))
+            .map(drop)
     };
-    moved_from(&cut_node)?;
-    figures.add("node cut off to a StatefulSet's member running elsewhere", begun.elapsed());
-    let (last, other) = handed_over(&diary, "keeper", &cut_node)?;
-    ensure!(last.at > cut + 20.0, "it was frozen after {} s already", last.at - cut);
-    ensure!(other.at > cut + 25.0, "its name was given away after {} s already", other.at - cut);
-    // The one that chose Kubernetes' way has gone on, and is nobody else.
-    let gap = longest(&diary.lines("free"));
-    ensure!(gap < 10.0, "a pod that is never frozen stood still for {gap} s");
-    ensure!(diary.silent("free")? < 3.0, "a pod that is never frozen does not write");
-    ensure!(diary.last("free")?.life == free.life && diary.last("free")?.node == cut_node, "it was started again");
-    ensure!(c.field("pod free-0", ".metadata.uid")? == uid, "a pod that is never given away was");
+    wait_moved_from(&cut_node)?;
+    measurements.add("node partitioned to StatefulSet pod running elsewhere", start.elapsed());
+    let (last, other) = ensure_handover(&log, "keeper", &cut_node)?;
+    ensure!(last.at > cut + 20.0, "the pod was frozen too early, after {} s", last.at - cut);
+    ensure!(other.at > cut + 25.0, "the pod name was released too early, after {} s", other.at - cut);
+    // The pod with the `kubernetes` policy has kept running and has not been replaced.
+    let gap = longest_gap(&log.heartbeats("free"));
+    ensure!(gap < 10.0, "the unfenced pod stalled for {gap} s");
+    ensure!(log.seconds_since_last("free")? < 3.0, "the unfenced pod stopped writing heartbeats");
+    ensure!(
+        log.last("free")?.instance == free.instance && log.last("free")?.node == cut_node,
+        "the unfenced pod was restarted"
+    );
+    ensure!(c.field("pod free-0", ".metadata.uid")? == uid, "the unfenced pod was replaced");
     c.host("heal", &cut_node)?;
     c.k(&format!("wait --for=condition=Ready node/{cut_node} --timeout=60s"))?;
-    c.wait("the node has cleaned up", PATIENCE, || Ok(!remembers(c, &cut_node, "keeper-0")?))?;
-    let lines = diary.lines("keeper");
-    ensure!(lines.iter().rfind(|line| line.node == cut_node) == Some(&last), "it ran again on its old node");
-    // Deleted while its node was away, it ends when the node is back, and only then has it a second self.
-    c.wait("the other set is whole", Duration::from_secs(60), || Ok(diary.last("free")?.life != free.life))?;
-    let lives: Vec<String> = diary.lines("free").into_iter().map(|line| line.life).collect();
-    let ends = lives.iter().rposition(|life| *life == free.life);
-    let begins = lives.iter().position(|life| *life != free.life);
-    ensure!(ends < begins, "two of one name, of a pod that is never frozen");
+    c.wait("the node has cleaned up", TIMEOUT, || Ok(!node_has_pod(c, &cut_node, "keeper-0")?))?;
+    let lines = log.heartbeats("keeper");
+    ensure!(lines.iter().rfind(|line| line.node == cut_node) == Some(&last), "the pod ran again on its old node");
+    // The pod was deleted during the partition. It terminates when the node returns, and is only then replaced.
+    c.wait(
+        "the unfenced pod is replaced",
+        Duration::from_secs(60),
+        || Ok(log.last("free")?.instance != free.instance),
+    )?;
+    let instances: Vec<String> = log.heartbeats("free").into_iter().map(|line| line.instance).collect();
+    let last_old = instances.iter().rposition(|instance| *instance == free.instance);
+    let first_new = instances.iter().position(|instance| *instance != free.instance);
+    ensure!(last_old < first_new, "two instances of the unfenced pod ran at once");
 
-    witnesses_settled(c)?;
-    let (killed, begun) = (uptime()?, Instant::now());
+    wait_for_witnesses(c)?;
+    let (killed, start) = (uptime()?, Instant::now());
     c.host("kill", &other.node)?;
-    moved_from(&other.node)?;
-    figures.add("node killed to a StatefulSet's member running elsewhere", begun.elapsed());
-    let moved = diary.last("keeper")?.at - killed;
-    ensure!(moved > 25.0, "its name was given away after {moved} s already");
+    wait_moved_from(&other.node)?;
+    measurements.add("node killed to StatefulSet pod running elsewhere", start.elapsed());
+    let moved = log.last("keeper")?.at - killed;
+    ensure!(moved > 25.0, "the pod name was released too early, after {moved} s");
     c.host("start", &other.node)?;
     c.k(&format!("wait --for=condition=Ready node/{} --timeout=60s", other.node))?;
-    c.wait("the node has cleaned up", PATIENCE, || Ok(!remembers(c, &other.node, "keeper-0")?))?;
+    c.wait("the node has cleaned up", TIMEOUT, || Ok(!node_has_pod(c, &other.node, "keeper-0")?))?;
     c.k("delete statefulset keeper free --cascade=foreground --timeout=60s")?;
-    settled(c)
+    wait_all_pods_ready(c)
 }
 
 /// Waits until every node uses the one witness set that its Node lists, and that set has all other nodes.
-fn witnesses_settled(c: &Cluster) -> Result<()> {
-    c.wait("all nodes have their witnesses", PATIENCE, || {
+fn wait_for_witnesses(c: &Cluster) -> Result<()> {
+    c.wait("all nodes have their witnesses", TIMEOUT, || {
         let list: Value = serde_json::from_str(&c.k("get nodes -ojson")?)?;
         let nodes = list["items"].as_array().context("no nodes")?;
         for node in nodes {
@@ -202,37 +212,38 @@ fn witnesses_settled(c: &Cluster) -> Result<()> {
     .map(drop)
 }
 
-/// The longest pause between two lines, in seconds.
-fn longest(lines: &[Line]) -> f64 {
+/// The longest gap between two heartbeats, in seconds.
+fn longest_gap(lines: &[Heartbeat]) -> f64 {
     lines.windows(2).map(|pair| pair[1].at - pair[0].at).fold(0.0, f64::max)
 }
 
-/// Waits until every pod is ready, and none is on its way out.
-fn settled(c: &Cluster) -> Result<()> {
+/// Waits until every pod is ready and none is terminating.
+fn wait_all_pods_ready(c: &Cluster) -> Result<()> {
     c.wait("all pods are ready", Duration::from_secs(180), || {
         let path = "-ojsonpath={range .items[*]}{.metadata.name} [{.metadata.deletionTimestamp}] {.status.conditions[?(@.type=='Ready')].status}{\"\\n\"}{end}";
-        let pods = c.kubectl(&["get", "pods", "-A", path])?.ok()?;
-        let odd = pods.lines().map(str::trim).find(|line| !line.is_empty() && !line.ends_with(" [] True"));
-        ensure!(odd.is_none(), "{odd:?}");
+        let running_pods = c.kubectl(&["get", "pods", "-A", path])?.ok()?;
+        let unready = running_pods.lines().map(str::trim).find(|line| !line.is_empty() && !line.ends_with(" [] True"));
+        ensure!(unready.is_none(), "{unready:?}");
         Ok(true)
     })
     .map(drop)
 }
 
 /// Whether a node still has a pod of this name.
-fn remembers(c: &Cluster, node: &str, pod: &str) -> Result<bool> {
-    let group = c.dir().join(node).join("node/pods");
-    let mut records = std::fs::read_dir(&group)?.flatten().map(|entry| entry.path().join("pod.json"));
-    let named = |path: PathBuf| std::fs::read_to_string(path).is_ok_and(|text| text.contains(&format!("\"{pod}\"")));
-    Ok(records.any(named))
+fn node_has_pod(c: &Cluster, node: &str, pod: &str) -> Result<bool> {
+    let pods_dir = c.dir().join(node).join("node/pods");
+    let mut records = std::fs::read_dir(&pods_dir)?.flatten().map(|entry| entry.path().join("pod.json"));
+    let has_name = |path: PathBuf| std::fs::read_to_string(path).is_ok_and(|text| text.contains(&format!("\"{pod}\"")));
+    Ok(records.any(has_name))
 }
 
-/// The quorum is lost, then the last master: all pods run on, also through a restart of their agent. A node that loses its
-/// witnesses too freezes its fenced pod until it is thawed by hand. When the masters are back nothing is started again or moved.
-pub fn no_masters(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    let diary = Diary::new(c)?;
+/// Loses the quorum, then the last master: all pods keep running, even through an agent restart. A node that also loses
+/// its witnesses freezes its fenced pod until it is thawed manually. When the masters return, nothing is restarted or
+/// moved.
+pub fn control_plane_outage(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let log = HeartbeatLog::new(c)?;
     for (name, annotation) in [("keeper", "freeze"), ("free", "kubernetes")] {
-        c.apply(&diary.pod(name, annotation))?;
+        c.apply(&log.pod(name, annotation))?;
     }
     c.apply(&format!(
         r#"
@@ -275,21 +286,21 @@ spec:
     command: [sh, -c, "while true; do read up rest < /proc/uptime; timeout 2 wget -q -O /dev/null http://served.default.svc.cluster.local && echo $up asks 1 >> /diary/asks; sleep 0.5; done"]
     volumeMounts: [{{name: diary, mountPath: /diary}}]
 "#,
-        diary.volume(),
-        diary.volume()
+        log.volume(),
+        log.volume()
     ))?;
     c.k("wait --for=condition=Ready pod/keeper pod/free pod/served pod/asks pod/crashing --timeout=60s")?;
     let all = ["keeper", "free", "asks", "crashing"];
-    c.wait("all write", PATIENCE, || Ok(all.iter().all(|name| diary.last(name).is_ok())))?;
-    // The sample is everybody's: one that still comes up would be a change of its own.
+    c.wait("all pods write heartbeats", TIMEOUT, || Ok(all.iter().all(|name| log.last(name).is_ok())))?;
+    // The sample is shared between steps; a pod of it that is still starting would show up as a change.
     c.wait("the sample is ready", Duration::from_secs(180), || {
         Ok(c.ready_pods("app=mysql")?.len() == 1 && c.ready_pods("app=myweb")?.len() == 2)
     })?;
-    let before = pods(c)?;
-    let first = diary.last("keeper")?;
-    let restarts = diary.lines("crashing").len();
+    let before = running_pods(c)?;
+    let first = log.last("keeper")?;
+    let restarts = log.heartbeats("crashing").len();
     let [m1, m2, m3] = c.masters();
-    witnesses_settled(c)?;
+    wait_for_witnesses(c)?;
     c.host("kill", m1)?;
     c.host("kill", m2)?;
     // From here on there is no quorum, and no renewal is acknowledged.
@@ -298,24 +309,24 @@ spec:
     c.host("start", &first.node)?;
     c.host("kill", m3)?;
     c.wait("the fenced pod outlives its deadline", Duration::from_secs(90), || {
-        Ok(diary.last("keeper")?.at > down + 40.0)
+        Ok(log.last("keeper")?.at > down + 40.0)
     })?;
-    ensure!(longest(&diary.lines("keeper")) < 10.0, "the fenced pod stood still");
-    ensure!(diary.silent("free")? < 3.0, "another pod does not run on");
-    ensure!(longest(&diary.lines("free")) < 10.0, "another pod stood still");
-    let asked = uptime()?;
-    c.wait("DNS and Services work", PATIENCE, || Ok(diary.last("asks")?.at > asked))?;
-    c.wait("a crashed container is started again", Duration::from_secs(60), || {
-        Ok(diary.lines("crashing").len() > restarts)
+    ensure!(longest_gap(&log.heartbeats("keeper")) < 10.0, "the fenced pod stalled");
+    ensure!(log.seconds_since_last("free")? < 3.0, "the unfenced pod stopped running");
+    ensure!(longest_gap(&log.heartbeats("free")) < 10.0, "the unfenced pod stalled");
+    let since = uptime()?;
+    c.wait("DNS and Services work", TIMEOUT, || Ok(log.last("asks")?.at > since))?;
+    c.wait("a crashed container is restarted", Duration::from_secs(60), || {
+        Ok(log.heartbeats("crashing").len() > restarts)
     })?;
     // Alone, the node cannot tell an outage from a partition.
     c.host("cut", &first.node)?;
-    c.wait("the fenced pod is frozen", Duration::from_secs(60), || Ok(diary.silent("keeper")? > 3.0))?;
+    c.wait("the fenced pod is frozen", Duration::from_secs(60), || Ok(log.seconds_since_last("keeper")? > 3.0))?;
     let status = c.raftsman(&format!("status --name {}", c.name))?;
-    ensure!(status.err.contains("default/keeper"), "status does not name the frozen pod: {}", status.err);
+    ensure!(status.stderr.contains("default/keeper"), "status does not name the frozen pod: {}", status.stderr);
     let config = c.dir().join(&first.node).join("config.yaml");
     c.raftsman(&format!("thaw --config {}", config.display()))?.ok()?;
-    writes(c, &diary, "keeper")?;
+    wait_for_heartbeat(c, &log, "keeper")?;
     c.host("heal", &first.node)?;
     let back = Instant::now();
     for master in c.masters() {
@@ -323,17 +334,20 @@ spec:
     }
     let report = c.dir().join(&first.node).join("node/frozen.json");
     c.wait("fencing resumes", Duration::from_secs(60), || Ok(!report.exists()))?;
-    figures.add("masters started to fencing resumed", back.elapsed());
-    let thawed = diary.last("keeper")?;
-    ensure!((&thawed.node, &thawed.life) == (&first.node, &first.life), "it was started again: {first:?}, {thawed:?}");
-    c.wait("kubectl answers", Duration::from_secs(60), || Ok(c.kubectl(&["get", "nodes"])?.code == 0))?;
+    measurements.add("masters started to fencing resumed", back.elapsed());
+    let thawed = log.last("keeper")?;
+    ensure!(
+        (&thawed.node, &thawed.instance) == (&first.node, &first.instance),
+        "the pod was restarted: {first:?}, {thawed:?}"
+    );
+    c.wait("kubectl succeeds", Duration::from_secs(60), || Ok(c.kubectl(&["get", "nodes"])?.code == 0))?;
     c.wait("all nodes are ready", Duration::from_secs(60), || {
         Ok(!c.k("get nodes --no-headers")?.contains("NotReady"))
     })?;
-    // Longer than the grace of a new leader, in which it must move nothing.
+    // Outlast the grace period of a new leader, during which it must move nothing.
     std::thread::sleep(Duration::from_secs(8));
-    c.wait("everything is as it was", Duration::from_secs(60), || {
-        let after = pods(c)?;
+    c.wait("the running pods are unchanged", Duration::from_secs(60), || {
+        let after = running_pods(c)?;
         ensure!(after == before, "before:\n{before}\nafter:\n{after}");
         Ok(true)
     })?;
@@ -342,16 +356,16 @@ spec:
     c.k("delete pod/keeper pod/free pod/crashing pod/served pod/asks service/served --timeout=30s").map(drop)
 }
 
-/// Everything loses its power at once, with the data kept: it comes back by itself to the same state.
-pub fn power_cut(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    let diary = Diary::new(c)?;
-    c.apply(&diary.pod("keeper", "freeze"))?;
-    c.apply(&diary.pod("free", "kubernetes"))?;
+/// Kills all hosts at once, keeping their data. The cluster recovers to the same state by itself.
+pub fn power_cut(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let log = HeartbeatLog::new(c)?;
+    c.apply(&log.pod("keeper", "freeze"))?;
+    c.apply(&log.pod("free", "kubernetes"))?;
     c.k("wait --for=condition=Ready pod/keeper pod/free --timeout=60s")?;
-    settled(c)?;
-    c.wait("both write", PATIENCE, || Ok(diary.last("keeper").is_ok() && diary.last("free").is_ok()))?;
-    let before = pods(c)?;
-    let old = (diary.last("keeper")?.life, diary.last("free")?.life);
+    wait_all_pods_ready(c)?;
+    c.wait("both pods write heartbeats", TIMEOUT, || Ok(log.last("keeper").is_ok() && log.last("free").is_ok()))?;
+    let before = running_pods(c)?;
+    let old = (log.last("keeper")?.instance, log.last("free")?.instance);
     let hosts: Vec<&str> = c.masters().into_iter().chain(c.nodes()).collect();
     for host in &hosts {
         c.host("kill", host)?;
@@ -359,34 +373,34 @@ pub fn power_cut(c: &Cluster, figures: &mut Figures) -> Result<()> {
     for host in &hosts {
         c.host("start", host)?;
     }
-    let begun = Instant::now();
+    let start = Instant::now();
     c.wait("all pods run again", Duration::from_secs(120), || {
-        Ok(diary.last("keeper")?.life != old.0 && diary.last("free")?.life != old.1)
+        Ok(log.last("keeper")?.instance != old.0 && log.last("free")?.instance != old.1)
     })?;
-    c.wait("the same pods in the same places", Duration::from_secs(180), || {
+    c.wait("the same pods run on the same nodes", Duration::from_secs(180), || {
         let ready = c.k("get pods -A --no-headers")?;
         ensure!(!ready.contains(" 0/"), "not ready:\n{ready}");
-        let after = pods(c)?;
+        let after = running_pods(c)?;
         ensure!(after == before, "before:\n{before}\nafter:\n{after}");
         Ok(true)
     })?;
-    figures.add("power cut of everything to the same state", begun.elapsed());
+    measurements.add("power cut of all hosts to full recovery", start.elapsed());
     c.k("delete pod/keeper pod/free --timeout=30s").map(drop)
 }
 
-/// Both processors are busy and the nodes' streams are flooded: nobody is declared dead, and nothing is frozen.
-pub fn overloaded(c: &Cluster, _: &mut Figures) -> Result<()> {
-    let diary = Diary::new(c)?;
-    c.apply(&diary.pod("keeper", "freeze"))?;
+/// Saturates the CPUs and floods the nodes' streams: no node is declared dead, and no pod is frozen.
+pub fn overloaded(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    let log = HeartbeatLog::new(c)?;
+    c.apply(&log.pod("keeper", "freeze"))?;
     c.k("wait --for=condition=Ready pod/keeper --timeout=60s")?;
-    c.wait("it writes", PATIENCE, || Ok(diary.last("keeper").is_ok()))?;
-    let first = diary.last("keeper")?;
-    let lost = |c: &Cluster| -> Result<usize> {
+    c.wait("the pod writes heartbeats", TIMEOUT, || Ok(log.last("keeper").is_ok()))?;
+    let first = log.last("keeper")?;
+    let not_ready_events = |c: &Cluster| -> Result<usize> {
         Ok(c.k("get events -A --field-selector reason=NodeNotReady,involvedObject.kind=Node --no-headers")?
             .lines()
             .count())
     };
-    let before = lost(c)?;
+    let before = not_ready_events(c)?;
     let spinners = std::thread::available_parallelism().map_or(4, |cores| cores.get() * 2);
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -402,32 +416,32 @@ pub fn overloaded(c: &Cluster, _: &mut Figures) -> Result<()> {
         flooded
     })?;
     c.k("delete services -l flood=yes-it-is --timeout=60s")?;
-    ensure!(lost(c)? == before, "a living node was declared dead");
-    let last = diary.last("keeper")?;
-    ensure!((&last.node, &last.life) == (&first.node, &first.life), "the fenced pod was started again");
-    let gap = longest(&diary.lines("keeper"));
-    ensure!(gap < 10.0, "the fenced pod stood still for {gap} s");
+    ensure!(not_ready_events(c)? == before, "a live node was declared dead");
+    let last = log.last("keeper")?;
+    ensure!((&last.node, &last.instance) == (&first.node, &first.instance), "the fenced pod was restarted");
+    let gap = longest_gap(&log.heartbeats("keeper"));
+    ensure!(gap < 10.0, "the fenced pod stalled for {gap} s");
     c.k("delete pod/keeper --timeout=30s").map(drop)
 }
 
-/// Writes much that goes to every node.
+/// Repeatedly updates large Services, which are streamed to every node.
 fn flood(c: &Cluster) -> Result<()> {
     let filler = "x".repeat(20_000);
-    let begun = Instant::now();
-    let (mut round, mut carried, mut last) = (0, 0u32, None);
-    while begun.elapsed() < Duration::from_secs(15) {
+    let start = Instant::now();
+    let (mut round, mut succeeded, mut last) = (0, 0u32, None);
+    while start.elapsed() < Duration::from_secs(15) {
         let service = |n: u32| {
             format!(
                 "---\napiVersion: v1\nkind: Service\nmetadata: {{name: flood-{n}, labels: {{flood: yes-it-is}}, annotations: {{round: \"{round}\", filler: {filler}}}}}\nspec: {{clusterIP: None, selector: {{app: nobody}}, ports: [{{port: 80}}]}}\n"
             )
         };
         let all: String = (0..40).map(service).collect();
-        // A master that has too much to do may say so.
-        let said = c.kubectl_with(&["apply", "--server-side", "-f", "-"], &all)?.ok();
-        carried += u32::from(said.is_ok());
-        last = said.err();
+        // An overloaded master may reject the request.
+        let output = c.kubectl_with(&["apply", "--server-side", "-f", "-"], &all)?.ok();
+        succeeded += u32::from(output.is_ok());
+        last = output.err();
         round += 1;
     }
-    ensure!(carried > 0, "nothing was written: {last:?}");
+    ensure!(succeeded > 0, "nothing was written: {last:?}");
     Ok(())
 }

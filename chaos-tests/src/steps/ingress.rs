@@ -1,7 +1,8 @@
-//! The built-in proxy, run by its own manifest: an Ingress with TLS and an HTTPRoute before pods that are killed.
+//! The built-in proxy, deployed from its own manifest: an Ingress with TLS and an HTTPRoute in front of pods that are
+//! killed.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
@@ -11,9 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const HOST: &str = "shop.example.com";
-/// Who asks while pods are killed.
+/// Number of concurrent clients while pods are killed.
 const CLIENTS: usize = 4;
 
 fn manifest(certificate: &rcgen::CertifiedKey<rcgen::KeyPair>) -> String {
@@ -84,57 +85,55 @@ spec:
     )
 }
 
-/// Asks by the address that a host is said to have.
-fn ask(address: &str, authority: &Path, url: &str) -> Result<String> {
+/// Fetches `url` with the test's host names resolved to `address`.
+fn fetch(address: &str, ca_file: &Path, url: &str) -> Result<String> {
     let resolve = |host: &str, port: u16| format!("{host}:{port}:{address}");
     let output = Command::new("curl")
         .args(["-sS", "--fail", "--max-time", "10", "--resolve", &resolve(HOST, 443)])
         .args(["--resolve", &resolve("route.example.com", 80)])
         .arg("--cacert")
-        .arg(authority)
+        .arg(ca_file)
         .arg(url)
         .output()?;
     ensure!(output.status.success(), "{url}: {}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Pods are killed while clients ask, and none of them notices.
-pub fn serves(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// No request fails while backend pods are killed.
+pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let objects = c.raftsman("gateway --manifest")?.ok()?;
     c.apply(&objects)?;
     c.k("rollout status daemonset/gateway -nraftsman-gateway --timeout=90s")?;
-    c.wait("there is a class for Gateways", PATIENCE, || {
-        Ok(c.kubectl(&["get", "gatewayclass/raftsman"])?.ok().is_ok())
-    })?;
+    c.wait("the GatewayClass exists", TIMEOUT, || Ok(c.kubectl(&["get", "gatewayclass/raftsman"])?.ok().is_ok()))?;
     let certificate = rcgen::generate_simple_self_signed(vec![HOST.to_owned()])?;
-    let authority = tempfile::NamedTempFile::new()?;
-    std::fs::write(authority.path(), certificate.cert.pem())?;
+    let ca_file = tempfile::NamedTempFile::new()?;
+    std::fs::write(ca_file.path(), certificate.cert.pem())?;
     c.apply(&manifest(&certificate))?;
     c.k("rollout status deployment/shop --timeout=60s")?;
     let path = ".status.loadBalancer.ingress[*].ip";
-    c.wait("the Ingress has an address", PATIENCE, || Ok(!c.field("ingress shop", path)?.is_empty()))?;
+    c.wait("the Ingress has an address", TIMEOUT, || Ok(!c.field("ingress shop", path)?.is_empty()))?;
     let address = c.field("ingress shop", path)?;
     let url = format!("https://{HOST}/");
-    c.wait("the Ingress answers", PATIENCE, || Ok(ask(&address, authority.path(), &url).is_ok()))?;
-    let by_route = ask(&address, authority.path(), "http://route.example.com/route/")?;
-    ensure!(by_route == "shop", "the HTTPRoute answers {by_route:?}");
+    c.wait("the Ingress responds", TIMEOUT, || Ok(fetch(&address, ca_file.path(), &url).is_ok()))?;
+    let route_body = fetch(&address, ca_file.path(), "http://route.example.com/route/")?;
+    ensure!(route_body == "shop", "the HTTPRoute returned {route_body:?}");
     c.k("wait --for=condition=Programmed gateway/shop --timeout=30s")?;
-    c.wait("an Event says why the restricted Ingress is closed", PATIENCE, || {
+    c.wait("an Event reports why the restricted Ingress is not served", TIMEOUT, || {
         Ok(c.k("get events --field-selector reason=AccessControlUnsupported")?.contains("auth-type"))
     })?;
 
-    let (stop, asked) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
+    let (stop, requests) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
     let failed: Arc<Mutex<Vec<String>>> = Arc::default();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
-            let (stop, asked, failed) = (Arc::clone(&stop), Arc::clone(&asked), Arc::clone(&failed));
-            let (address, authority, url) = (address.clone(), authority.path().to_owned(), url.clone());
+            let (stop, requests, failed) = (Arc::clone(&stop), Arc::clone(&requests), Arc::clone(&failed));
+            let (address, ca_file, url) = (address.clone(), ca_file.path().to_owned(), url.clone());
             std::thread::spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
-                    if let Err(error) = ask(&address, &authority, &url) {
+                    if let Err(error) = fetch(&address, &ca_file, &url) {
                         failed.lock().push(format!("{error:#}"));
                     }
-                    asked.fetch_add(1, Ordering::Relaxed);
+                    requests.fetch_add(1, Ordering::Relaxed);
                 }
             })
         })
@@ -146,12 +145,12 @@ pub fn serves(c: &Cluster, _: &mut Figures) -> Result<()> {
     });
     stop.store(true, Ordering::Relaxed);
     for client in clients {
-        client.join().map_err(|_| anyhow::anyhow!("a client ended early"))?;
+        client.join().map_err(|_| anyhow::anyhow!("a client thread panicked"))?;
     }
     killed?;
-    let (asked, failed) = (asked.load(Ordering::Relaxed), failed.lock());
-    ensure!(failed.is_empty(), "{} of {asked} requests failed, the first: {}", failed.len(), failed.join("\n"));
-    ensure!(asked > CLIENTS, "nobody asked");
+    let (requests, failed) = (requests.load(Ordering::Relaxed), failed.lock());
+    ensure!(failed.is_empty(), "{} of {requests} requests failed, the first: {}", failed.len(), failed.join("\n"));
+    ensure!(requests > CLIENTS, "too few requests were sent");
     c.k("delete httproute/shop gateway/shop ingress/shop ingress/admin service/shop deployment/shop secret/shop --timeout=60s")?;
     c.kubectl_with(&["delete", "--timeout=60s", "-f", "-"], &objects)?.ok().map(drop)
 }

@@ -1,12 +1,12 @@
-//! Jobs: runs are counted once each, whoever is killed.
+//! Jobs: each pod is counted exactly once, even when pods and masters are killed.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn manifest(name: &str, spec: &str, command: &str) -> String {
     format!(
@@ -26,25 +26,25 @@ spec:
 }
 
 /// kubectl create job, completions, indexes, failure limits, policies, suspension, TTL.
-pub fn life(c: &Cluster, _: &mut Figures) -> Result<()> {
+pub fn lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.kubectl(&["create", "job", "once", &format!("--image={BUSYBOX}"), "--", "sh", "-c", "echo done"])?.ok()?;
     c.k("wait --for=condition=complete job/once --timeout=60s")?;
-    c.wait("the logs", PATIENCE, || Ok(c.k("logs job/once")?.trim() == "done"))?;
+    c.wait("the logs", TIMEOUT, || Ok(c.k("logs job/once")?.trim() == "done"))?;
     let table = c.k("get job once")?;
     ensure!(table.contains("Complete") && table.contains("1/1"), "the table: {table}");
-    c.wait("an Event", PATIENCE, || Ok(c.k("describe job once")?.contains("Completed")))?;
+    c.wait("an Event", TIMEOUT, || Ok(c.k("describe job once")?.contains("Completed")))?;
     c.k("delete job once --timeout=30s")?;
-    // Background deletion: the job first, its pods then.
-    c.wait("the job's pods are gone", PATIENCE, || Ok(c.k("get pods -l job-name=once -oname")?.is_empty()))?;
+    // Background deletion removes the Job first, then its pods.
+    c.wait("the job's pods are gone", TIMEOUT, || Ok(c.k("get pods -l job-name=once -oname")?.is_empty()))?;
 
     let spec = "completions: 6\n  parallelism: 3\n  completionMode: Indexed";
     c.apply(&manifest("indexed", spec, "echo $JOB_COMPLETION_INDEX $(hostname)"))?;
     c.k("wait --for=condition=complete job/indexed --timeout=60s")?;
-    ensure!(c.field("job indexed", ".status.completedIndexes")? == "0-5", "the indexes");
-    ensure!(c.field("job indexed", ".status.succeeded")? == "6", "the count");
-    c.wait("environment and host name", PATIENCE, || {
-        let said = c.k("logs -l batch.kubernetes.io/job-completion-index=4,job-name=indexed")?;
-        ensure!(said.trim() == "4 indexed-4", "{said}");
+    ensure!(c.field("job indexed", ".status.completedIndexes")? == "0-5", "wrong completed indexes");
+    ensure!(c.field("job indexed", ".status.succeeded")? == "6", "wrong succeeded count");
+    c.wait("environment and host name", TIMEOUT, || {
+        let output = c.k("logs -l batch.kubernetes.io/job-completion-index=4,job-name=indexed")?;
+        ensure!(output.trim() == "4 indexed-4", "{output}");
         Ok(true)
     })?;
 
@@ -62,27 +62,27 @@ pub fn life(c: &Cluster, _: &mut Figures) -> Result<()> {
 
     c.apply(&manifest("late", "activeDeadlineSeconds: 2\n  parallelism: 2\n  completions: 2", "sleep 1000"))?;
     c.k("wait --for=condition=failed job/late --timeout=60s")?;
-    ensure!(c.field("job late", ".status.failed")? == "2", "both were ended");
+    ensure!(c.field("job late", ".status.failed")? == "2", "expected both pods to be terminated at the deadline");
 
     c.apply(&manifest("asleep", "suspend: true\n  ttlSecondsAfterFinished: 1", "true"))?;
-    c.wait("suspension", PATIENCE, || {
+    c.wait("suspension", TIMEOUT, || {
         Ok(c.field("job asleep", ".status.conditions[?(@.type=='Suspended')].status")? == "True")
     })?;
     ensure!(c.k("get pods -l job-name=asleep -oname")?.is_empty(), "a suspended job has pods");
     c.k("patch job asleep --type=merge -p {\"spec\":{\"suspend\":false}}")?;
     c.k("wait --for=delete job/asleep --timeout=60s")?;
-    c.wait("its pods are gone, too", PATIENCE, || Ok(c.k("get pods -l job-name=asleep -oname")?.is_empty()))?;
+    c.wait("the job's pods are gone", TIMEOUT, || Ok(c.k("get pods -l job-name=asleep -oname")?.is_empty()))?;
 
     c.kubectl_with(&["create", "-f", "-"], &manifest("bad", "completionMode: Indexed\n  parallelism: 2", "true"))?
-        .refused("spec.completions: Required value: when completion mode is Indexed")?;
+        .expect_failure("spec.completions: Required value: when completion mode is Indexed")?;
     c.k("delete job indexed fails policy late --timeout=30s").map(drop)
 }
 
-/// Pods are deleted and leaders killed while a job runs: each index is done, and each run is counted once.
-pub fn disturbed(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// Kills the leader and deletes a pod while a Job runs: every index completes, and each pod is counted once.
+pub fn disrupted(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let spec = "completions: 20\n  parallelism: 5\n  completionMode: Indexed\n  backoffLimit: 100";
-    let began = std::time::Instant::now();
-    // Long enough that the second half still runs when it is disturbed.
+    let start = std::time::Instant::now();
+    // Long enough that the second half is still running when it is disrupted.
     c.apply(&manifest("disturbed", spec, "sleep 4"))?;
     let mut killed = 0;
     c.wait("the job is complete", Duration::from_secs(180), || {
@@ -94,7 +94,7 @@ pub fn disturbed(c: &Cluster, figures: &mut Figures) -> Result<()> {
             let leader = c.leader()?;
             c.host("kill", &leader)?;
             c.host("start", &leader)?;
-            c.masters_ready(&[&leader])?;
+            c.wait_for_masters(&[&leader])?;
         } else if killed == 1 && done >= 10 {
             killed = 2;
             let pods = c.k("get pods -l job-name=disturbed --field-selector status.phase=Running -oname")?;
@@ -104,14 +104,14 @@ pub fn disturbed(c: &Cluster, figures: &mut Figures) -> Result<()> {
         }
         Ok(line.ends_with("True"))
     })?;
-    figures.add("20 completions, 5 at a time, a leader and a pod killed", began.elapsed());
-    ensure!(killed == 2, "it was over before it was disturbed");
+    measurements.add("20 completions, 5 at a time, a leader and a pod killed", start.elapsed());
+    ensure!(killed == 2, "the job finished before it was disrupted");
     ensure!(c.field("job disturbed", ".status.completedIndexes")? == "0-19", "an index is missing");
-    ensure!(c.field("job disturbed", ".status.succeeded")? == "20", "runs were counted twice or lost");
-    ensure!(c.field("job disturbed", ".status.uncountedTerminatedPods")? == "{}", "a run is not counted");
+    ensure!(c.field("job disturbed", ".status.succeeded")? == "20", "pods were counted twice or lost");
+    ensure!(c.field("job disturbed", ".status.uncountedTerminatedPods")? == "{}", "a terminated pod is not counted");
     let failed: u32 = c.field("job disturbed", ".status.failed")?.parse().unwrap_or(0);
     ensure!(failed <= 1, "one pod was deleted, and {failed} failed");
-    let held = c.k("get pods -l job-name=disturbed -ojsonpath={.items[*].metadata.finalizers}")?;
-    ensure!(held.is_empty(), "finalizers were left: {held}");
+    let finalizers = c.k("get pods -l job-name=disturbed -ojsonpath={.items[*].metadata.finalizers}")?;
+    ensure!(finalizers.is_empty(), "finalizers were left: {finalizers}");
     c.k("delete job disturbed --timeout=30s").map(drop)
 }

@@ -1,7 +1,8 @@
-//! The local cluster itself: what `status` and `kubeconfig` say, what `up` heals, what a machine that will not do is told.
+//! The local cluster commands: the output of `status` and `kubeconfig`, repair by `up`, and preflight errors on
+//! unsuitable machines.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use anyhow::{Context, Result, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -12,54 +13,59 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-/// A command that moves on to a master that lives has ended by then; one that waits for a machine that is gone has not.
-const MOVED_ON: Duration = Duration::from_secs(2);
-/// Ours, from which this program was built.
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts");
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// A command that fails over to a live master finishes within this time; one that waits for a dead machine does not.
+const MAX_FAILOVER_TIME: Duration = Duration::from_secs(2);
+/// The `scripts` directory of the source tree that this binary was built from.
+const SCRIPTS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts");
 
-/// `status` knows who leads and who is down, `kubeconfig` leads to every master, `up` heals what is down and nothing else.
-pub fn life(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    well(c)?;
+/// `status` reports the leader and dead hosts, `kubeconfig` has a context for every master, and `up` restarts only dead
+/// hosts.
+pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    wait_healthy(c)?;
     let status = c.raftsman(&format!("status --name {}", c.name))?.ok()?;
     for master in c.masters() {
-        ensure!(row(&status, master)?.contains("yes"), "{master} is not ready: {status}");
+        ensure!(status_row(&status, master)?.contains("yes"), "{master} is not ready: {status}");
     }
     for host in c.masters().into_iter().chain(c.nodes()) {
-        ensure!(row(&status, host)?.contains(" days"), "nothing on {host}'s certificate: {status}");
+        ensure!(status_row(&status, host)?.contains(" days"), "no certificate expiry for {host}: {status}");
     }
-    let leaders = c.masters().into_iter().filter(|name| row(&status, name).is_ok_and(|row| row.contains("leader")));
-    ensure!(leaders.count() == 1, "not one leader: {status}");
+    let leaders =
+        c.masters().into_iter().filter(|name| status_row(&status, name).is_ok_and(|row| row.contains("leader")));
+    ensure!(leaders.count() == 1, "expected exactly one leader: {status}");
 
     c.host("kill", "m2")?;
-    let said = c.raftsman(&format!("status --name {}", c.name))?;
-    ensure!(said.code == 1, "m2 is down, and the exit code is {}: {}", said.code, said.out);
-    ensure!(row(&said.out, "m2")?.contains("down"), "m2 is not called down: {}", said.out);
+    let output = c.raftsman(&format!("status --name {}", c.name))?;
+    ensure!(output.code == 1, "m2 is down, and the exit code is {}: {}", output.code, output.stdout);
+    ensure!(status_row(&output.stdout, "m2")?.contains("down"), "m2 is not reported as down: {}", output.stdout);
     c.host("start", "m2")?;
-    well(c)?;
+    wait_healthy(c)?;
 
     let file = std::fs::read_to_string(c.dir().join("admin.kubeconfig"))?;
-    ensure!(c.raftsman(&format!("kubeconfig --name {}", c.name))?.ok()? == file, "kubeconfig is not the file");
+    ensure!(
+        c.raftsman(&format!("kubeconfig --name {}", c.name))?.ok()? == file,
+        "the output of kubeconfig differs from the file"
+    );
     let contexts: BTreeSet<String> = c.k("config get-contexts -o name")?.lines().map(str::to_owned).collect();
     let masters = c.masters().map(|master| c.context(master));
-    let wanted: BTreeSet<String> = masters.into_iter().chain([c.name.clone()]).collect();
-    ensure!(contexts == wanted, "the kubeconfig has the contexts {contexts:?}");
+    let expected: BTreeSet<String> = masters.into_iter().chain([c.name.clone()]).collect();
+    ensure!(contexts == expected, "the kubeconfig has the contexts {contexts:?}");
 
     let before = pids(c)?;
     c.host("kill", "m1")?;
-    first_master_gone(c, figures)?;
+    check_cli_failover(c, measurements)?;
     c.host("kill", "n1")?;
-    let begun = Instant::now();
+    let start = Instant::now();
     c.raftsman(&format!("up --name {} --no-sample", c.name))?.ok()?;
-    figures.add("up heals a master and a node", begun.elapsed());
+    measurements.add("up heals a master and a node", start.elapsed());
     let after = pids(c)?;
     for (host, pid) in &before {
         let lost = host == "m1" || host == "n1";
         ensure!((after.get(host) != Some(pid)) == lost, "{host} had pid {pid}, and now {:?}", after.get(host));
     }
-    well(c)?;
+    wait_healthy(c)?;
     for tier in ["mysql", "myweb"] {
-        c.wait(tier, PATIENCE, || {
+        c.wait(tier, TIMEOUT, || {
             let rc = format!("rc {tier}");
             Ok(c.field(&rc, ".status.readyReplicas")? == c.field(&rc, ".spec.replicas")?)
         })?;
@@ -67,89 +73,90 @@ pub fn life(c: &Cluster, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// The machine of the kubeconfig's first master is gone, and no virtual address is in it: our command line does not wait.
-fn first_master_gone(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// With the first master's machine down and no virtual IP in the kubeconfig, the CLI fails over without waiting.
+fn check_cli_failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let text = std::fs::read_to_string(c.dir().join("admin.kubeconfig"))?;
     let server = |cluster: &str| {
         let path = format!("-ojsonpath={{.clusters[?(@.name=='{cluster}')].cluster.server}}");
         c.kubectl(&["config", "view", &path])?.ok()
     };
     let (address, first) = (server(&c.name)?, server(&c.context("m1"))?);
-    ensure!(text.contains(&address) && !first.is_empty() && address != first, "no virtual address in {address:?}");
-    // As `raftsman pki init` writes it for a cluster without one.
+    ensure!(text.contains(&address) && !first.is_empty() && address != first, "no virtual IP in {address:?}");
+    // The kubeconfig as `raftsman pki init` writes it for a cluster without a virtual IP.
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(text.replace(&address, &first).as_bytes())?;
     let mut best = Duration::MAX;
     for _ in 0..3 {
-        let begun = Instant::now();
+        let start = Instant::now();
         c.raftsman(&format!("get nodes --kubeconfig {}", file.path().display()))?.ok()?;
-        best = best.min(begun.elapsed());
+        best = best.min(start.elapsed());
     }
-    figures.add("a command while the first master's machine is gone", best);
-    ensure!(best < MOVED_ON, "our command line waited for m1, which is gone: {best:?}");
+    measurements.add("a command while the first master's machine is down", best);
+    ensure!(best < MAX_FAILOVER_TIME, "the CLI waited for m1, which is down: {best:?}");
     Ok(())
 }
 
-/// A line for each thing that keeps a cluster from starting, and not one more.
-pub fn bad_machines(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// Each condition that prevents a cluster from starting produces exactly one line of error.
+pub fn preflight_errors(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let scratch = tempfile::tempdir()?;
-    let at = scratch.path();
-    std::fs::set_permissions(at, std::fs::Permissions::from_mode(0o755))?;
-    // Where another user may run it, and where up.sh finds it built.
-    let program = at.join("target/debug/raftsman");
-    std::fs::create_dir_all(at.join("target/debug"))?;
-    std::fs::copy(program_of(c)?, &program)?;
-    let up = script(at)?;
-    let (program, up) = (program.as_os_str(), up.as_os_str());
+    let dir = scratch.path();
+    std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755))?;
+    // Copy the binary to where another user can run it and where up.sh finds it already built.
+    let binary = dir.join("target/debug/raftsman");
+    std::fs::create_dir_all(dir.join("target/debug"))?;
+    std::fs::copy(binary_path(c)?, &binary)?;
+    let up = copy_scripts(dir)?;
+    let (binary, up) = (binary.as_os_str(), up.as_os_str());
 
-    let nobody = |program: &OsStr| {
+    let as_nobody = |binary: &OsStr| {
         let mut command = Command::new("setpriv");
-        command.args(["--reuid=65534", "--clear-groups"]).arg(program);
+        command.args(["--reuid=65534", "--clear-groups"]).arg(binary);
         command
     };
-    one_line(nobody(program).arg("up"), "must run as root")?;
-    one_line(&mut nobody(up), "must run as root")?;
+    expect_one_line_error(as_nobody(binary).arg("up"), "must run as root")?;
+    expect_one_line_error(&mut as_nobody(up), "must run as root")?;
 
-    // In a mount namespace of its own: it is gone with its last process.
-    let small = at.join("small");
+    // Mount in a private mount namespace, which disappears with its last process.
+    let small = dir.join("small");
     std::fs::create_dir(&small)?;
-    let tiny = |words: &[&OsStr]| {
+    let on_tiny_disk = |args: &[&OsStr]| {
         let mut command = Command::new("unshare");
         let line = "mount -t tmpfs -o size=64m tmpfs \"$0\" && exec \"$@\" --name tiny --dir \"$0/state\"";
-        command.args(["--mount", "sh", "-c", line]).arg(&small).args(words);
-        command.env("CARGO_TARGET_DIR", at.join("target"));
+        command.args(["--mount", "sh", "-c", line]).arg(&small).args(args);
+        command.env("CARGO_TARGET_DIR", dir.join("target"));
         command
     };
-    one_line(&mut tiny(&[program, OsStr::new("up")]), "too little disk")?;
-    one_line(&mut tiny(&[up]), "too little disk")?;
-    ensure!(std::fs::read_dir(&small)?.next().is_none(), "something was made in {}", small.display());
+    expect_one_line_error(&mut on_tiny_disk(&[binary, OsStr::new("up")]), "too little disk")?;
+    expect_one_line_error(&mut on_tiny_disk(&[up]), "too little disk")?;
+    ensure!(std::fs::read_dir(&small)?.next().is_none(), "files were created in {}", small.display());
 
     port_in_use(c)?;
-    flags(c, up)
+    check_script_flags(c, up)
 }
 
-/// A host does not start where another program has its port.
+/// A host fails to start if another process holds its port.
 fn port_in_use(c: &Cluster) -> Result<()> {
     let (host, name) = ("m3", &c.name);
     c.host("stop", host)?;
     let namespace = PathBuf::from(format!("/run/netns/{name}-{host}"));
-    // A thread of its own: it does not come back from the namespace.
+    // Use a separate thread, because it never leaves the network namespace.
     let listener = std::thread::spawn(move || -> Result<TcpListener> {
         raftsman_local::net::enter(&namespace)?;
         Ok(TcpListener::bind(("0.0.0.0", 6443))?)
     });
     let listener = listener.join().map_err(|_| anyhow::anyhow!("the listener's thread panicked"))??;
-    let refused = one_line(&mut c.raftsman_command(&format!("host start --name {name} {host}")), "port 6443");
+    let result =
+        expect_one_line_error(&mut c.raftsman_command(&format!("host start --name {name} {host}")), "port 6443");
     drop(listener);
     c.host("start", host)?;
-    well(c)?;
-    refused
+    wait_healthy(c)?;
+    result
 }
 
-/// up.sh refuses what it does not know before it builds, and knows what `raftsman up` does.
-fn flags(c: &Cluster, up: &OsStr) -> Result<()> {
-    one_line(Command::new(up).arg("--mastres=5"), "unknown argument --mastres=5")?;
-    one_line(Command::new(up).arg("--masters"), "--masters needs a value")?;
+/// up.sh rejects unknown flags before building, and accepts every flag of `raftsman up`.
+fn check_script_flags(c: &Cluster, up: &OsStr) -> Result<()> {
+    expect_one_line_error(Command::new(up).arg("--mastres=5"), "unknown argument --mastres=5")?;
+    expect_one_line_error(Command::new(up).arg("--masters"), "--masters needs a value")?;
     let help = Command::new(up).arg("--help").output().context("up.sh --help")?;
     let help = String::from_utf8_lossy(&help.stdout).into_owned();
     let words = |text: &str| -> BTreeSet<String> {
@@ -162,31 +169,33 @@ fn flags(c: &Cluster, up: &OsStr) -> Result<()> {
     Ok(())
 }
 
-/// The command fails, and says why in one line.
-fn one_line(command: &mut Command, words: &str) -> Result<()> {
+/// Checks that the command fails with a single line on stderr that contains `expected`.
+fn expect_one_line_error(command: &mut Command, expected: &str) -> Result<()> {
     let output = command.stdin(Stdio::null()).output().with_context(|| format!("{command:?}"))?;
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    ensure!(!output.status.success(), "it should have failed: {command:?}");
+    ensure!(!output.status.success(), "expected the command to fail: {command:?}");
     ensure!(
-        out.is_empty() && err.lines().count() == 1 && err.contains(words),
-        "not one line with {words:?} from {command:?}: {out}{err}"
+        out.is_empty() && err.lines().count() == 1 && err.contains(expected),
+        "expected one line with {expected:?} from {command:?}: {out}{err}"
     );
     Ok(())
 }
 
-/// All is well, after a while.
-fn well(c: &Cluster) -> Result<()> {
-    c.wait("status says that all is well", PATIENCE, || Ok(c.raftsman(&format!("status --name {}", c.name))?.code == 0))
-        .map(drop)
+/// Waits until `status` reports a healthy cluster.
+fn wait_healthy(c: &Cluster) -> Result<()> {
+    c.wait("status reports a healthy cluster", TIMEOUT, || {
+        Ok(c.raftsman(&format!("status --name {}", c.name))?.code == 0)
+    })
+    .map(drop)
 }
 
 /// A host's line of `status`.
-fn row<'a>(status: &'a str, host: &str) -> Result<&'a str> {
+fn status_row<'a>(status: &'a str, host: &str) -> Result<&'a str> {
     let found = status.lines().find(|line| line.split_whitespace().next() == Some(host));
     found.with_context(|| format!("no line for {host}: {status}"))
 }
 
-/// Every host's process.
+/// The PID of each host's process.
 fn pids(c: &Cluster) -> Result<BTreeMap<String, String>> {
     let hosts = c.masters().into_iter().chain(c.nodes());
     hosts
@@ -198,8 +207,8 @@ fn pids(c: &Cluster) -> Result<BTreeMap<String, String>> {
         .collect()
 }
 
-/// Where the program is.
-pub(super) fn program_of(c: &Cluster) -> Result<PathBuf> {
+/// The path of the raftsman binary, looked up in `PATH` if necessary.
+pub(super) fn binary_path(c: &Cluster) -> Result<PathBuf> {
     if c.raftsman.components().count() > 1 {
         return Ok(c.raftsman.clone());
     }
@@ -208,11 +217,11 @@ pub(super) fn program_of(c: &Cluster) -> Result<PathBuf> {
     found.with_context(|| format!("{} is not on the PATH", c.raftsman.display()))
 }
 
-/// up.sh and what it reads, where every user may read it.
-fn script(at: &Path) -> Result<PathBuf> {
-    let scripts = at.join("scripts");
+/// Copies the shell scripts to `dir`, where every user can read them, and returns the path of up.sh.
+fn copy_scripts(dir: &Path) -> Result<PathBuf> {
+    let scripts = dir.join("scripts");
     std::fs::create_dir(&scripts)?;
-    for entry in std::fs::read_dir(SCRIPTS).context(SCRIPTS)? {
+    for entry in std::fs::read_dir(SCRIPTS_DIR).context(SCRIPTS_DIR)? {
         let entry = entry?;
         if entry.path().extension() == Some(OsStr::new("sh")) {
             std::fs::copy(entry.path(), scripts.join(entry.file_name()))?;

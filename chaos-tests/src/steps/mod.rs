@@ -1,91 +1,91 @@
-//! The steps, in order. Each begins where the last ended, and leaves nothing behind but what the next needs.
+//! The end-to-end steps, in order. Each starts from the state that the previous one left, and leaves behind only what
+//! the next one needs.
 
-mod accounts;
+mod api_extensions;
+mod api_sla;
 mod autoscaling;
 mod backends;
 mod backup;
 mod bad_input;
-mod balancer;
 mod browser;
-mod by_hand;
 mod certificates;
+mod chaos_run;
 mod cli;
-mod control;
-mod counting;
+mod controllers;
+mod counter_pod;
 mod csi;
 mod dashboard;
-mod device_driver;
 mod devices;
-mod diary;
+mod dns_config;
+mod doc_examples;
+mod dra_driver;
+mod dual_stack;
 mod expired;
-mod extending;
 mod failover;
-mod families;
 mod fencing;
 mod file_server;
+mod heartbeat_log;
 mod history;
+mod idle_connections;
 mod ingress;
-mod isolation;
-mod issuer;
 mod job;
-mod keeper;
 mod learners;
+mod load_balancer;
 mod local;
 mod machine;
-mod manual;
+mod manual_join;
 mod masters;
-mod matrix;
 mod members;
-mod names;
 mod network;
+mod network_policy;
+mod network_policy_matrix;
 mod node;
 mod node_loss;
+mod oidc;
+mod output_watcher;
+mod paired_writer;
 mod pod_fields;
 mod poller;
-mod profiles;
-mod promises;
 mod quota;
 mod raw;
 mod registry;
-mod rounds;
 mod sample;
-mod scheduled;
+mod scheduled_backup;
+mod scheduler_profiles;
 mod scheduling;
+mod service_accounts;
+mod service_manager;
 mod stateful_set;
 mod static_pod;
 mod storage;
-mod trial;
 mod upgrade;
 mod vip;
-mod waiting;
-mod watching;
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use anyhow::Result;
 
-/// A step.
-pub type Step = fn(&Cluster, &mut Figures) -> Result<()>;
+pub type Step = fn(&Cluster, &mut Measurements) -> Result<()>;
 
-/// The image of the small pods: built from Debian's busybox.
+/// The image for small test pods, built from Debian's busybox.
 pub(crate) const BUSYBOX: &str = "raftsman.local/busybox:1";
 
-/// Steps that one cluster takes one after the other, beside other lanes on clusters of their own.
+/// A sequence of steps that runs on one cluster. Lanes run in parallel, each on its own cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// What a cluster does whose hosts live.
+    /// Normal operation, with all hosts up.
     Life,
-    /// Masters die, and whole clusters come and go.
+    /// Master failures, and creation and removal of whole clusters.
     Deaths,
-    /// Nodes and pods die, and masters while something is waited for.
+    /// Node and pod failures, and master failures during long-running operations.
     Losses,
-    /// Nodes are cut off for longer than their pods may run; everything loses its power and comes back.
+    /// Nodes partitioned for longer than their pods may run, and a power loss of the whole cluster.
     Fencing,
 }
 
 impl Lane {
-    /// As the command line names it.
-    pub fn named(name: &str) -> Option<Self> {
+    /// Parses the value of `--lane`.
+    pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "life" => Some(Self::Life),
             "deaths" => Some(Self::Deaths),
@@ -95,7 +95,7 @@ impl Lane {
         }
     }
 
-    /// Its steps with their names.
+    /// The lane's steps with their names.
     pub fn steps(self) -> Vec<(&'static str, Step)> {
         match self {
             Self::Life => life(),
@@ -114,97 +114,98 @@ pub fn all() -> Vec<(&'static str, Step)> {
 fn life() -> Vec<(&'static str, Step)> {
     vec![
         ("masters: every kind through every master", masters::kinds),
-        ("masters: every kind by every verb, at the masters in turn", masters::table),
+        ("masters: every kind by every verb, at the masters in turn", masters::verb_matrix),
         ("masters: edit, patches, watch", masters::changes),
-        ("history: below its floor there is 410, and a way on", expired::below_the_floor),
-        ("masters: a broken manifest is refused whole", bad_input::manifests),
-        ("node: a pod runs, logs, exec, describe", node::a_pod),
-        ("node: exit codes, restarts, limits, volumes", node::lives),
-        ("pods: users of their own", pod_fields::users),
-        ("pods: variables from a file, debugging with a target", pod_fields::env_files_and_debugging),
-        ("pods: runtime classes, full host names, rules for restarts", pod_fields::classes_names_and_rules),
-        ("node: an image that is not there", bad_input::images),
-        ("node: an image that is private", bad_input::private_images),
-        ("node: the agent is killed and no container notices", node::agent_killed),
-        ("node: a static pod follows its file, and its mirror follows it", static_pod::follows_its_file),
-        ("control: deployments roll out and back", control::deployment),
-        ("control: replicas, adoption, collection of garbage", control::replicas),
-        ("control: a pod that fits nowhere says why", scheduling::unschedulable),
+        ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
+        ("masters: an invalid manifest is rejected entirely", bad_input::manifests),
+        ("node: a pod runs, logs, exec, describe", node::pod_basics),
+        ("node: exit codes, restarts, limits, volumes", node::container_lifecycle),
+        ("pods: user namespaces", pod_fields::user_namespaces),
+        ("pods: env files, debugging with a target container", pod_fields::env_files_and_debugging),
+        ("pods: runtime classes, FQDN host names, restart rules", pod_fields::runtime_class_fqdn_and_restart_rules),
+        ("node: a missing image", bad_input::images),
+        ("node: a private image", bad_input::private_images),
+        ("node: killing the agent does not affect containers", node::agent_killed),
+        ("node: a static pod and its mirror pod follow the manifest file", static_pod::follows_its_file),
+        ("control: deployments roll out and back", controllers::deployment),
+        ("control: replicas, adoption, garbage collection", controllers::replicas),
+        ("control: an unschedulable pod reports why", scheduling::unschedulable),
         ("control: replicas are spread over the nodes", scheduling::spread),
-        ("scheduling: simulated nodes run hundreds of pods", profiles::simulated),
-        ("statefulset: names, order, updates", stateful_set::life),
+        ("scheduling: simulated nodes run hundreds of pods", scheduler_profiles::simulated_nodes),
+        ("statefulset: names, order, updates", stateful_set::lifecycle),
         ("storage: claims, volumes, directories", storage::claims),
-        ("storage: a driver's volumes, attached, larger, as devices", csi::volumes),
+        ("storage: CSI volumes: attach, expand, raw block", csi::volumes),
         ("devices: two cards, three pods, and a driver", devices::claims),
-        ("job: completions, indexes, limits, policies", job::life),
+        ("job: completions, indexes, limits, policies", job::lifecycle),
         ("network: services, DNS, hairpin, node ports", network::services),
-        ("network: policies hold back whom they do not name", isolation::policies),
-        ("network: policies, every pod to every pod", matrix::policies),
-        ("network: a running cluster is told of names outside it", names::outside),
-        ("network: check says what works", network::check),
-        ("ingress: pods are killed and no client notices", ingress::serves),
-        ("api: a kind of one's own, with a schema", extending::kinds),
-        ("api: the sample API-Sla, kept by a controller in a pod", promises::kept),
-        ("api: webhooks change and refuse", extending::webhooks),
-        ("api: a group that another server serves", extending::groups),
-        ("autoscaling: by what an adapter of metrics says", autoscaling::by_metrics),
-        ("api: a pod's token may what its role says", accounts::tokens),
-        ("api: a pod gets its certificate of a signer", certificates::of_a_pod),
-        ("api: fifty clients at once and one quota", quota::exact),
-        ("cli: our own verbs", cli::verbs),
-        ("manual: what it shows works", manual::examples),
-        ("sample: two tiers answer through every node", sample::answers),
+        ("network: policies block unlisted peers", network_policy::policies),
+        ("network: policies, every pod to every pod", network_policy_matrix::policies),
+        ("network: a running cluster is given external DNS names", dns_config::external_hosts),
+        ("network: raftsman check reports connectivity", network::check),
+        ("ingress: pods are killed and no client notices", ingress::serves_during_pod_kills),
+        ("api: a CRD with a schema", api_extensions::custom_resources),
+        ("api: the sample API-Sla, reconciled by a controller in a pod", api_sla::controller_enforces_sla),
+        ("api: mutating and validating webhooks", api_extensions::webhooks),
+        ("api: an aggregated API group", api_extensions::aggregated_api),
+        ("autoscaling: custom and external metrics from an adapter", autoscaling::by_metrics),
+        ("api: a pod's token is limited by its role", service_accounts::tokens),
+        ("api: a pod gets its certificate from a signer", certificates::pod_certificate),
+        ("api: a quota holds under fifty concurrent clients", quota::concurrent_creates),
+        ("cli: kubectl verbs of the raftsman CLI", cli::verbs),
+        ("manual: the examples work", doc_examples::examples),
+        ("sample: both tiers respond through every node", sample::serves_and_recovers),
     ]
 }
 
 fn deaths() -> Vec<(&'static str, Step)> {
     vec![
-        ("members: leadership goes where it is sent", members::transfer),
-        ("members: masters join, are replaced, and go", members::come_and_go),
-        ("members: one that only learns serves, votes, and goes", learners::life),
-        ("history: lists and watches go on at another master", history::goes_on),
+        ("members: leadership transfer", members::transfer),
+        ("members: masters join, are replaced, and leave", members::membership_changes),
+        ("members: a learner serves, is promoted, and leaves", learners::lifecycle),
+        ("history: lists and watches resume on another master", history::survives_restart),
         ("failover: masters are killed", failover::masters),
-        ("dashboard: somebody uses it while the leader dies", dashboard::used),
-        ("upgrade: another program on every host, and no request fails", upgrade::all_hosts),
-        ("local: status, kubeconfig, and up heals what is down", local::life),
-        ("local: a machine that will not do is told so in one line", local::bad_machines),
-        ("families: pods and Services answer by IPv4 and by IPv6", families::both),
-        ("backends: nodes change over while a client counts answers", backends::changed),
-        // Not beside a step that makes a cluster: that one could take the addresses which the backup needs.
-        ("backup: a new cluster from a file", backup::restored),
-        ("backup: a lost quorum is recovered from one master", backup::recovered),
+        ("dashboard: stays usable while the leader dies", dashboard::user_session),
+        ("upgrade: a new binary on every host, and no request fails", upgrade::all_hosts),
+        ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
+        ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
+        ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
+        ("backends: nodes switch backends under client traffic", backends::switching),
+        // Must not run in parallel with a step that creates a cluster, which could take the addresses that the backup
+        // needs.
+        ("backup: a new cluster from a file", backup::restore),
+        ("backup: a lost quorum is recovered from one master", backup::recover_from_survivor),
     ]
 }
 
 fn losses() -> Vec<(&'static str, Step)> {
     vec![
-        ("job: a leader and a pod are killed", job::disturbed),
-        ("cli: watches and logs outlive a master", cli::outlives),
-        ("vip: the address goes where the leadership goes", vip::moves),
-        ("rolling: all masters start again and no request fails", vip::rolling),
+        ("job: a leader and a pod are killed", job::disrupted),
+        ("cli: watches and logs survive the loss of a master", cli::survives_master_loss),
+        ("vip: the virtual IP follows the leader", vip::failover),
+        ("rolling: all masters restart and no request fails", vip::rolling_restart),
         ("statefulset: a lost node keeps its identity", stateful_set::lost_node),
-        ("node loss: pods move, the Service forgets the dead", node_loss::moves),
-        ("node loss: a node is deleted, and comes back", node_loss::deleted),
-        ("storage: a file server dies, and holds up no other pod", file_server::dies),
-        ("load balancer: an address outlives its node", balancer::moves),
-        ("chaos run: machines elsewhere are broken, and come back", trial::elsewhere),
-        ("backup: the leader makes them by itself", scheduled::made),
-        ("scheduling: profiles, and a server that has a say", profiles::told),
-        ("issuer: its user signs in, and the log says what she asked", issuer::signs_in),
+        ("node loss: pods move, and the Service drops their endpoints", node_loss::pods_rescheduled),
+        ("node loss: a node is deleted, and comes back", node_loss::node_deleted),
+        ("storage: a dead file server blocks no other pod", file_server::hangs),
+        ("load balancer: an address survives the loss of its node", load_balancer::failover),
+        ("chaos run: faults on remote machines, and recovery", chaos_run::via_remote_command),
+        ("backup: the leader takes scheduled backups", scheduled_backup::taken_and_pruned),
+        ("scheduling: profiles and an extender", scheduler_profiles::profiles_and_extender),
+        ("issuer: an OIDC user signs in, and the audit log records the requests", oidc::sign_in_and_audit),
     ]
 }
 
 fn fencing() -> Vec<(&'static str, Step)> {
     vec![
-        ("fencing: a node is cut off, and nothing runs twice", fencing::cut_off),
-        ("fencing: a member of a StatefulSet is given away", fencing::member_given_away),
-        ("fencing: all masters are down, and nothing is restarted or moved", fencing::no_masters),
+        ("fencing: a node is cut off, and nothing runs twice", fencing::partitioned_node),
+        ("fencing: a StatefulSet member is reassigned", fencing::stateful_pod_replaced),
+        ("fencing: all masters are down, and nothing is restarted or moved", fencing::control_plane_outage),
         ("fencing: an overloaded node is not declared dead", fencing::overloaded),
-        ("fencing: a power cut of everything", fencing::power_cut),
+        ("fencing: a power cut of the whole cluster", fencing::power_cut),
     ]
 }
 
-/// A pod that sleeps, or runs what `command` says, as a manifest.
+/// The manifest of a busybox pod that runs the shell command `command`.
 pub(crate) fn pod(name: &str, command: &str) -> String {
     format!(
         r#"{{"apiVersion":"v1","kind":"Pod","metadata":{{"name":"{name}","labels":{{"app":"{name}"}}}},"spec":{{"terminationGracePeriodSeconds":1,"containers":[{{"name":"main","image":"{BUSYBOX}","command":["sh","-c",{command:?}]}}]}}}}"#

@@ -1,18 +1,18 @@
-//! Pods on nodes.
+//! Running pods: logs, exec, container lifecycle and agent restarts.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
-use crate::steps::counting::Counting;
+use crate::measurements::Measurements;
+use crate::steps::counter_pod::CounterPod;
 use crate::steps::{BUSYBOX, pod};
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// run, logs, exec, describe; and twenty pods timed from create to Running.
-pub fn a_pod(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// Tests run, logs, exec and describe, then times twenty pods from creation to Running.
+pub fn pod_basics(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.kubectl(&[
         "run",
         "hello",
@@ -26,21 +26,24 @@ pub fn a_pod(c: &Cluster, figures: &mut Figures) -> Result<()> {
     ])?
     .ok()?;
     c.k("wait --for=condition=Ready pod/hello --timeout=60s")?;
-    c.wait("the log", PATIENCE, || Ok(c.k("logs hello")? == "one\ntwo\n"))?;
+    c.wait("the log", TIMEOUT, || Ok(c.k("logs hello")? == "one\ntwo\n"))?;
     ensure!(c.k("exec hello -- cat /etc/hostname")?.trim() == "hello", "the host name");
-    ensure!(c.kubectl(&["exec", "hello", "--", "sh", "-c", "exit 7"])?.code == 7, "exec passes the exit code on");
-    let fed = c.kubectl_with(&["exec", "-i", "hello", "--", "cat"], "through and back")?.ok()?;
-    ensure!(fed == "through and back", "exec -i: {fed}");
+    ensure!(c.kubectl(&["exec", "hello", "--", "sh", "-c", "exit 7"])?.code == 7, "exec did not return the exit code");
+    let echoed = c.kubectl_with(&["exec", "-i", "hello", "--", "cat"], "through and back")?.ok()?;
+    ensure!(echoed == "through and back", "exec -i: {echoed}");
     let mut terminal = Command::new("script");
     let line = format!(
         "stty rows 31 cols 107; {} --kubeconfig {} exec -it hello -- sh -c 'sleep 1; tty; stty size'",
         c.kubectl.display(),
         c.dir().join("admin.kubeconfig").display()
     );
-    let typed = terminal.args(["-qec", &line, "/dev/null"]).stdin(Stdio::null()).output()?;
-    let typed = String::from_utf8_lossy(&typed.stdout).into_owned();
-    ensure!(typed.contains("/dev/pts") && typed.contains("31 107"), "a terminal of our terminal's size: {typed}");
-    c.wait("its Events", PATIENCE, || {
+    let tty_output = terminal.args(["-qec", &line, "/dev/null"]).stdin(Stdio::null()).output()?;
+    let tty_output = String::from_utf8_lossy(&tty_output.stdout).into_owned();
+    ensure!(
+        tty_output.contains("/dev/pts") && tty_output.contains("31 107"),
+        "expected a TTY with the size of the local terminal: {tty_output}"
+    );
+    c.wait("the pod's Events", TIMEOUT, || {
         let described = c.k("describe pod hello")?;
         let missing =
             ["Scheduled", "Pulled", "Created", "Started"].into_iter().find(|event| !described.contains(event));
@@ -49,20 +52,20 @@ pub fn a_pod(c: &Cluster, figures: &mut Figures) -> Result<()> {
     })?;
     c.k("delete pod hello --timeout=30s")?;
     logs(c)?;
-    shared(c)?;
+    shared_process_namespace(c)?;
     let mut watch = c
         .kubectl_command(&["get", "pods", "-w", "-ojsonpath={.metadata.name} {.status.phase}{\"\\n\"}"])
         .stdout(Stdio::piped())
         .spawn()?;
-    let timed = quick(c, figures, watch.stdout.take());
+    let result = measure_startup(c, measurements, watch.stdout.take());
     watch.kill()?;
     watch.wait()?;
-    timed?;
+    result?;
     let names: Vec<String> = (0..20).map(|number| format!("quick-{number}")).collect();
     c.k(&format!("delete pod {} --grace-period=0 --force", names.join(" "))).map(drop)
 }
 
-/// logs -f until the container ends, of the one before, of a time, with times.
+/// Tests `logs` with `-f`, `--previous`, `--timestamps`, `--since-time` and `--since`.
 fn logs(c: &Cluster) -> Result<()> {
     let script = "if test -e /kept/once; then echo second life; exec sleep 1000; fi; touch /kept/once; \
                   echo early; sleep 4; echo late; sleep 1; exit 1";
@@ -70,24 +73,24 @@ fn logs(c: &Cluster) -> Result<()> {
         .replace("\"command\"", r#""volumeMounts":[{"name":"kept","mountPath":"/kept"}],"command""#)
         .replace("\"spec\":{", r#""spec":{"volumes":[{"name":"kept","emptyDir":{}}],"#);
     c.apply(&manifest)?;
-    c.wait("the first line", PATIENCE, || Ok(c.k("logs told")?.starts_with("early\n")))?;
-    // It ends by itself, with the container.
-    ensure!(c.k("logs -f told")? == "early\nlate\n", "logs -f of the first life");
-    c.wait("the second life", Duration::from_secs(60), || Ok(c.k("logs told")? == "second life\n"))?;
+    c.wait("the first line", TIMEOUT, || Ok(c.k("logs told")?.starts_with("early\n")))?;
+    // `logs -f` ends when the container exits.
+    ensure!(c.k("logs -f told")? == "early\nlate\n", "logs -f of the first container instance");
+    c.wait("the second container instance", Duration::from_secs(60), || Ok(c.k("logs told")? == "second life\n"))?;
     ensure!(c.k("logs told --previous")? == "early\nlate\n", "logs --previous");
     let stamped = c.k("logs told --previous --timestamps")?;
     let times: Vec<&str> = stamped.lines().filter_map(|line| line.split_once(' ')).map(|(time, _)| time).collect();
-    let shaped = |time: &&str| time.len() >= 20 && time.as_bytes().get(10) == Some(&b'T') && time.ends_with('Z');
-    ensure!(times.len() == 2 && times.iter().all(shaped) && times.is_sorted(), "times: {stamped}");
+    let is_rfc3339 = |time: &&str| time.len() >= 20 && time.as_bytes().get(10) == Some(&b'T') && time.ends_with('Z');
+    ensure!(times.len() == 2 && times.iter().all(is_rfc3339) && times.is_sorted(), "times: {stamped}");
     let late = times.last().copied().unwrap_or_default();
     ensure!(c.k(&format!("logs told --previous --since-time={late}"))? == "late\n", "logs --since-time");
     ensure!(c.k("logs told --since=1h")? == "second life\n", "logs --since, all of it");
-    c.wait("nothing is new", PATIENCE, || Ok(c.k("logs told --since=1s")?.is_empty()))?;
+    c.wait("no log line is newer than a second", TIMEOUT, || Ok(c.k("logs told --since=1s")?.is_empty()))?;
     c.k("delete pod told --timeout=30s").map(drop)
 }
 
-/// Containers of a pod that share their processes: the first one is the pause container's.
-fn shared(c: &Cluster) -> Result<()> {
+/// With `shareProcessNamespace`, the containers see each other's processes and PID 1 is the pause process.
+fn shared_process_namespace(c: &Cluster) -> Result<()> {
     let manifest = pod("together", "exec sleep 1234").replace(
         "\"containers\":[",
         &format!(
@@ -99,29 +102,32 @@ fn shared(c: &Cluster) -> Result<()> {
     let first = c.k("exec together -c side -- cat /proc/1/comm")?;
     ensure!(first.trim() == "pause", "process 1 is {first:?}");
     let seen = c.k("exec together -c main -- ps -o args")?;
-    ensure!(seen.contains("sleep 1234") && seen.contains("sleep 4321"), "they do not see each other: {seen}");
+    ensure!(
+        seen.contains("sleep 1234") && seen.contains("sleep 4321"),
+        "the containers do not see each other's processes: {seen}"
+    );
     c.k("delete pod together --timeout=30s").map(drop)
 }
 
-/// Twenty pods, one after the other, each until a watcher sees it running.
-fn quick(c: &Cluster, figures: &mut Figures, watched: Option<ChildStdout>) -> Result<()> {
-    let mut lines = BufReader::new(watched.context("no output")?).lines();
+/// Creates twenty pods sequentially, timing each until a watch shows it Running.
+fn measure_startup(c: &Cluster, measurements: &mut Measurements, watch_output: Option<ChildStdout>) -> Result<()> {
+    let mut lines = BufReader::new(watch_output.context("no output")?).lines();
     for number in 0..20 {
         let name = format!("quick-{number}");
-        let begin = Instant::now();
+        let start = Instant::now();
         c.kubectl_with(&["create", "-f", "-"], &pod(&name, "sleep 1000"))?.ok()?;
-        figures.add("kubectl create of a pod, alone", begin.elapsed());
+        measurements.add("kubectl create of a pod", start.elapsed());
         let running = format!("{name} Running");
         while lines.next().context("the watch ended")?? != running {}
-        figures.add("kubectl create to Running as a watcher sees it, image present", begin.elapsed());
+        measurements.add("kubectl create to Running in a watch, image present", start.elapsed());
     }
     Ok(())
 }
 
 /// Exit codes, back-off, the OOM killer, environment, emptyDir, hostPath, a readiness probe.
-pub fn lives(c: &Cluster, _: &mut Figures) -> Result<()> {
+pub fn container_lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&pod("fails", "exit 3").replace("\"spec\":{", "\"spec\":{\"restartPolicy\":\"Never\","))?;
-    c.wait("Failed with 3", PATIENCE, || {
+    c.wait("Failed with 3", TIMEOUT, || {
         Ok(c.field("pod fails", ".status.phase")? == "Failed"
             && c.field("pod fails", ".status.containerStatuses[0].state.terminated.exitCode")? == "3")
     })?;
@@ -186,11 +192,11 @@ spec:
     c.k("delete configmap/settings secret/hidden").map(drop)
 }
 
-/// kill -9 of the agent stops no container; started again it finds them and restarts none.
-pub fn agent_killed(c: &Cluster, _: &mut Figures) -> Result<()> {
-    let stays = Counting::start(c, "stays", "n1")?;
+/// SIGKILL of the agent stops no container. The restarted agent adopts them without a restart.
+pub fn agent_killed(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    let counter = CounterPod::start(c, "stays", "n1")?;
     c.kill_process("n1")?;
     c.host("start", "n1")?;
-    stays.goes_on(c)?;
+    counter.ensure_uninterrupted(c)?;
     c.k("delete pod stays --timeout=20s").map(drop)
 }

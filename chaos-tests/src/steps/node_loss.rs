@@ -1,17 +1,17 @@
-//! A whole node goes: its process and its pods, or its place in the cluster.
+//! Node loss: a node is killed with its pods, or its Node object is deleted.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
+use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::poller::Poller;
-use crate::steps::watching::Watching;
 use crate::steps::{BUSYBOX, pod};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Within this a lost node's pods run elsewhere, and no Service leads to them.
-const PROMISE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Within this time a lost node's pods run elsewhere and are removed from all Services.
+const MAX_RECOVERY_TIME: Duration = Duration::from_secs(10);
 
 fn manifest(name: &str, replicas: u8) -> String {
     format!(
@@ -40,27 +40,27 @@ spec: {{type: NodePort, selector: {{app: {name}}}, ports: [{{port: 80, targetPor
     )
 }
 
-/// A pod on a node that stays for some seconds after the node is lost.
-fn patient(name: &str, node: &str, seconds: u32) -> String {
+/// A pod pinned to `node` that tolerates the `unreachable` taint for `seconds`.
+fn tolerating_pod(name: &str, node: &str, seconds: u32) -> String {
     let spec = format!(
         r#""spec":{{"nodeName":"{node}","tolerations":[{{"key":"node.kubernetes.io/unreachable","operator":"Exists","effect":"NoExecute","tolerationSeconds":{seconds}}}],"#
     );
     pod(name, "sleep 100000").replace("\"spec\":{", &spec)
 }
 
-/// Within ten seconds its pods run elsewhere and the Service sends nothing to the dead, through whichever node it is asked;
-/// pods that tolerate it stay as long.
-pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// Within ten seconds, a lost node's pods run elsewhere and no node forwards Service traffic to the dead ones. Pods
+/// with a toleration stay for its duration.
+pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let victim = "n2";
     c.apply(&manifest("moving", 6))?;
-    c.apply(&patient("stays", victim, 3600))?;
-    c.apply(&patient("leaves", victim, 12))?;
+    c.apply(&tolerating_pod("stays", victim, 3600))?;
+    c.apply(&tolerating_pod("leaves", victim, 12))?;
     c.k("rollout status deployment/moving --timeout=60s")?;
     c.k("wait --for=condition=Ready pod/stays pod/leaves --timeout=60s")?;
     let on_victim = c.k(&format!("get pods -l app=moving --field-selector spec.nodeName={victim} -oname"))?;
     ensure!(on_victim.lines().count() > 0, "nothing runs on {victim}");
     let dead_cidr = c.field(&format!("node {victim}"), ".spec.podCIDR")?;
-    let dead = dead_cidr.rsplit_once('.').map(|(net, _)| format!("{net}.")).context("no podCIDR")?;
+    let dead_prefix = dead_cidr.rsplit_once('.').map(|(net, _)| format!("{net}.")).context("no podCIDR")?;
     let port = c.field("service moving", ".spec.ports[0].nodePort")?;
     let urls: Vec<String> = c
         .nodes()
@@ -69,68 +69,73 @@ pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
         .map(|node| Ok(format!("http://{}:{port}/", c.address(node)?)))
         .collect::<Result<_>>()?;
     for url in &urls {
-        c.wait("the node port answers", PATIENCE, || c.http(url).map(|_| true))?;
+        c.wait("the node port responds", TIMEOUT, || c.http(url).map(|_| true))?;
     }
-    let nodes = Watching::kubectl(c, "nodes", "{.metadata.name} {.status.conditions[?(@.type=='Ready')].status}")?;
-    let available = Watching::kubectl(c, "deployment moving", "{.status.availableReplicas}")?;
-    let endpoints = Watching::kubectl(c, "endpoints moving", "[{.subsets[*].addresses[*].ip}]")?;
-    let leaving = Watching::kubectl(c, "pod leaves", "{.metadata.name} {.metadata.deletionTimestamp}")?;
+    let nodes = OutputWatcher::kubectl(c, "nodes", "{.metadata.name} {.status.conditions[?(@.type=='Ready')].status}")?;
+    let available = OutputWatcher::kubectl(c, "deployment moving", "{.status.availableReplicas}")?;
+    let endpoints = OutputWatcher::kubectl(c, "endpoints moving", "[{.subsets[*].addresses[*].ip}]")?;
+    let leaving = OutputWatcher::kubectl(c, "pod leaves", "{.metadata.name} {.metadata.deletionTimestamp}")?;
     let mut poller = Poller::start(c, urls.into_iter().map(|url| vec![url]).collect());
     let killed = Instant::now();
     c.host("kill", victim)?;
     let gone = Instant::now();
     let unknown = format!("{victim} Unknown");
-    let lost = nodes.wait(c, "the node is lost", PATIENCE, killed, |line| line == unknown)?;
-    figures.add("node killed to Ready=Unknown", lost - killed);
-    let alive = |line: &str| {
+    let lost = nodes.wait(c, "the node is lost", TIMEOUT, killed, |line| line == unknown)?;
+    measurements.add("node killed to Ready=Unknown", lost - killed);
+    let all_endpoints_alive = |line: &str| {
         let ips: Vec<&str> = line.trim_matches(['[', ']']).split_whitespace().collect();
-        ips.len() == 6 && !ips.iter().any(|ip| ip.starts_with(&dead))
+        ips.len() == 6 && !ips.iter().any(|ip| ip.starts_with(&dead_prefix))
     };
-    let served = endpoints.wait(c, "six endpoints, and none is dead", PATIENCE, lost, alive)?;
-    let whole = available.wait(c, "six pods run", PATIENCE, lost, |line| line == "6")?.max(served);
-    figures.add("node lost to all its pods running elsewhere", whole - killed);
-    let left = leaving.wait(c, "the pod that stays 12 s leaves", PATIENCE, lost, |line| {
+    let served = endpoints.wait(c, "six endpoints, and none is dead", TIMEOUT, lost, all_endpoints_alive)?;
+    let recovered = available.wait(c, "six pods run", TIMEOUT, lost, |line| line == "6")?.max(served);
+    measurements.add("node lost to all its pods running elsewhere", recovered - killed);
+    let left = leaving.wait(c, "the pod with a 12 s toleration is evicted", TIMEOUT, lost, |line| {
         line.strip_prefix("leaves ").is_some_and(|time| !time.is_empty())
     })?;
-    let took = left - lost;
+    let tolerated = left - lost;
     ensure!(
         c.field("pod stays", ".metadata.deletionTimestamp")?.is_empty(),
-        "a pod left that tolerates it for an hour"
+        "a pod with a one-hour toleration was evicted"
     );
     let uid = c.field("pod stays", ".metadata.uid")?;
     c.host("start", victim)?;
     c.k(&format!("wait --for=condition=Ready node/{victim} --timeout=60s"))?;
-    c.wait("the old pods are gone", PATIENCE, || Ok(c.k("get pods -l app=moving -oname")?.lines().count() == 6))?;
+    c.wait("the old pods are gone", TIMEOUT, || Ok(c.k("get pods -l app=moving -oname")?.lines().count() == 6))?;
     c.k("wait --for=delete pod/leaves --timeout=60s")?;
-    // It is started again where it is: its machine had lost its power.
+    // The pod is restarted in place, as after a power loss.
     c.k("wait --for=condition=Ready pod/stays --timeout=60s")?;
-    ensure!(c.field("pod stays", ".metadata.uid")? == uid, "the pod that stays was replaced");
-    // Until here: also while the node came back.
+    ensure!(c.field("pod stays", ".metadata.uid")? == uid, "the tolerating pod was replaced");
+    // Polling also covered the node's return.
     poller.stop();
     if let Some(last) = poller.last_failure() {
-        figures.add("node killed to the last request without an answer through the others' ports", last - killed);
+        measurements.add("node killed to the last failed request through the other nodes' ports", last - killed);
     }
     c.k("delete pod/stays deployment/moving service/moving --timeout=60s")?;
-    ensure!(whole - killed < PROMISE, "it took {:?}", whole - killed);
+    ensure!(recovered - killed < MAX_RECOVERY_TIME, "recovery took {:?}", recovered - killed);
     poller
-        .fine_from(killed + PROMISE)
-        .context("through the living nodes' ports, from ten seconds after the loss on")?;
-    // Five seconds without a heartbeat, of which there is one a second.
-    ensure!(lost - killed > Duration::from_millis(3900), "lost after {:?} already", lost - killed);
-    ensure!(lost - gone < Duration::from_secs(7), "lost after {:?}", lost - gone);
-    // Counted from the kill, for a watcher may hear of the loss late. A taint's time is cut to whole seconds.
-    let least = Duration::from_millis(3900) + Duration::from_secs(11);
-    ensure!(left - killed > least, "tolerated for 12 s, it left {:?} after the kill", left - killed);
-    ensure!(took < Duration::from_secs(16), "tolerated for 12 s, it left after {took:?}");
+        .ensure_no_failures_since(killed + MAX_RECOVERY_TIME)
+        .context("through the surviving nodes' ports, from ten seconds after the loss")?;
+    // A node is lost after five seconds without a heartbeat; heartbeats are sent once a second.
+    ensure!(
+        lost - killed > Duration::from_millis(3900),
+        "the node was declared lost too early, after {:?}",
+        lost - killed
+    );
+    ensure!(lost - gone < Duration::from_secs(7), "the node was declared lost too late, after {:?}", lost - gone);
+    // Measured from the kill, because the watch may report the loss late. A taint's timestamp is truncated to whole
+    // seconds.
+    let min_delay = Duration::from_millis(3900) + Duration::from_secs(11);
+    ensure!(left - killed > min_delay, "the pod with a 12 s toleration was evicted {:?} after the kill", left - killed);
+    ensure!(tolerated < Duration::from_secs(16), "the pod with a 12 s toleration was evicted after {tolerated:?}");
     Ok(())
 }
 
-/// `kubectl delete node` for a host that is stopped: its pods run elsewhere; started, it is a node again, with a range of
-/// addresses that nobody else has.
-pub fn deleted(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// `kubectl delete node` of a stopped host moves its pods elsewhere. Once started, the host registers again, with a
+/// unique pod CIDR.
+pub fn node_deleted(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest("removed", 3))?;
     c.k("rollout status deployment/removed --timeout=60s")?;
-    // Not where the sample keeps its rows.
+    // Avoid the node that holds the sample's database.
     let kept = c.k("get pods -l app=mysql -ojsonpath={.items[*].spec.nodeName}")?;
     let victim = c.nodes().into_iter().find(|node| !kept.contains(node)).context("no node")?;
     c.apply(&pod("bare", "sleep 100000").replace("\"spec\":{", &format!("\"spec\":{{\"nodeName\":\"{victim}\",")))?;
@@ -139,36 +144,36 @@ pub fn deleted(c: &Cluster, _: &mut Figures) -> Result<()> {
     c.host("stop", victim)?;
     c.k(&format!("delete node {victim} --timeout=60s"))?;
     c.k("wait --for=delete pod/bare --timeout=60s")?;
-    let there = || c.k(&format!("get pods -A --field-selector spec.nodeName={victim} -oname"));
-    c.wait("its pods are gone", PATIENCE, || Ok(there()?.is_empty()))?;
+    let pods_on_victim = || c.k(&format!("get pods -A --field-selector spec.nodeName={victim} -oname"));
+    c.wait("the node's pods are gone", TIMEOUT, || Ok(pods_on_victim()?.is_empty()))?;
     c.k("rollout status deployment/removed --timeout=60s")?;
-    c.wait("they run elsewhere", PATIENCE, || Ok(c.ready_pods("app=removed")?.len() == 3))?;
+    c.wait("the pods run elsewhere", TIMEOUT, || Ok(c.ready_pods("app=removed")?.len() == 3))?;
     c.host("start", victim)?;
     let node = format!("node {victim}");
-    c.wait("the node is back", PATIENCE, || {
+    c.wait("the node is back", TIMEOUT, || {
         let ready = c.field(&node, ".status.conditions[?(@.type=='Ready')].status")?;
         Ok(ready == "True" && c.field(&node, ".metadata.uid")? != uid)
     })?;
-    let ranges = c.k("get nodes -ojsonpath={.items[*].spec.podCIDR}")?;
-    let ranges: Vec<&str> = ranges.split_whitespace().collect();
-    ensure!(ranges.len() == 3 && ranges.iter().collect::<BTreeSet<_>>().len() == 3, "ranges of addresses: {ranges:?}");
-    // What ran there when it was stopped is gone from the machine, too; what is placed there now is reached.
+    let cidrs = c.k("get nodes -ojsonpath={.items[*].spec.podCIDR}")?;
+    let cidrs: Vec<&str> = cidrs.split_whitespace().collect();
+    ensure!(cidrs.len() == 3 && cidrs.iter().collect::<BTreeSet<_>>().len() == 3, "pod CIDRs: {cidrs:?}");
+    // The pods that ran on the host before are removed from it, and new pods on it are reachable.
     c.apply(
         &pod("bare", "mkdir /www; hostname > /www/index.html; exec httpd -f -p 8080 -h /www")
             .replace("\"spec\":{", &format!("\"spec\":{{\"nodeName\":\"{victim}\",")),
     )?;
     c.k("wait --for=condition=Ready pod/bare --timeout=60s")?;
     let address = c.field("pod bare", ".status.podIP")?;
-    let from = c.ready_pods("app=removed")?.into_iter().next().context("no pod")?;
-    c.wait("a pod on the node that came back is reached", PATIENCE, || {
-        Ok(c.k(&format!("exec {from} -- timeout 3 wget -qO- http://{address}:8080/"))?.trim() == "bare")
+    let client = c.ready_pods("app=removed")?.into_iter().next().context("no pod")?;
+    c.wait("a pod on the node that came back is reached", TIMEOUT, || {
+        Ok(c.k(&format!("exec {client} -- timeout 3 wget -qO- http://{address}:8080/"))?.trim() == "bare")
     })?;
-    c.wait("the machine has only what the cluster says", PATIENCE, || {
-        let groups = c.dir().join(victim).join("node/pods");
-        let kept = std::fs::read_dir(&groups)
+    c.wait("the host has only the pods that the API lists", TIMEOUT, || {
+        let pods_dir = c.dir().join(victim).join("node/pods");
+        let kept = std::fs::read_dir(&pods_dir)
             .map_or(0, |entries| entries.flatten().filter(|e| e.path().join("pod.json").exists()).count());
-        let said = there()?.lines().count();
-        ensure!(kept == said, "{victim} has {kept} pods, and {said} are there");
+        let in_api = pods_on_victim()?.lines().count();
+        ensure!(kept == in_api, "{victim} has {kept} pods on disk, but {in_api} in the API");
         Ok(true)
     })?;
     c.k("delete pod/bare deployment/removed service/removed --timeout=60s").map(drop)

@@ -1,4 +1,4 @@
-//! A page that is asked for again and again, through every node: which requests failed, and when.
+//! Polls URLs in the background and records which requests failed, and when.
 
 use crate::cluster::Cluster;
 use anyhow::{Result, bail};
@@ -8,30 +8,29 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-const PACE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A request without an answer.
 struct Failure {
-    begun: Instant,
-    why: String,
+    started_at: Instant,
+    error: String,
 }
 
-/// Threads that ask, one for each address.
+/// One polling thread per list of URLs.
 pub struct Poller {
-    begun: Instant,
+    started_at: Instant,
     stop: Arc<AtomicBool>,
-    asked: Arc<AtomicUsize>,
+    requests: Arc<AtomicUsize>,
     failed: Arc<Mutex<Vec<Failure>>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Poller {
-    /// Starts asking for these pages; each thread takes the pages of its own list in turn.
+    /// Starts one thread per list. Each cycles through the URLs of its list.
     pub fn start(c: &Cluster, lists: Vec<Vec<String>>) -> Self {
-        let (stop, asked, failed) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default(), Arc::default());
-        let begun = Instant::now();
+        let (stop, requests, failed) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default(), Arc::default());
+        let started_at = Instant::now();
         let threads = lists.into_iter().map(|urls| {
-            let (c, stop, asked) = (c.clone(), Arc::clone(&stop), Arc::clone(&asked));
+            let (c, stop, requests) = (c.clone(), Arc::clone(&stop), Arc::clone(&requests));
             let failed: Arc<Mutex<Vec<Failure>>> = Arc::clone(&failed);
             std::thread::spawn(move || {
                 for url in urls.iter().cycle() {
@@ -40,55 +39,48 @@ impl Poller {
                     }
                     let at = Instant::now();
                     if let Err(error) = c.http(url) {
-                        failed.lock().push(Failure { begun: at, why: format!("after {:?}: {error:#}", at.elapsed()) });
+                        failed
+                            .lock()
+                            .push(Failure { started_at: at, error: format!("after {:?}: {error:#}", at.elapsed()) });
                     }
-                    asked.fetch_add(1, Ordering::Relaxed);
-                    std::thread::sleep(PACE);
+                    requests.fetch_add(1, Ordering::Relaxed);
+                    std::thread::sleep(POLL_INTERVAL);
                 }
             })
         });
         let threads = threads.collect();
-        Self { begun, stop, asked, failed, threads }
+        Self { started_at, stop, requests, failed, threads }
     }
 
-    /// How often was asked so far; none of it may have failed.
-    ///
-    /// # Errors
-    /// Something failed: when, how, and how much.
-    pub fn fine(&self) -> Result<usize> {
-        self.fine_from(self.begun)
+    /// Returns the number of requests so far, or an error if any failed.
+    pub fn ensure_no_failures(&self) -> Result<usize> {
+        self.ensure_no_failures_since(self.started_at)
     }
 
-    /// As [`Self::fine`], of requests that began at this moment or later.
-    ///
-    /// # Errors
-    /// One of them failed.
-    pub fn fine_from(&self, moment: Instant) -> Result<usize> {
-        let asked = self.asked.load(Ordering::Relaxed);
+    /// Like [`Self::ensure_no_failures`], but only considers failures of requests that started at or after `since`.
+    pub fn ensure_no_failures_since(&self, since: Instant) -> Result<usize> {
+        let requests = self.requests.load(Ordering::Relaxed);
         let failed = self.failed.lock();
-        let late: Vec<&Failure> = failed.iter().filter(|one| one.begun >= moment).collect();
-        if let Some(first) = late.iter().min_by_key(|one| one.begun) {
-            let at = (first.begun - self.begun).as_secs_f32();
-            bail!("{} of {asked} requests failed, the first at {at:.1} s, {}", late.len(), first.why);
+        let recent: Vec<&Failure> = failed.iter().filter(|failure| failure.started_at >= since).collect();
+        if let Some(first) = recent.iter().min_by_key(|failure| failure.started_at) {
+            let at = (first.started_at - self.started_at).as_secs_f32();
+            bail!("{} of {requests} requests failed, the first at {at:.1} s, {}", recent.len(), first.error);
         }
-        Ok(asked)
+        Ok(requests)
     }
 
-    /// When the last request began that failed.
+    /// The start time of the last failed request.
     pub fn last_failure(&self) -> Option<Instant> {
-        self.failed.lock().iter().map(|one| one.begun).max()
+        self.failed.lock().iter().map(|failure| failure.started_at).max()
     }
 
-    /// Ends asking.
-    ///
-    /// # Errors
-    /// As of [`Self::fine`].
-    pub fn end(mut self) -> Result<usize> {
+    /// Stops polling and returns the result of [`Self::ensure_no_failures`].
+    pub fn finish(mut self) -> Result<usize> {
         self.stop();
-        self.fine()
+        self.ensure_no_failures()
     }
 
-    /// Ends asking; what was seen is still there.
+    /// Stops polling and keeps the results.
     pub fn stop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {

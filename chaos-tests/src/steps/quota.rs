@@ -1,8 +1,8 @@
-//! Quotas, exact whoever writes at once.
+//! ResourceQuota is enforced exactly under concurrent writes.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
-use crate::lab::{Answer, Api};
+use crate::lab::{ApiResult, MasterClients};
+use crate::measurements::Measurements;
 use anyhow::{Result, ensure};
 use futures::future::join_all;
 use http::Method;
@@ -10,36 +10,42 @@ use serde_json::json;
 use std::time::Duration;
 
 const CLIENTS: usize = 50;
-const MOST: usize = 7;
+const LIMIT: usize = 7;
 
-/// Fifty clients at all masters want one ConfigMap each; a quota leaves room for seven.
-pub fn exact(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// Fifty clients, spread over all masters, each create a ConfigMap. The quota admits seven.
+pub fn concurrent_creates(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("create namespace counted")?;
-    // Every namespace is given one ConfigMap, which counts.
-    c.wait("the namespace has its own ConfigMap", Duration::from_secs(30), || {
+    // The root CA ConfigMap of the namespace counts against the quota.
+    c.wait("the namespace has its root CA ConfigMap", Duration::from_secs(30), || {
         Ok(c.kubectl(&["get", "-ncounted", "cm/kube-root-ca.crt"])?.ok().is_ok())
     })?;
-    c.k(&format!("create quota few -ncounted --hard=configmaps={}", MOST + 1))?;
+    c.k(&format!("create quota few -ncounted --hard=configmaps={}", LIMIT + 1))?;
     let used = || c.k("get quota few -ncounted -ojsonpath={.status.used.configmaps}");
     c.wait("the quota is counted", Duration::from_secs(30), || Ok(used()? == "1"))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let said = runtime.block_on(async {
-        let api = Api::open(c).await?;
-        let asked = (0..CLIENTS).map(|client| {
+    let responses = runtime.block_on(async {
+        let api = MasterClients::open(c).await?;
+        let requests = (0..CLIENTS).map(|client| {
             let api = api.clone();
             async move {
-                let map =
+                let config_map =
                     json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": format!("c{client}") } });
-                api.ask(client % 3, Method::POST, "/api/v1/namespaces/counted/configmaps", Some(&map)).await
+                api.request(client % 3, Method::POST, "/api/v1/namespaces/counted/configmaps", Some(&config_map)).await
             }
         });
-        anyhow::Ok(join_all(asked).await)
+        anyhow::Ok(join_all(requests).await)
     })?;
-    let made = said.iter().filter(|answer| matches!(answer, Answer::Said(201, _))).count();
-    let refused = said.iter().filter(|answer| matches!(answer, Answer::Said(403, _))).count();
-    let odd = said.iter().find(|answer| !matches!(answer, Answer::Said(201 | 403, _)));
-    ensure!((made, refused) == (MOST, CLIENTS - MOST), "{made} made, {refused} refused, and {odd:?}");
-    ensure!(c.k("get cm -ncounted -oname")?.lines().count() == MOST + 1, "others than were answered");
-    ensure!(used()? == (MOST + 1).to_string(), "what the quota says");
+    let created = responses.iter().filter(|response| matches!(response, ApiResult::Response(201, _))).count();
+    let rejected = responses.iter().filter(|response| matches!(response, ApiResult::Response(403, _))).count();
+    let unexpected = responses.iter().find(|response| !matches!(response, ApiResult::Response(201 | 403, _)));
+    ensure!(
+        (created, rejected) == (LIMIT, CLIENTS - LIMIT),
+        "{created} created, {rejected} rejected, unexpected response: {unexpected:?}"
+    );
+    ensure!(
+        c.k("get cm -ncounted -oname")?.lines().count() == LIMIT + 1,
+        "the stored ConfigMaps do not match the responses"
+    );
+    ensure!(used()? == (LIMIT + 1).to_string(), "wrong usage in the quota's status");
     c.k("delete namespace counted --timeout=60s").map(drop)
 }

@@ -1,4 +1,4 @@
-//! A registry on this machine that the cluster's nodes reach by plain http: Debian's docker-registry on the bridge.
+//! A test image registry: Debian's docker-registry, which the nodes reach on the bridge address over plain HTTP.
 
 use crate::cluster::Cluster;
 use anyhow::{Context, Result, bail, ensure};
@@ -8,13 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// The media type of an image.
-const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+const MANIFEST_MEDIA_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
-/// The password `secret`, as registries keep it (bcrypt).
-const SECRET: &str = "$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a";
+/// The bcrypt hash of the password `secret`.
+const PASSWORD_HASH: &str = "$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a";
 
-/// A running one; it goes when this is dropped.
+/// A running registry. Stops when dropped.
 pub struct Registry {
     child: Child,
     name: String,
@@ -22,46 +21,40 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Starts it, empty, on a free port.
-    ///
-    /// # Errors
-    /// It is not installed, or does not answer.
+    /// Starts an empty registry on a free port.
     pub fn start(c: &Cluster) -> Result<Self> {
         let config: Value = serde_yaml::from_str(&std::fs::read_to_string(c.dir().join("n1/config.yaml"))?)?;
         let gateway = config["insecureRegistries"][0].as_str().context("the cluster has no insecure registry")?;
-        // Free a moment ago: nobody else takes ports of the bridge's address.
+        // The port stays free, because nothing else binds ports on the bridge address.
         let port = TcpListener::bind((gateway, 0)).context("a port on the bridge")?.local_addr()?.port();
         let name = format!("{gateway}:{port}");
         let dir = tempfile::tempdir()?;
         let registry = Self { child: serve(&name, dir.path(), None)?, name, dir };
-        registry.wait(c, "200")?;
+        registry.wait_for_status(c, "200")?;
         Ok(registry)
     }
 
-    /// From now on it lets in only `me`, whose password is `secret`.
-    ///
-    /// # Errors
-    /// It does not start again.
-    pub fn close(&mut self, c: &Cluster) -> Result<()> {
+    /// Restarts the registry so that it admits only the user `me` with the password `secret`.
+    pub fn require_auth(&mut self, c: &Cluster) -> Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         let users = self.dir.path().join("users");
-        std::fs::write(&users, format!("me:{SECRET}\n"))?;
+        std::fs::write(&users, format!("me:{PASSWORD_HASH}\n"))?;
         self.child = serve(&self.name, self.dir.path(), Some(&users))?;
-        self.wait(c, "401")
+        self.wait_for_status(c, "401")
     }
 
-    fn wait(&self, c: &Cluster, status: &str) -> Result<()> {
+    fn wait_for_status(&self, c: &Cluster, status: &str) -> Result<()> {
         let url = self.url("/v2/");
-        c.wait("the registry answers", Duration::from_secs(30), || {
-            let answer = run(Command::new("curl").args(["-sS", "-o", "/dev/null", "-w", "%{http_code}", &url]))?;
-            ensure!(answer == status, "{url}: {answer}, not {status}");
+        c.wait("the registry responds", Duration::from_secs(30), || {
+            let code = run(Command::new("curl").args(["-sS", "-o", "/dev/null", "-w", "%{http_code}", &url]))?;
+            ensure!(code == status, "{url}: {code}, not {status}");
             Ok(true)
         })
         .map(drop)
     }
 
-    /// How an image's name begins.
+    /// The `host:port` prefix of image names.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -70,14 +63,11 @@ impl Registry {
         format!("http://{}{path}", self.name)
     }
 
-    /// Pushes an image: busybox, and a layer that no node has seen.
-    ///
-    /// # Errors
-    /// busybox's archive is not there, or the registry refuses.
+    /// Pushes an image made of busybox and a layer that no node has cached.
     pub fn push(&self, image: &str, tag: &str) -> Result<()> {
         let unpacked = self.dir.path().join("busybox");
         std::fs::create_dir_all(&unpacked)?;
-        run(Command::new("tar").arg("-xf").arg(archive()?).arg("-C").arg(&unpacked))?;
+        run(Command::new("tar").arg("-xf").arg(busybox_archive()?).arg("-C").arg(&unpacked))?;
         let blob = |digest: &Value| -> Result<PathBuf> {
             let digest = digest.as_str().and_then(|digest| digest.split_once(':')).context("a digest")?;
             Ok(unpacked.join("blobs").join(digest.0).join(digest.1))
@@ -87,7 +77,7 @@ impl Registry {
         let mut manifest = read(&blob(&index["manifests"][0]["digest"])?)?;
         let mut config = read(&blob(&manifest["config"]["digest"])?)?;
 
-        // Another one in each run: what is cached would not be asked for.
+        // Random content, so that the layer cannot be cached from an earlier run.
         let content = std::fs::read_to_string("/proc/sys/kernel/random/uuid")?;
         std::fs::create_dir_all(self.dir.path().join("layer/etc"))?;
         std::fs::write(self.dir.path().join("layer/etc/pulled"), content)?;
@@ -102,37 +92,37 @@ impl Registry {
         let file = self.dir.path().join("config.json");
         std::fs::write(&file, config.to_string())?;
         let size = |path: &Path| -> Result<u64> { Ok(std::fs::metadata(path)?.len()) };
-        manifest["mediaType"] = MANIFEST.into();
+        manifest["mediaType"] = MANIFEST_MEDIA_TYPE.into();
         manifest["config"]["digest"] = self.put_blob(image, &file)?.into();
         manifest["config"]["size"] = size(&file)?.into();
         let layers = manifest["layers"].as_array_mut().context("no layers in busybox's manifest")?;
-        let kind = "application/vnd.oci.image.layer.v1.tar";
-        layers.push(json!({"mediaType": kind, "digest": top, "size": size(&layer)?}));
+        let media_type = "application/vnd.oci.image.layer.v1.tar";
+        layers.push(json!({"mediaType": media_type, "digest": top, "size": size(&layer)?}));
         let file = self.dir.path().join("manifest.json");
         std::fs::write(&file, manifest.to_string())?;
-        self.put(&self.url(&format!("/v2/{image}/manifests/{tag}")), &file, MANIFEST)
+        self.put(&self.url(&format!("/v2/{image}/manifests/{tag}")), &file, MANIFEST_MEDIA_TYPE)
     }
 
-    /// Uploads a file whole; its digest.
+    /// Uploads a file in one request and returns its digest.
     fn put_blob(&self, image: &str, file: &Path) -> Result<String> {
         let sum = run(Command::new("sha256sum").arg(file))?;
-        let digest = format!("sha256:{}", sum.split_whitespace().next().context("sha256sum said nothing")?);
-        let begin = self.url(&format!("/v2/{image}/blobs/uploads/"));
-        let headers = run(Command::new("curl").args(["-sS", "--fail", "-i", "-X", "POST", &begin]))?;
+        let digest = format!("sha256:{}", sum.split_whitespace().next().context("sha256sum printed nothing")?);
+        let upload_url = self.url(&format!("/v2/{image}/blobs/uploads/"));
+        let headers = run(Command::new("curl").args(["-sS", "--fail", "-i", "-X", "POST", &upload_url]))?;
         let location = headers.lines().find_map(|line| {
             let (name, value) = line.split_once(':')?;
             name.eq_ignore_ascii_case("location").then(|| value.trim().to_owned())
         });
-        let location = location.context("the registry names no place for an upload")?;
-        let sign = if location.contains('?') { '&' } else { '?' };
-        self.put(&format!("{location}{sign}digest={digest}"), file, "application/octet-stream")?;
+        let location = location.context("the registry returned no upload location")?;
+        let separator = if location.contains('?') { '&' } else { '?' };
+        self.put(&format!("{location}{separator}digest={digest}"), file, "application/octet-stream")?;
         Ok(digest)
     }
 
-    fn put(&self, url: &str, file: &Path, kind: &str) -> Result<()> {
+    fn put(&self, url: &str, file: &Path, media_type: &str) -> Result<()> {
         let data = format!("@{}", file.display());
-        let kind = format!("Content-Type: {kind}");
-        run(Command::new("curl").args(["-sS", "--fail", "-X", "PUT", "-H", &kind, "--data-binary", &data, url]))
+        let media_type = format!("Content-Type: {media_type}");
+        run(Command::new("curl").args(["-sS", "--fail", "-X", "PUT", "-H", &media_type, "--data-binary", &data, url]))
             .map(drop)
     }
 }
@@ -155,20 +145,20 @@ fn serve(name: &str, dir: &Path, users: Option<&Path>) -> Result<Child> {
 
 impl Drop for Registry {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Where scripts/images.sh has put busybox.
-fn archive() -> Result<PathBuf> {
+/// The busybox archive that scripts/images.sh creates.
+fn busybox_archive() -> Result<PathBuf> {
     let dir = match std::env::var_os("RAFTSMAN_IMAGES") {
         Some(dir) => PathBuf::from(dir),
         None => PathBuf::from(std::env::var_os("HOME").context("no HOME")?).join(".cache/raftsman/images"),
     };
     let path = dir.join("busybox.tar");
-    ensure!(path.exists(), "{} is missing: scripts/images.sh makes it", path.display());
+    ensure!(path.exists(), "{} is missing: run scripts/images.sh", path.display());
     Ok(path)
 }
 

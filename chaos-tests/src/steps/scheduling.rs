@@ -1,38 +1,41 @@
-//! The scheduler: where a pod runs, and why it does not.
+//! Scheduling: pod placement, and the reasons given for unschedulable pods.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::{BUSYBOX, pod};
 use anyhow::{Result, ensure};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a pod that is not placed is told.
-fn told(c: &Cluster, pod: &str) -> Result<String> {
-    let says = |field: &str| c.field(&format!("pod {pod}"), field);
-    let why = says(".status.conditions[?(@.type=='PodScheduled')].message")?;
-    ensure!(says(".status.phase")? == "Pending" && says(".spec.nodeName")?.is_empty(), "{pod} is placed: {why}");
-    Ok(why)
+/// The `PodScheduled` condition's message of a pending pod.
+fn unschedulable_message(c: &Cluster, pod: &str) -> Result<String> {
+    let pod_field = |field: &str| c.field(&format!("pod {pod}"), field);
+    let message = pod_field(".status.conditions[?(@.type=='PodScheduled')].message")?;
+    ensure!(
+        pod_field(".status.phase")? == "Pending" && pod_field(".spec.nodeName")?.is_empty(),
+        "{pod} is scheduled: {message}"
+    );
+    Ok(message)
 }
 
-/// Pending, with the count and the reason of each filter.
-pub fn unschedulable(c: &Cluster, _: &mut Figures) -> Result<()> {
-    let waits = |pod: &str, reasons: &[&str]| {
-        c.wait(&format!("the reasons of {pod}"), PATIENCE, || {
-            let told = told(c, pod)?;
-            ensure!(told.starts_with("0/3 nodes are available: "), "{told}");
-            ensure!(reasons.iter().all(|reason| told.contains(reason)), "{told}");
+/// Unschedulable pods stay Pending, with a node count and a reason for each filter.
+pub fn unschedulable(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    let wait_unschedulable = |pod: &str, reasons: &[&str]| {
+        c.wait(&format!("the reasons of {pod}"), TIMEOUT, || {
+            let message = unschedulable_message(c, pod)?;
+            ensure!(message.starts_with("0/3 nodes are available: "), "{message}");
+            ensure!(reasons.iter().all(|reason| message.contains(reason)), "{message}");
             Ok(true)
         })
     };
     let big = pod("big", "sleep 1").replace("\"command\"", r#""resources":{"requests":{"cpu":"1000"}},"command""#);
     c.apply(&big)?;
-    waits("big", &["3 Insufficient cpu"])?;
-    c.wait("an Event", PATIENCE, || Ok(c.k("describe pod big")?.contains("FailedScheduling")))?;
+    wait_unschedulable("big", &["3 Insufficient cpu"])?;
+    c.wait("an Event", TIMEOUT, || Ok(c.k("describe pod big")?.contains("FailedScheduling")))?;
 
-    // One port of a host for each of three; the fourth finds none.
+    // Three pods take the same host port on the three nodes; a fourth does not fit.
     let port = |name: &str| {
         pod(name, "sleep 1000").replace("\"command\"", r#""ports":[{"containerPort":80,"hostPort":20080}],"command""#)
     };
@@ -40,13 +43,13 @@ pub fn unschedulable(c: &Cluster, _: &mut Figures) -> Result<()> {
         c.apply(&port(name))?;
     }
     c.k("wait --for=condition=Ready pod/port-1 pod/port-2 pod/port-3 --timeout=60s")?;
-    let on = c.k("get pods port-1 port-2 port-3 -ojsonpath={.items[*].spec.nodeName}")?;
+    let node_names = c.k("get pods port-1 port-2 port-3 -ojsonpath={.items[*].spec.nodeName}")?;
     ensure!(
-        on.split_whitespace().collect::<std::collections::BTreeSet<_>>().len() == 3,
-        "one port twice on a node: {on}"
+        node_names.split_whitespace().collect::<std::collections::BTreeSet<_>>().len() == 3,
+        "one port twice on a node: {node_names}"
     );
     c.apply(&port("port-4"))?;
-    waits("port-4", &["3 node(s) didn't have free ports for the requested pod ports"])?;
+    wait_unschedulable("port-4", &["3 node(s) didn't have free ports for the requested pod ports"])?;
     c.k("delete pod port-2 --timeout=30s")?;
     c.k("wait --for=condition=Ready pod/port-4 --timeout=60s")?;
     c.k("delete pod port-1 port-3 port-4 --timeout=60s")?;
@@ -54,16 +57,16 @@ pub fn unschedulable(c: &Cluster, _: &mut Figures) -> Result<()> {
     let picky =
         pod("picky", "sleep 1000").replace("\"spec\":{", r#""spec":{"nodeSelector":{"disk":"made-of-cheese"},"#);
     c.apply(&picky)?;
-    waits("picky", &["3 node(s) didn't match Pod's node affinity/selector"])?;
+    wait_unschedulable("picky", &["3 node(s) didn't match Pod's node affinity/selector"])?;
     c.k("label node n2 disk=made-of-cheese")?;
     c.k("wait --for=condition=Ready pod/picky --timeout=60s")?;
-    ensure!(c.field("pod picky", ".spec.nodeName")? == "n2", "it runs on another node than it asked for");
+    ensure!(c.field("pod picky", ".spec.nodeName")? == "n2", "the pod does not run on the selected node");
     c.k("label node n2 disk-")?;
 
     c.k("cordon n1 n2")?;
     c.k("taint node n3 key=value:NoSchedule")?;
     c.apply(&pod("small", "sleep 1000"))?;
-    waits("small", &["2 node(s) were unschedulable", "1 node(s) had untolerated taint {key: value}"])?;
+    wait_unschedulable("small", &["2 node(s) were unschedulable", "1 node(s) had untolerated taint {key: value}"])?;
     c.k("uncordon n1 n2")?;
     c.k("taint node n3 key-")?;
     c.k("wait --for=condition=Ready pod/small --timeout=60s")?;
@@ -71,7 +74,7 @@ pub fn unschedulable(c: &Cluster, _: &mut Figures) -> Result<()> {
 }
 
 /// Six replicas on three nodes: two each.
-pub fn spread(c: &Cluster, _: &mut Figures) -> Result<()> {
+pub fn spread(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&format!(
         r#"
 apiVersion: apps/v1

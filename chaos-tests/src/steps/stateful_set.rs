@@ -1,16 +1,17 @@
-//! StatefulSets: names, order, updates, and an identity on a node that nobody hears of.
+//! StatefulSets: names, ordering, updates, and pod identity on a partitioned node.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
-/// A member on a node that is cut off is frozen after 30 s. It is looked at for less than that, with time for the look.
-const UNFROZEN: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A pod on a partitioned node is frozen after 30 s. The test observes it for less than that, leaving a margin for the
+/// request.
+const BEFORE_FREEZE_PERIOD: Duration = Duration::from_secs(20);
 
-/// A set of three that serves its own names.
+/// A StatefulSet of three pods, each serving its host name.
 fn manifest(extra: &str, env: &str) -> String {
     format!(
         r#"
@@ -47,22 +48,22 @@ fn uid(c: &Cluster, pod: &str) -> Result<String> {
 }
 
 /// Names and DNS, scaling in order, rollout, history, undo, restart, partition.
-pub fn life(c: &Cluster, figures: &mut Figures) -> Result<()> {
-    let began = Instant::now();
+pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let start = Instant::now();
     c.apply(&manifest("", "blue"))?;
     c.k("rollout status statefulset/member --timeout=60s")?;
-    figures.add("three pods of a StatefulSet, one after the other", began.elapsed());
+    measurements.add("three pods of a StatefulSet, one after the other", start.elapsed());
     let times = c.k("get pods -l app=member -ojsonpath={.items[*].metadata.creationTimestamp}")?;
     ensure!(times.split_whitespace().is_sorted(), "not in order: {times}");
     let table = c.k("get sts member")?;
     ensure!(table.contains("3/3"), "the table: {table}");
     for (from, to) in [("member-0", "member-2"), ("member-2", "member-0")] {
-        c.wait(&format!("{to} by its name from {from}"), PATIENCE, || {
+        c.wait(&format!("{to} by its name from {from}"), TIMEOUT, || {
             Ok(c.k(&format!("exec {from} -- timeout 3 wget -qO- http://{to}.peers:8080/"))?.trim() == to)
         })?;
     }
     let fqdn = c.k("exec member-1 -- hostname -f")?;
-    ensure!(fqdn.trim() == "member-1.peers.default.svc.cluster.local", "its own full name: {fqdn}");
+    ensure!(fqdn.trim() == "member-1.peers.default.svc.cluster.local", "wrong FQDN: {fqdn}");
     let label = c.field("pod member-1", ".metadata.labels.apps\\.kubernetes\\.io/pod-index")?;
     ensure!(label == "1", "the ordinal's label: {label}");
     c.k("scale sts/member --replicas=1")?;
@@ -90,9 +91,9 @@ pub fn life(c: &Cluster, figures: &mut Figures) -> Result<()> {
     c.k("rollout restart statefulset/member")?;
     c.k("rollout status statefulset/member --timeout=60s")?;
     ensure!(uid(c, "member-1")? != before, "restart left a pod");
-    c.wait("an Event", PATIENCE, || Ok(c.k("describe sts member")?.contains("SuccessfulCreate")))?;
+    c.wait("an Event", TIMEOUT, || Ok(c.k("describe sts member")?.contains("SuccessfulCreate")))?;
     c.kubectl(&["patch", "sts", "member", "--type=merge", "-p", r#"{"spec":{"serviceName":"other"}}"#])?
-        .refused("updates to statefulset spec for fields other than")?;
+        .expect_failure("updates to statefulset spec for fields other than")?;
     c.k("delete sts member --cascade=foreground --timeout=60s")?;
     ensure!(
         c.k("get pods,controllerrevisions -l app=member -oname")?.is_empty(),
@@ -101,32 +102,37 @@ pub fn life(c: &Cluster, figures: &mut Figures) -> Result<()> {
     c.k("delete service peers").map(drop)
 }
 
-/// A node is cut off: its member is away and its name is nobody's, until the node is back or is taken out of the cluster.
-pub fn lost_node(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// While a node is partitioned, its pod is terminating and is not replaced, until the node returns or is removed from
+/// the cluster.
+pub fn lost_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest("podManagementPolicy: Parallel", "blue"))?;
     c.k("rollout status statefulset/member --timeout=60s")?;
     let pod = "member-0";
     let (before, node) = (uid(c, pod)?, c.field(&format!("pod {pod}"), ".spec.nodeName")?);
     let cut = Instant::now();
     c.host("cut", &node)?;
-    c.wait("the lost node's member is to end", UNFROZEN, || {
+    c.wait("the lost node's pod is terminating", BEFORE_FREEZE_PERIOD, || {
         Ok(!c.field(&format!("pod {pod}"), ".metadata.deletionTimestamp")?.is_empty())
     })?;
-    // It has no second self as long as it may run.
+    // The pod must not be replaced while it may still be running.
     loop {
         let now = uid(c, pod)?;
-        // What is seen later may be right.
-        if cut.elapsed() > UNFROZEN {
+        // After this period a replacement may be legitimate.
+        if cut.elapsed() > BEFORE_FREEZE_PERIOD {
             break;
         }
-        ensure!(now == before, "a second {pod} was made {:?} after the cut, while the first may run", cut.elapsed());
+        ensure!(
+            now == before,
+            "a second {pod} was created {:?} after the partition, while the first may still run",
+            cut.elapsed()
+        );
         std::thread::sleep(Duration::from_millis(200));
     }
     c.host("heal", &node)?;
-    c.wait("a new self after the old one has ended", Duration::from_secs(60), || {
+    c.wait("the pod is replaced after the old one has terminated", Duration::from_secs(60), || {
         Ok(uid(c, pod).is_ok_and(|now| now != before) && c.field("sts member", ".status.readyReplicas")? == "3")
     })?;
-    c.wait("the node is back", PATIENCE, || Ok(c.k(&format!("get node {node}"))?.contains(" Ready")))?;
+    c.wait("the node is back", TIMEOUT, || Ok(c.k(&format!("get node {node}"))?.contains(" Ready")))?;
     c.k("delete sts member --cascade=foreground --timeout=60s")?;
     c.k("delete service peers").map(drop)
 }

@@ -1,52 +1,56 @@
-//! A pod that a node runs from a file of its own, and the mirror that shows it in the API.
+//! Static pods and their mirror pods.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
-use crate::steps::machine::first_process;
+use crate::measurements::Measurements;
+use crate::steps::machine::init_pid;
 use crate::steps::pod;
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const NODE: &str = "n2";
-const MIRROR: &str = "pod own-n2";
+const MIRROR_POD: &str = "pod own-n2";
 
-/// It comes, changes and goes with its file; deleting its mirror does nothing to it.
-pub fn follows_its_file(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// A static pod is created, updated and removed with its manifest file. Deleting its mirror pod does not affect it.
+pub fn follows_its_file(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let (manifests, config) = (c.dir().join(NODE).join("manifests"), c.dir().join(NODE).join("config.yaml"));
     std::fs::create_dir_all(&manifests)?;
     let manifest = manifests.join("own.json");
-    let write = |word: &str| std::fs::write(&manifest, pod("own", &format!("echo {word}; exec sleep 3600")));
+    let write = |message: &str| std::fs::write(&manifest, pod("own", &format!("echo {message}; exec sleep 3600")));
     write("first")?;
     let before = std::fs::read_to_string(&config)?;
     std::fs::write(&config, format!("{before}staticPodPath: {}\n", manifests.display()))?;
-    let shown = c.host("restart", NODE).and_then(|()| runs(c, "first"));
-    // The node has read its configuration; whoever starts next has no such pods.
+    let result = c.host("restart", NODE).and_then(|()| wait_running(c, "first"));
+    // The node has read its configuration. Restore it, so that the next start has no static pods.
     std::fs::write(&config, before)?;
-    let process = shown?;
-    ensure!(c.field(MIRROR, ".metadata.ownerReferences[0].name")? == NODE, "the mirror is not its node's");
-    ensure!(c.k("exec own-n2 -- hostname")?.trim() == "own-n2", "exec by the mirror");
+    let process = result?;
+    ensure!(
+        c.field(MIRROR_POD, ".metadata.ownerReferences[0].name")? == NODE,
+        "the mirror pod is not owned by its node"
+    );
+    ensure!(c.k("exec own-n2 -- hostname")?.trim() == "own-n2", "exec through the mirror pod");
 
-    let mirror = c.field(MIRROR, ".metadata.uid")?;
+    let mirror = c.field(MIRROR_POD, ".metadata.uid")?;
     c.k("delete pod own-n2 --wait=false")?;
-    c.wait("another mirror", PATIENCE, || Ok(c.field(MIRROR, ".metadata.uid")? != mirror))?;
-    ensure!(runs(c, "first")? == process, "the pod went with its mirror");
+    c.wait("the mirror pod is recreated", TIMEOUT, || Ok(c.field(MIRROR_POD, ".metadata.uid")? != mirror))?;
+    ensure!(wait_running(c, "first")? == process, "deleting the mirror pod restarted the static pod");
 
     write("second")?;
-    let (uid, _) = runs(c, "second")?;
-    c.wait("the first one ends", PATIENCE, || Ok(first_process(&process.0).is_err()))?;
+    let (uid, _) = wait_running(c, "second")?;
+    c.wait("the first static pod exits", TIMEOUT, || Ok(init_pid(&process.0).is_err()))?;
 
     std::fs::remove_file(&manifest)?;
-    let gone = || Ok(c.k("get pod own-n2 --ignore-not-found")?.is_empty() && first_process(&uid).is_err());
-    c.wait("the pod and its mirror go", PATIENCE, gone).map(drop)
+    let gone = || Ok(c.k("get pod own-n2 --ignore-not-found")?.is_empty() && init_pid(&uid).is_err());
+    c.wait("the static pod and its mirror pod are removed", TIMEOUT, gone).map(drop)
 }
 
-/// Waits until the mirror is ready and its log is this word. Gives the uid by which the node knows the pod, and its process.
-fn runs(c: &Cluster, word: &str) -> Result<(String, u32)> {
-    c.wait(&format!("the static pod says {word}"), PATIENCE, || {
-        Ok(c.field(MIRROR, ".status.phase")? == "Running" && c.k("logs own-n2")?.trim() == word)
+/// Waits until the mirror pod is running and its log is `message`. Returns the static pod's UID on the node, and its
+/// PID.
+fn wait_running(c: &Cluster, message: &str) -> Result<(String, u32)> {
+    c.wait(&format!("the static pod logs {message}"), TIMEOUT, || {
+        Ok(c.field(MIRROR_POD, ".status.phase")? == "Running" && c.k("logs own-n2")?.trim() == message)
     })?;
     let uid = c.k("get pod own-n2 -ojsonpath={.metadata.annotations.kubernetes\\.io/config\\.mirror}")?;
-    let process = first_process(&uid).context("the static pod's process")?;
+    let process = init_pid(&uid).context("the static pod's process")?;
     Ok((uid, process))
 }

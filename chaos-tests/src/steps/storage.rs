@@ -1,13 +1,13 @@
-//! Persistent volumes: made where the first consumer runs, kept as long as they are claimed.
+//! Dynamically provisioned volumes: created on the first consumer's node, and kept as long as they are claimed.
 
 use crate::cluster::Cluster;
-use crate::figures::Figures;
+use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn manifest() -> String {
     format!(
@@ -37,45 +37,47 @@ spec:
     )
 }
 
-/// Directories of a volume's name below a directory.
-fn found(under: &Path, name: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(under).into_iter().flatten().flatten();
+/// The entries of `parent` that are named `name`.
+fn volume_dirs(parent: &Path, name: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(parent).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).filter(|path| path.ends_with(name)).collect()
 }
 
-/// Waits until a pod of this name, and of another uid, is ready.
-fn ready(c: &Cluster, pod: &str, not: &str) -> Result<()> {
+/// Waits until a pod of this name is ready and has a UID other than `old_uid`.
+fn wait_replaced(c: &Cluster, pod: &str, old_uid: &str) -> Result<()> {
     let object = format!("pod {pod}");
     c.wait(&format!("another {pod} is ready"), Duration::from_secs(60), || {
-        let ready = c.field(&object, ".status.conditions[?(@.type=='Ready')].status")?;
-        Ok(ready == "True" && c.field(&object, ".metadata.uid")? != not)
+        let status = c.field(&object, ".status.conditions[?(@.type=='Ready')].status")?;
+        Ok(status == "True" && c.field(&object, ".metadata.uid")? != old_uid)
     })
     .map(drop)
 }
 
-/// Dynamic volumes of a StatefulSet outlive their pods, hold them to their node, and go with their claims.
-pub fn claims(c: &Cluster, _: &mut Figures) -> Result<()> {
+/// A StatefulSet's volumes outlive their pods, pin them to their node, and are deleted with their claims.
+pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("rollout status statefulset/store --timeout=60s")?;
-    c.wait("two bound claims", PATIENCE, || Ok(c.k("get pvc")?.matches("Bound").count() == 2))?;
+    c.wait("two bound claims", TIMEOUT, || Ok(c.k("get pvc")?.matches("Bound").count() == 2))?;
     let node = c.field("pod store-0", ".spec.nodeName")?;
     let volume = c.field("pvc data-store-0", ".spec.volumeName")?;
     ensure!(c.k("get pv")?.contains("default/data-store-0"), "the volume's claim");
-    let kept = c.dir().join(&node).join("node/local-path");
-    let places = if kept.exists() { found(&kept, &volume) } else { Vec::new() };
+    let local_path = c.dir().join(&node).join("node/local-path");
+    let dirs = if local_path.exists() { volume_dirs(&local_path, &volume) } else { Vec::new() };
     let before = c.field("pod store-0", ".metadata.uid")?;
     c.k("delete pod store-0 --timeout=30s")?;
-    // Not by the set's status, which may be that of a moment ago.
-    ready(c, "store-0", &before)?;
-    ensure!(c.field("pod store-0", ".spec.nodeName")? == node, "it left the node that its data is on");
-    c.wait("both lives are in the log", PATIENCE, || Ok(c.k("exec store-0 -- cat /data/log")?.lines().count() == 2))?;
+    // The StatefulSet's status may be stale, so check the pod itself.
+    wait_replaced(c, "store-0", &before)?;
+    ensure!(c.field("pod store-0", ".spec.nodeName")? == node, "the pod moved away from the node with its data");
+    c.wait("both pod instances are in the log", TIMEOUT, || {
+        Ok(c.k("exec store-0 -- cat /data/log")?.lines().count() == 2)
+    })?;
     c.k("scale sts/store --replicas=1")?;
     c.k("wait --for=delete pod/store-1 --timeout=30s")?;
-    ensure!(c.k("get pvc -oname")?.lines().count() == 2, "scaling down took a claim");
+    ensure!(c.k("get pvc -oname")?.lines().count() == 2, "scaling down deleted a claim");
     c.k("scale sts/store --replicas=2")?;
-    ready(c, "store-1", "")?;
-    c.wait("the claim is found again", PATIENCE, || Ok(c.k("exec store-1 -- cat /data/log")?.lines().count() == 2))?;
-    // In use, a claim is not removed.
+    wait_replaced(c, "store-1", "")?;
+    c.wait("the claim is reused", TIMEOUT, || Ok(c.k("exec store-1 -- cat /data/log")?.lines().count() == 2))?;
+    // A claim that is in use is not removed.
     c.k("delete pvc data-store-1 --wait=false")?;
     ensure!(!c.field("pvc data-store-1", ".metadata.deletionTimestamp")?.is_empty(), "a claim in use is gone");
     ensure!(c.k("get pvc data-store-1")?.contains("Terminating"), "a claim in use");
@@ -83,8 +85,8 @@ pub fn claims(c: &Cluster, _: &mut Figures) -> Result<()> {
     c.wait("claims and volumes are gone", Duration::from_secs(40), || {
         Ok(c.k("get pvc -oname")?.is_empty() && c.k("get pv -oname")?.is_empty())
     })?;
-    let left = || places.iter().filter(|place| place.exists()).count();
-    c.wait("the directories are gone", PATIENCE, || Ok(left() == 0)).context("after reclaim")?;
-    ensure!(!places.is_empty(), "the volume's directory was not found under {}", kept.display());
+    let left = || dirs.iter().filter(|dir| dir.exists()).count();
+    c.wait("the directories are gone", TIMEOUT, || Ok(left() == 0)).context("after reclaim")?;
+    ensure!(!dirs.is_empty(), "the volume's directory was not found under {}", local_path.display());
     Ok(())
 }

@@ -1,13 +1,13 @@
-//! Every master gets another program by one command, while clients write and read by the virtual address; then a node, whose
-//! pod runs on.
+//! Rolling upgrade: one command upgrades all masters while clients read and write through the virtual IP. Then a node
+//! is upgraded while its pod keeps running.
 
-use crate::cluster::{Cluster, Said};
-use crate::figures::Figures;
-use crate::steps::counting::Counting;
-use crate::steps::keeper::Service;
-use crate::steps::local::program_of;
-use crate::steps::machine::first_process;
-use crate::steps::vip::{Creator, NAMESPACE, none_lost};
+use crate::cluster::{Cluster, CommandOutput};
+use crate::measurements::Measurements;
+use crate::steps::counter_pod::CounterPod;
+use crate::steps::local::binary_path;
+use crate::steps::machine::init_pid;
+use crate::steps::service_manager::Service;
+use crate::steps::vip::{LoadClient, NAMESPACE, ensure_none_lost};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -16,107 +16,108 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const NODE: &str = "n1";
 
-/// What the program under test can do.
-const LEVEL: u64 = 3;
+/// The feature level that the binary under test supports.
+const FEATURE_LEVEL: u64 = 3;
 
-/// From a program of an older version, which can less, to the one under test.
-pub fn all_hosts(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// Upgrades from a binary with an older version and feature level to the one under test.
+pub fn all_hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let short: String = c.name.chars().take(7).collect();
-    let own = Cluster { name: format!("{short}-up"), ..c.clone() };
-    let dir = tempfile::tempdir().context("a directory for programs")?;
-    let done = (|| {
-        let programs = Programs::make(&own, dir.path())?;
-        std::fs::create_dir_all(own.dir())?;
-        // Hosts of one machine may share their images.
-        std::os::unix::fs::symlink(c.dir().join("images"), own.dir().join("images"))?;
-        let mut services = begin(&own, &programs)?;
-        let pod = on_old_node(&own, &programs)?;
-        upgrade(&own, figures, &programs)?;
-        node(&own, &programs, &pod)?;
-        no_way_back(&own, &mut services[1])
+    let cluster = Cluster { name: format!("{short}-up"), ..c.clone() };
+    let dir = tempfile::tempdir().context("a directory for the binaries")?;
+    let result = (|| {
+        let binaries = Binaries::new(&cluster, dir.path())?;
+        std::fs::create_dir_all(cluster.dir())?;
+        // Hosts on one machine can share their images.
+        std::os::unix::fs::symlink(c.dir().join("images"), cluster.dir().join("images"))?;
+        let mut services = start_old_cluster(&cluster, &binaries)?;
+        let pod = start_pod_on_old_node(&cluster, &binaries)?;
+        upgrade(&cluster, measurements, &binaries)?;
+        upgrade_node(&cluster, &binaries, &pod)?;
+        check_downgrade_rejected(&cluster, &mut services[1])
     })();
-    // Its logs say why.
-    done.with_context(|| format!("`raftsman down --name {}` removes what is left", own.name))?;
-    own.raftsman(&format!("down --name {}", own.name)).and_then(Said::ok).map(drop)
+    // On failure the cluster is kept for its logs.
+    result.with_context(|| format!("`raftsman down --name {}` removes what is left", cluster.name))?;
+    cluster.raftsman(&format!("down --name {}", cluster.name)).and_then(CommandOutput::ok).map(drop)
 }
 
-/// What is installed, and what it is to be.
-struct Programs {
-    /// Where the services find it.
+/// The installed binary and the one that replaces it.
+struct Binaries {
+    /// The symlink that the services execute.
     installed: PathBuf,
     /// Versions before and after.
     versions: [String; 2],
     new: PathBuf,
 }
 
-impl Programs {
-    /// The same program with another version in it, which is of the same length, holding back what it can by its environment.
-    fn make(c: &Cluster, dir: &Path) -> Result<Self> {
-        let version = |program: &Path| -> Result<String> {
-            let output = Command::new(program).args(["version", "--client"]).output().context("version")?;
-            let said = String::from_utf8_lossy(&output.stdout).into_owned();
-            Ok(said.trim().rsplit_once('v').context("no version")?.1.to_owned())
+impl Binaries {
+    /// Creates the "old" binary: a copy with a different version string of the same length, whose feature level is
+    /// capped through its environment.
+    fn new(c: &Cluster, dir: &Path) -> Result<Self> {
+        let version = |binary: &Path| -> Result<String> {
+            let output = Command::new(binary).args(["version", "--client"]).output().context("version")?;
+            let output = String::from_utf8_lossy(&output.stdout).into_owned();
+            Ok(output.trim().rsplit_once('v').context("no version")?.1.to_owned())
         };
-        let new = program_of(c)?;
+        let new = binary_path(c)?;
         let current = version(&new)?;
         let last = current.chars().last().and_then(|last| last.to_digit(10)).context("a version ends in a digit")?;
         let other = format!("{}{}", &current[..current.len() - 1], (last + 9) % 10);
         let old = dir.join("old");
         let script = format!("s/{}/{other}/g", current.replace('.', "\\."));
         {
-            // While it is open it cannot be run.
+            // The file cannot be executed while it is open for writing.
             let mut sed = Command::new("sed");
             sed.env("LC_ALL", "C").arg(script).arg(&new).stdout(std::fs::File::create(&old)?);
-            ensure!(sed.status()?.success(), "no other program was made");
+            ensure!(sed.status()?.success(), "failed to create the old binary");
         }
         std::fs::set_permissions(&old, std::fs::metadata(&new)?.permissions())?;
-        ensure!(version(&old)? == other, "the other program says {}, not {other}", version(&old)?);
+        ensure!(version(&old)? == other, "the old binary reports {}, not {other}", version(&old)?);
         let installed = dir.join("raftsman");
         std::os::unix::fs::symlink(&old, &installed)?;
         std::fs::write(dir.join("raftsman.env"), "RAFTSMAN_LEVEL_AT_MOST=0\n")?;
         Ok(Self { installed, versions: [other, current], new })
     }
 
-    /// As install.sh: in the place of what may be running.
+    /// Replaces the installed binary atomically, as install.sh does.
     fn install(&self) -> Result<()> {
-        let beside = self.installed.with_extension("new");
-        std::os::unix::fs::symlink(&self.new, &beside)?;
+        let staged = self.installed.with_extension("new");
+        std::os::unix::fs::symlink(&self.new, &staged)?;
         std::fs::remove_file(self.installed.with_extension("env"))?;
-        Ok(std::fs::rename(beside, &self.installed)?)
+        Ok(std::fs::rename(staged, &self.installed)?)
     }
 }
 
-/// A cluster of three masters, of the old program, as services, and a node.
-fn begin(c: &Cluster, programs: &Programs) -> Result<Vec<Service>> {
+/// Starts three masters as services running the old binary, and one node.
+fn start_old_cluster(c: &Cluster, binaries: &Binaries) -> Result<Vec<Service>> {
     for master in c.masters() {
         std::fs::write(c.dir().join(format!("{master}.env")), "RAFTSMAN_LEVEL_AT_MOST=0\n")?;
     }
-    // What is needed is there already.
-    let none = programs.installed.with_file_name("images");
-    std::fs::create_dir(&none)?;
-    let up = format!("up --name {} --masters 3 --nodes 1 --no-sample --image-dir {}", c.name, none.display());
+    // The required images are already present.
+    let empty_images = binaries.installed.with_file_name("images");
+    std::fs::create_dir(&empty_images)?;
+    let up = format!("up --name {} --masters 3 --nodes 1 --no-sample --image-dir {}", c.name, empty_images.display());
     c.raftsman(&up)?.ok()?;
     c.masters().iter().try_for_each(|master| c.kill_process(master))?;
-    let services = c.masters().map(|master| Service::start(c, master, &programs.installed)).into();
-    c.masters_ready(&c.masters())?;
-    let said = status(c)?;
-    ensure!(said.matches(&format!("v{}", programs.versions[0])).count() == 3, "not the old program: {said}");
-    ensure!(said.contains("cluster level 0"), "the old program can too much: {said}");
+    let services = c.masters().map(|master| Service::start(c, master, &binaries.installed)).into();
+    c.wait_for_masters(&c.masters())?;
+    let output = status(c)?;
+    ensure!(output.matches(&format!("v{}", binaries.versions[0])).count() == 3, "not the old binary: {output}");
+    ensure!(output.contains("cluster level 0"), "the old binary's feature level is too high: {output}");
     c.k(&format!("create namespace {NAMESPACE}"))?;
     Ok(services)
 }
 
-/// Of the cluster as if it were on other machines, where processes are not seen.
+/// The output of `status` as for a remote cluster, whose processes are not visible.
 fn status(c: &Cluster) -> Result<String> {
     let file = c.dir().join("admin.kubeconfig");
-    Ok(c.raftsman(&format!("status --kubeconfig {}", file.display()))?.out)
+    Ok(c.raftsman(&format!("status --kubeconfig {}", file.display()))?.stdout)
 }
 
-/// The cluster's level, then which versions there are.
-fn look(c: &Cluster) -> Result<(u64, BTreeSet<String>)> {
+/// The cluster's feature level and the set of member versions.
+fn level_and_versions(c: &Cluster) -> Result<(u64, BTreeSet<String>)> {
     let status: Value = serde_json::from_str(&c.k("get --raw /raftsman/v1/status")?)?;
     let members: Value = serde_json::from_str(&c.raftsman("members list -o json")?.ok()?)?;
     let rows = members["members"].as_array().into_iter().flatten();
@@ -124,109 +125,118 @@ fn look(c: &Cluster) -> Result<(u64, BTreeSet<String>)> {
     Ok((status["clusterLevel"].as_u64().context("no level")?, versions))
 }
 
-fn upgrade(c: &Cluster, figures: &mut Figures, programs: &Programs) -> Result<()> {
-    let [old, new] = &programs.versions;
+fn upgrade(c: &Cluster, measurements: &mut Measurements, binaries: &Binaries) -> Result<()> {
+    let [old, new] = &binaries.versions;
     let reader = c.clone();
     let read =
         move |_: &str| reader.kubectl(&["-n", NAMESPACE, "get", "configmaps", "-oname", "--request-timeout=20s"]);
-    let clients =
-        [Creator::kubectl(c, "kubectl", "20s"), Creator::raftsman(c, "raftsman"), Creator::start(read, "read")];
+    let clients = [
+        LoadClient::kubectl(c, "kubectl", "20s"),
+        LoadClient::raftsman(c, "raftsman"),
+        LoadClient::start(read, "read"),
+    ];
     let before = Instant::now();
-    c.wait("the first requests", PATIENCE, || Ok(clients.iter().all(|client| client.answered(before).is_some())))?;
+    c.wait("the first requests", TIMEOUT, || {
+        Ok(clients.iter().all(|client| client.first_success_after(before).is_some()))
+    })?;
     let leader = c.leader()?;
-    programs.install()?;
-    let over = AtomicBool::new(false);
-    let begun = Instant::now();
-    let (said, seen) = std::thread::scope(|scope| {
-        let looking = scope.spawn(|| {
+    binaries.install()?;
+    let stop = AtomicBool::new(false);
+    let start = Instant::now();
+    let (output, seen) = std::thread::scope(|scope| {
+        let observer = scope.spawn(|| {
             let mut seen = Vec::new();
-            while !over.load(Ordering::Relaxed) {
-                seen.extend(look(c).map(|(level, versions)| (level, versions, status(c).unwrap_or_default())));
+            while !stop.load(Ordering::Relaxed) {
+                seen.extend(
+                    level_and_versions(c).map(|(level, versions)| (level, versions, status(c).unwrap_or_default())),
+                );
             }
             seen
         });
-        let said = c.raftsman("upgrade");
-        over.store(true, Ordering::Relaxed);
-        (said, looking.join())
+        let output = c.raftsman("upgrade");
+        stop.store(true, Ordering::Relaxed);
+        (output, observer.join())
     });
-    figures.add("all masters upgraded, one after the other", begun.elapsed());
+    measurements.add("all masters upgraded, one after the other", start.elapsed());
     let after = Instant::now();
-    let answered =
-        c.wait("requests afterwards", PATIENCE, || Ok(clients.iter().all(|client| client.answered(after).is_some())));
-    let mut asked = Vec::new();
+    let succeeded = c.wait("requests afterwards", TIMEOUT, || {
+        Ok(clients.iter().all(|client| client.first_success_after(after).is_some()))
+    });
+    let mut attempts = Vec::new();
     for client in clients {
-        asked.push(client.end()?);
+        attempts.push(client.finish()?);
     }
-    let said = said?.ok()?;
-    answered?;
-    let order: Vec<&str> = said.lines().filter(|line| line.contains("started again")).collect();
-    ensure!(order.len() == 3, "not each was started again once: {said}");
-    ensure!(order[2].contains(&leader), "{leader} led, and was not the last: {said}");
+    let output = output?.ok()?;
+    succeeded?;
+    let order: Vec<&str> = output.lines().filter(|line| line.contains(" restarted (")).collect();
+    ensure!(order.len() == 3, "not every master was restarted exactly once: {output}");
+    ensure!(order[2].contains(&leader), "the leader {leader} was not upgraded last: {output}");
     let log = std::fs::read_to_string(c.dir().join(&leader).join("log"))?;
-    ensure!(log.contains("handing over the leadership"), "{leader} left its leadership to an election");
-    let failed = asked.iter().flatten().find_map(|asked| asked.outcome.as_ref().err());
+    ensure!(log.contains("handing over the leadership"), "{leader} did not transfer leadership before restarting");
+    let failed = attempts.iter().flatten().find_map(|attempts| attempts.outcome.as_ref().err());
     ensure!(failed.is_none(), "a request failed during the upgrade: {failed:?}");
-    asked[..2].iter().try_for_each(|asked| none_lost(c, asked))?;
+    attempts[..2].iter().try_for_each(|attempts| ensure_none_lost(c, attempts))?;
 
-    // What is new waits for the last of the old.
-    c.wait("the cluster's level rises", PATIENCE, || Ok(look(c)?.0 == LEVEL))?;
-    let seen = seen.map_err(|_| anyhow::anyhow!("the look at versions ended early"))?;
+    // The feature level rises only after the last old master is upgraded.
+    c.wait("the cluster's level rises", TIMEOUT, || Ok(level_and_versions(c)?.0 == FEATURE_LEVEL))?;
+    let seen = seen.map_err(|_| anyhow::anyhow!("the version observer panicked"))?;
     let mixed = seen.iter().filter(|(_, versions, _)| versions.contains(old) && versions.contains(new));
     ensure!(mixed.clone().count() > 0, "the versions never were mixed: {seen:?}");
     ensure!(
         mixed.clone().any(|(_, _, status)| status.contains("the cluster stays at level 0")),
-        "status names nobody who keeps the level down"
+        "status does not report what holds the feature level back"
     );
     let early = seen.iter().find(|(level, versions, _)| *level > 0 && versions.contains(old));
-    ensure!(early.is_none(), "the level rose while there was an old program: {early:?}");
-    let said = status(c)?;
+    ensure!(early.is_none(), "the level rose while an old binary was running: {early:?}");
+    let output = status(c)?;
     ensure!(
-        said.contains(&format!("cluster level {LEVEL}")) && said.matches(&format!("v{new}")).count() == 3,
-        "afterwards: {said}"
+        output.contains(&format!("cluster level {FEATURE_LEVEL}")) && output.matches(&format!("v{new}")).count() == 3,
+        "afterwards: {output}"
     );
     Ok(())
 }
 
-/// The node's program, as it tells the masters.
-fn version_of_node(c: &Cluster) -> Result<String> {
+/// The version that the node reports in its status.
+fn node_version(c: &Cluster) -> Result<String> {
     let version = c.field(&format!("node {NODE}"), ".status.nodeInfo.containerRuntimeVersion")?;
     Ok(version.trim_start_matches("raftsman://").to_owned())
 }
 
-/// The node gets the old program, and a pod by it.
-fn on_old_node(c: &Cluster, programs: &Programs) -> Result<Counting> {
+/// Restarts the node with the old binary and starts a pod on it.
+fn start_pod_on_old_node(c: &Cluster, binaries: &Binaries) -> Result<CounterPod> {
     c.kill_process(NODE)?;
-    Cluster { raftsman: programs.installed.clone(), ..c.clone() }.host("start", NODE)?;
-    c.wait("the node is of the old program", PATIENCE, || Ok(version_of_node(c)? == programs.versions[0]))?;
-    Counting::start(c, "counts", NODE)
+    Cluster { raftsman: binaries.installed.clone(), ..c.clone() }.host("start", NODE)?;
+    c.wait("the node runs the old binary", TIMEOUT, || Ok(node_version(c)? == binaries.versions[0]))?;
+    CounterPod::start(c, "counts", NODE)
 }
 
-/// The node's process is started again with the new program: the pod that the old one made runs on, is reached, and goes whole.
-fn node(c: &Cluster, programs: &Programs, pod: &Counting) -> Result<()> {
+/// Restarts the node with the new binary. The pod created by the old one keeps running, supports exec, and is fully
+/// cleaned up on deletion.
+fn upgrade_node(c: &Cluster, binaries: &Binaries, pod: &CounterPod) -> Result<()> {
     c.host("restart", NODE)?;
-    c.wait("the node is of the new program", PATIENCE, || Ok(version_of_node(c)? == programs.versions[1]))?;
-    pod.goes_on(c)?;
-    ensure!(c.k("exec counts -- echo reached")?.trim() == "reached", "exec in a pod that the old program made");
+    c.wait("the node runs the new binary", TIMEOUT, || Ok(node_version(c)? == binaries.versions[1]))?;
+    pod.ensure_uninterrupted(c)?;
+    ensure!(c.k("exec counts -- echo reached")?.trim() == "reached", "exec in a pod created by the old binary");
     let uid = c.field("pod counts", ".metadata.uid")?;
-    first_process(&uid).context("before it is deleted")?;
+    init_pid(&uid).context("before it is deleted")?;
     c.k("delete pod counts --timeout=30s")?;
-    c.wait("nothing is left of the pod", PATIENCE, || {
+    c.wait("nothing is left of the pod", TIMEOUT, || {
         let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
         let kept = c.dir().join(NODE).join("node/pods").join(&uid).exists();
-        ensure!(!kept && !mounts.contains(&uid) && first_process(&uid).is_err(), "files: {kept}");
+        ensure!(!kept && !mounts.contains(&uid) && init_pid(&uid).is_err(), "files: {kept}");
         Ok(true)
     })
     .map(drop)
 }
 
-/// Who can less than the cluster does may not come back, and is told why.
-fn no_way_back(c: &Cluster, service: &mut Service) -> Result<()> {
+/// A master below the cluster's feature level refuses to start, and says why.
+fn check_downgrade_rejected(c: &Cluster, service: &mut Service) -> Result<()> {
     service.stop()?;
-    let output = service.once(&[("RAFTSMAN_LEVEL_AT_MOST", "0")])?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let output = service.run_once(&[("RAFTSMAN_LEVEL_AT_MOST", "0")])?;
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(
-        !output.status.success() && said.contains(&format!("less than the cluster's level, {LEVEL}")),
-        "it says: {said}"
+        !output.status.success() && stderr.contains(&format!("below the cluster's level, {FEATURE_LEVEL}")),
+        "unexpected output: {stderr}"
     );
     c.k("get namespace default").map(drop)
 }

@@ -1,9 +1,9 @@
-//! The control plane's virtual address, and starting all masters again.
+//! The control plane's virtual IP, and rolling restarts.
 
-use crate::cluster::{Cluster, Said};
-use crate::figures::Figures;
-use crate::steps::scheduled;
-use crate::steps::waiting::Waiting;
+use crate::cluster::{Cluster, CommandOutput};
+use crate::measurements::Measurements;
+use crate::steps::idle_connections::IdleConnections;
+use crate::steps::scheduled_backup;
 use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -13,68 +13,70 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Where clients write.
 pub(super) const NAMESPACE: &str = "vip";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Rounds of each fault.
 const ROUNDS: usize = 2;
-/// Who does not lead any more has lost the address after this: its lifetime in the kernel, what a confirmed leadership is
-/// worth, and the kernel's own second.
-const LOST_WITHIN: Duration = Duration::from_secs(5);
+/// A former leader must lose the virtual IP within this time: the address's lifetime in the kernel, plus the validity
+/// of a leadership confirmation, plus the kernel's one-second granularity.
+const MAX_RELEASE_TIME: Duration = Duration::from_secs(5);
 
 /// One request.
-pub(super) struct Asked {
-    begun: Instant,
+pub(super) struct Attempt {
+    started: Instant,
     ended: Instant,
-    /// The name that it created, or why not.
+    /// The name of the created object, or the error.
     pub(super) outcome: Result<String, String>,
 }
 
-/// Creates one ConfigMap after the other, or does something else again and again, until it is told to stop or dropped.
-pub(super) struct Creator {
+/// Repeats an operation, usually creating a ConfigMap, until stopped or dropped.
+pub(super) struct LoadClient {
     stop: Arc<AtomicBool>,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    attempts: Arc<Mutex<Vec<Attempt>>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Creator {
-    pub(super) fn start(create: impl Fn(&str) -> Result<Said> + Send + 'static, prefix: &'static str) -> Self {
-        let (stop, asked) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (over, all) = (Arc::clone(&stop), Arc::clone(&asked));
+impl LoadClient {
+    pub(super) fn start(create: impl Fn(&str) -> Result<CommandOutput> + Send + 'static, prefix: &'static str) -> Self {
+        let (stop, attempts) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
+        let (stopped, all) = (Arc::clone(&stop), Arc::clone(&attempts));
         let thread = std::thread::spawn(move || {
             let mut number = 0;
-            while !over.load(Ordering::Relaxed) {
+            while !stopped.load(Ordering::Relaxed) {
                 let name = format!("{prefix}-{number}");
                 number += 1;
-                let begun = Instant::now();
-                let said = create(&name).and_then(Said::ok);
-                all.lock().push(Asked {
-                    begun,
+                let start = Instant::now();
+                let output = create(&name).and_then(CommandOutput::ok);
+                all.lock().push(Attempt {
+                    started: start,
                     ended: Instant::now(),
-                    outcome: said.map(|_| name).map_err(|e| format!("{e:#}")),
+                    outcome: output.map(|_| name).map_err(|e| format!("{e:#}")),
                 });
             }
         });
-        Self { stop, asked, thread: Some(thread) }
+        Self { stop, attempts, thread: Some(thread) }
     }
 
-    /// When the first request that began after a moment was answered with success.
-    pub(super) fn answered(&self, after: Instant) -> Option<Instant> {
-        let all = self.asked.lock();
-        all.iter().filter(|one| one.begun > after && one.outcome.is_ok()).map(|one| one.ended).min()
+    /// The earliest end of a successful request that started after `after`.
+    pub(super) fn first_success_after(&self, after: Instant) -> Option<Instant> {
+        let all = self.attempts.lock();
+        all.iter()
+            .filter(|attempt| attempt.started > after && attempt.outcome.is_ok())
+            .map(|attempt| attempt.ended)
+            .min()
     }
 
-    /// By kubectl, which knows the virtual address only.
-    pub(super) fn kubectl(c: &Cluster, prefix: &'static str, patience: &'static str) -> Self {
+    /// Creates ConfigMaps with kubectl, which only knows the virtual IP.
+    pub(super) fn kubectl(c: &Cluster, prefix: &'static str, request_timeout: &'static str) -> Self {
         let c = c.clone();
         let create = move |name: &str| {
-            let timeout = format!("--request-timeout={patience}");
+            let timeout = format!("--request-timeout={request_timeout}");
             c.kubectl(&["-n", NAMESPACE, "create", "configmap", name, &timeout])
         };
         Self::start(create, prefix)
     }
 
-    /// By our own command line, which knows all masters.
+    /// Creates ConfigMaps with the raftsman CLI, which knows all masters.
     pub(super) fn raftsman(c: &Cluster, prefix: &'static str) -> Self {
         let c = c.clone();
         let create = move |name: &str| {
@@ -85,52 +87,56 @@ impl Creator {
         Self::start(create, prefix)
     }
 
-    pub(super) fn end(mut self) -> Result<Vec<Asked>> {
+    pub(super) fn finish(mut self) -> Result<Vec<Attempt>> {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            thread.join().map_err(|_| anyhow::anyhow!("a client ended early"))?;
+            thread.join().map_err(|_| anyhow::anyhow!("a client thread panicked"))?;
         }
-        Ok(std::mem::take(&mut *self.asked.lock()))
+        Ok(std::mem::take(&mut *self.attempts.lock()))
     }
 }
 
-impl Drop for Creator {
+impl Drop for LoadClient {
     fn drop(&mut self) {
-        // Its last request may take as long as it has patience, and nobody wants the answer.
+        // Do not join: the last request may run until its timeout, and its result is not needed.
         self.stop.store(true, Ordering::Relaxed);
     }
 }
 
-/// What was acknowledged is there, at every master.
-pub(super) fn none_lost(c: &Cluster, asked: &[Asked]) -> Result<()> {
-    let acknowledged: Vec<&String> = asked.iter().filter_map(|asked| asked.outcome.as_ref().ok()).collect();
+/// Checks that every acknowledged write is present on every master.
+pub(super) fn ensure_none_lost(c: &Cluster, attempts: &[Attempt]) -> Result<()> {
+    let acknowledged: Vec<&String> = attempts.iter().filter_map(|attempts| attempts.outcome.as_ref().ok()).collect();
     for master in c.masters() {
         let list = c.kubectl_at(master, &["-n", NAMESPACE, "get", "configmaps", "-oname"])?.ok()?;
-        let there: BTreeSet<&str> =
+        let stored: BTreeSet<&str> =
             list.lines().filter_map(|line| line.split_once('/')).map(|(_, name)| name).collect();
-        let lost = acknowledged.iter().find(|name| !there.contains(name.as_str()));
-        ensure!(lost.is_none(), "{} was acknowledged and is not at {master}", lost.map_or("", |name| name.as_str()));
+        let lost = acknowledged.iter().find(|name| !stored.contains(name.as_str()));
+        ensure!(
+            lost.is_none(),
+            "{} was acknowledged but is missing on {master}",
+            lost.map_or("", |name| name.as_str())
+        );
     }
     Ok(())
 }
 
-/// Who answers at the virtual address.
-fn carrier(c: &Cluster) -> Result<String> {
+/// The name of the master that responds on the virtual IP.
+fn vip_holder(c: &Cluster) -> Result<String> {
     let text = c.k("get --raw /raftsman/v1/status --request-timeout=2s")?;
     let status: serde_json::Value = serde_json::from_str(&text)?;
     let me = status["members"].as_array().into_iter().flatten().find(|member| member["id"] == status["member"]);
-    me.and_then(|member| member["name"].as_str()).map(str::to_owned).context("the master does not say who it is")
+    me.and_then(|member| member["name"].as_str()).map(str::to_owned).context("the master does not report its own name")
 }
 
-/// The address that kubectl asks.
-fn address(c: &Cluster) -> Result<String> {
+/// The virtual IP, from the kubeconfig.
+fn vip_address(c: &Cluster) -> Result<String> {
     let server = c.k("config view --minify -ojsonpath={.clusters[0].cluster.server}")?;
     let host = server.trim_start_matches("https://");
     Ok(host.split_once(':').map_or(host, |(host, _)| host).to_owned())
 }
 
-/// A host has the address in its kernel.
-fn holds(c: &Cluster, host: &str, address: &str) -> Result<bool> {
+/// Whether `address` is assigned to an interface of `host`.
+fn has_address(c: &Cluster, host: &str, address: &str) -> Result<bool> {
     let namespace = format!("--net=/run/netns/{}-{host}", c.name);
     let output = Command::new("nsenter").args([&namespace, "ip", "-oneline", "-4", "address", "show"]).output()?;
     ensure!(output.status.success(), "ip on {host}: {}", String::from_utf8_lossy(&output.stderr).trim());
@@ -144,35 +150,42 @@ fn signal(c: &Cluster, host: &str, signal: &str) -> Result<()> {
     Ok(())
 }
 
-/// The leader is killed, stopped and cut off: the address answers again, from the next leader, who waited is told so, and
-/// nothing is lost.
-pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// Kills, stops and partitions the leader. Each time the virtual IP moves to the next leader, idle connections are
+/// closed, and no write is lost.
+pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k(&format!("create namespace {NAMESPACE}"))?;
     for round in 0..ROUNDS {
-        one(c, figures, "killed", round, |host| c.kill_process(host), |host| c.host("start", host))?;
-        one(c, figures, "stopped", round, |host| signal(c, host, "-STOP"), |host| signal(c, host, "-CONT"))?;
-        one(c, figures, "cut off", round, |host| c.host("cut", host), |host| c.host("heal", host))?;
+        failover_round(c, measurements, "killed", round, |host| c.kill_process(host), |host| c.host("start", host))?;
+        failover_round(
+            c,
+            measurements,
+            "stopped",
+            round,
+            |host| signal(c, host, "-STOP"),
+            |host| signal(c, host, "-CONT"),
+        )?;
+        failover_round(c, measurements, "cut off", round, |host| c.host("cut", host), |host| c.host("heal", host))?;
     }
     c.k(&format!("delete namespace {NAMESPACE} --timeout=60s")).map(drop)
 }
 
-fn one(
+fn failover_round(
     c: &Cluster,
-    figures: &mut Figures,
-    what: &str,
+    measurements: &mut Measurements,
+    fault_name: &str,
     round: usize,
     fault: impl Fn(&str) -> Result<()>,
     heal: impl Fn(&str) -> Result<()>,
 ) -> Result<()> {
-    // Who leads may have changed while the last one was healed.
+    // The leader may have changed while the previous fault was healed.
     let mut leader = c.leader()?;
-    c.wait("the leader carries the address", PATIENCE, || {
+    c.wait("the leader holds the virtual IP", TIMEOUT, || {
         leader = c.leader()?;
-        Ok(carrier(c)? == leader)
+        Ok(vip_holder(c)? == leader)
     })?;
-    let address = address(c)?;
-    ensure!(holds(c, &leader, &address)?, "{address} answers, and the leader {leader} does not have it");
-    let prefix: &'static str = match (what, round) {
+    let address = vip_address(c)?;
+    ensure!(has_address(c, &leader, &address)?, "{address} responds, but is not assigned to the leader {leader}");
+    let prefix: &'static str = match (fault_name, round) {
         ("killed", 0) => "killed-a",
         ("killed", _) => "killed-b",
         ("stopped", 0) => "stopped-a",
@@ -180,70 +193,76 @@ fn one(
         (_, 0) => "cut-a",
         _ => "cut-b",
     };
-    let waiting = Waiting::at(&format!("{address}:6443"), 1)?;
-    let client = Creator::kubectl(c, prefix, "3s");
+    let idle = IdleConnections::open(&format!("{address}:6443"), 1)?;
+    let client = LoadClient::kubectl(c, prefix, "3s");
     let before = Instant::now();
-    let ready = c.wait("the first request", PATIENCE, || Ok(client.answered(before).is_some()));
-    let begun = Instant::now();
-    let done = fault(&leader);
-    let done_at = Instant::now();
-    let lost = c.wait("the former leader has lost the address", PATIENCE, || Ok(!holds(c, &leader, &address)?));
-    let lost = lost.map(|_| done_at.elapsed());
-    let moved =
-        c.wait("another one carries the address", PATIENCE, || Ok(carrier(c).is_ok_and(|carrier| carrier != leader)));
+    let ready = c.wait("the first request", TIMEOUT, || Ok(client.first_success_after(before).is_some()));
+    let start = Instant::now();
+    let result = fault(&leader);
+    let injected_at = Instant::now();
+    let lost =
+        c.wait("the former leader has released the virtual IP", TIMEOUT, || Ok(!has_address(c, &leader, &address)?));
+    let lost = lost.map(|_| injected_at.elapsed());
+    let moved = c.wait("another master holds the virtual IP", TIMEOUT, || {
+        Ok(vip_holder(c).is_ok_and(|vip_holder| vip_holder != leader))
+    });
     let moved_at = Instant::now();
-    let answered =
-        c.wait("a request after the address has moved", PATIENCE, || Ok(client.answered(moved_at).is_some()));
-    let first = client.answered(begun);
-    let asked = client.end();
-    let told = waiting.are_told();
+    let succeeded = c.wait("a request after the virtual IP has moved", TIMEOUT, || {
+        Ok(client.first_success_after(moved_at).is_some())
+    });
+    let first = client.first_success_after(start);
+    let attempts = client.finish();
+    let closed = idle.ensure_closed();
     let healed = heal(&leader);
     ready?;
-    done.and(healed).with_context(|| format!("{leader} {what}"))?;
+    result.and(healed).with_context(|| format!("{leader} {fault_name}"))?;
     moved?;
-    answered?;
-    told.with_context(|| format!("{leader} {what}"))?;
+    succeeded?;
+    closed.with_context(|| format!("{leader} {fault_name}"))?;
     let lost = lost?;
-    let first = first.context("no request was answered after the fault")?;
-    figures.add(&format!("leader {what} to the next write by the virtual address"), first - begun);
-    figures.add(&format!("leader {what} to the address gone from its kernel"), lost);
-    c.masters_ready(&c.masters())?;
-    none_lost(c, &asked?)?;
-    ensure!(lost < LOST_WITHIN, "{leader} was {what} and had the address for {lost:?}");
+    let first = first.context("no request succeeded after the fault")?;
+    measurements.add(&format!("leader {fault_name} to the next write through the virtual IP"), first - start);
+    measurements.add(&format!("leader {fault_name} to the virtual IP removed from its interface"), lost);
+    c.wait_for_masters(&c.masters())?;
+    ensure_none_lost(c, &attempts?)?;
+    ensure!(lost < MAX_RELEASE_TIME, "{leader} was {fault_name} and kept the virtual IP for {lost:?}");
     Ok(())
 }
 
-/// All masters and nodes start again, and no request fails, neither by the virtual address nor by our command line.
-pub fn rolling(c: &Cluster, figures: &mut Figures) -> Result<()> {
+/// Restarts all masters and nodes. No request fails, whether through the virtual IP or the raftsman CLI.
+pub fn rolling_restart(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k(&format!("create namespace {NAMESPACE}"))?;
-    // It takes effect here, and is looked at much later.
-    scheduled::order(c)?;
+    // This restart enables the backups, which a much later step checks.
+    scheduled_backup::enable(c)?;
     let pids = || -> Result<Vec<String>> {
         let hosts = c.masters().into_iter().chain(c.nodes());
         hosts.map(|host| Ok(std::fs::read_to_string(c.dir().join(host).join("pid"))?)).collect()
     };
     let pids_before = pids()?;
-    let clients = [Creator::kubectl(c, "kubectl", "20s"), Creator::raftsman(c, "raftsman")];
+    let clients = [LoadClient::kubectl(c, "kubectl", "20s"), LoadClient::raftsman(c, "raftsman")];
     let before = Instant::now();
-    c.wait("the first requests", PATIENCE, || Ok(clients.iter().all(|client| client.answered(before).is_some())))?;
-    let begun = Instant::now();
-    let done = c.raftsman(&format!("host restart --all --name {}", c.name));
-    figures.add("all hosts started again, one after the other", begun.elapsed());
+    c.wait("the first requests", TIMEOUT, || {
+        Ok(clients.iter().all(|client| client.first_success_after(before).is_some()))
+    })?;
+    let start = Instant::now();
+    let result = c.raftsman(&format!("host restart --all --name {}", c.name));
+    measurements.add("rolling restart of all hosts", start.elapsed());
     let after = Instant::now();
-    let answered =
-        c.wait("requests afterwards", PATIENCE, || Ok(clients.iter().all(|client| client.answered(after).is_some())));
-    let asked: Vec<Vec<Asked>> = clients.into_iter().map(Creator::end).collect::<Result<_>>()?;
-    done?.ok()?;
-    answered?;
-    ensure!(pids_before.iter().zip(pids()?).all(|(old, new)| *old != new), "a process was not started again");
-    for asked in &asked {
-        if let Some(failed) = asked.iter().find_map(|asked| asked.outcome.as_ref().err()) {
-            bail!("a request failed while the masters started again: {failed}");
+    let succeeded = c.wait("requests afterwards", TIMEOUT, || {
+        Ok(clients.iter().all(|client| client.first_success_after(after).is_some()))
+    });
+    let attempts: Vec<Vec<Attempt>> = clients.into_iter().map(LoadClient::finish).collect::<Result<_>>()?;
+    result?.ok()?;
+    succeeded?;
+    ensure!(pids_before.iter().zip(pids()?).all(|(old, new)| *old != new), "a process was not restarted");
+    for attempts in &attempts {
+        if let Some(failed) = attempts.iter().find_map(|attempts| attempts.outcome.as_ref().err()) {
+            bail!("a request failed during the rolling restart: {failed}");
         }
-        for asked in asked {
-            figures.add("a write while all hosts start again", asked.ended - asked.begun);
+        for attempts in attempts {
+            measurements.add("a write during the rolling restart", attempts.ended - attempts.started);
         }
-        none_lost(c, asked)?;
+        ensure_none_lost(c, attempts)?;
     }
     c.k(&format!("delete namespace {NAMESPACE} --timeout=60s")).map(drop)
 }

@@ -1,34 +1,34 @@
-//! A CronJob of every minute: which minutes got their Job. These are judged as all Jobs are, so that no run is doubled either.
+//! A CronJob that runs every minute, recording which minutes got a Job. Its Jobs go through the Job checks too, which
+//! detect duplicate runs.
 
-use super::{Context, Diary, NAMESPACE, Workload, jobs};
-use crate::record::Minute;
+use super::{Context, NAMESPACE, PodLogDir, Workload, jobs};
+use crate::record::CronTick;
 use anyhow::Result;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
 
-/// Once everything is healed.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// Counted from when all faults are healed.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// See the module.
 pub(super) struct CronJob {
-    diary: Diary,
-    /// When it was made, since 1970.
-    made: Mutex<Duration>,
+    log_dir: PodLogDir,
+    /// The creation time, since the Unix epoch.
+    created: Mutex<Duration>,
 }
 
-fn wall() -> Result<Duration> {
+fn unix_time() -> Result<Duration> {
     Ok(SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?)
 }
 
 impl CronJob {
-    pub(super) fn new(diary: &Diary) -> Self {
-        Self { diary: diary.clone(), made: Mutex::default() }
+    pub(super) fn new(log_dir: &PodLogDir) -> Self {
+        Self { log_dir: log_dir.clone(), created: Mutex::default() }
     }
 }
 
-/// The minute that a Job is for: its name ends in it.
+/// The scheduled minute of a Job, from the suffix of its name.
 fn minute_of(job: &Value) -> Option<u64> {
     job["metadata"]["name"].as_str()?.strip_prefix("cron-")?.parse().ok()
 }
@@ -40,13 +40,13 @@ impl Workload for CronJob {
     }
 
     async fn prepare(&self, c: &Context) -> Result<()> {
-        let job = json!({ "metadata": { "labels": { "app": "cron" } }, "spec": jobs::spec(&self.diary, 1, false) });
-        // All are kept: they are counted at the end.
+        let job = json!({ "metadata": { "labels": { "app": "cron" } }, "spec": jobs::spec(&self.log_dir, 1, false) });
+        // Keep all Jobs, to count them at the end.
         let spec = json!({ "schedule": "* * * * *", "successfulJobsHistoryLimit": 100_000, "jobTemplate": job });
         let manifest =
             json!({ "apiVersion": "batch/v1", "kind": "CronJob", "metadata": { "name": "cron" }, "spec": spec });
         c.apply(manifest.to_string()).await?;
-        *self.made.lock() = wall()?;
+        *self.created.lock() = unix_time()?;
         Ok(())
     }
 
@@ -55,29 +55,29 @@ impl Workload for CronJob {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let (now, at) = (wall()?, c.now());
-        let (first, last) = (self.made.lock().as_secs() / 60 + 1, now.as_secs() / 60);
+        let (now, at) = (unix_time()?, c.now());
+        let (first, last) = (self.created.lock().as_secs() / 60 + 1, now.as_secs() / 60);
         let path = format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs?labelSelector=app%3Dcron");
-        let made = loop {
-            let mut made = c.any(&path).await?["items"].as_array().cloned().unwrap_or_default();
-            made.retain(|job| minute_of(job).is_some_and(|minute| minute <= last));
-            let has_last = last < first || made.iter().any(|job| minute_of(job) == Some(last));
-            if has_last && made.iter().all(jobs::complete) || c.now() >= at + PATIENCE {
-                break made;
+        let created = loop {
+            let mut created = c.get_from_any_master(&path).await?["items"].as_array().cloned().unwrap_or_default();
+            created.retain(|job| minute_of(job).is_some_and(|minute| minute <= last));
+            let has_last = last < first || created.iter().any(|job| minute_of(job) == Some(last));
+            if has_last && created.iter().all(jobs::is_complete) || c.now() >= at + FINISH_TIMEOUT {
+                break created;
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         };
-        let minute = |minute: u64| Minute {
+        let minute = |minute: u64| CronTick {
             at: at.saturating_sub(now.saturating_sub(Duration::from_secs(minute * 60))),
-            has_job: made.iter().any(|job| minute_of(job) == Some(minute)),
+            has_job: created.iter().any(|job| minute_of(job) == Some(minute)),
         };
-        let ends: Vec<_> = made
+        let results: Vec<_> = created
             .iter()
-            .map(|job| jobs::end(&self.diary, job["metadata"]["name"].as_str().unwrap_or(""), job, c))
+            .map(|job| jobs::job_result(&self.log_dir, job["metadata"]["name"].as_str().unwrap_or(""), job, c))
             .collect();
         let mut record = c.record.lock();
-        record.minutes = (first..=last).map(minute).collect();
-        record.jobs.extend(ends);
+        record.cron_ticks = (first..=last).map(minute).collect();
+        record.jobs.extend(results);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! A DaemonSet: the watch of pods tells how many each node had, and at the end each must have one that is ready.
+//! A DaemonSet. The pod watch records how many pods each node had; at the end each node must have one ready pod.
 
 use super::{Context, NAMESPACE, Workload};
 use crate::steps::BUSYBOX;
@@ -8,10 +8,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Once everything is healed.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Counted from when all faults are healed.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// See the module.
 pub(super) struct DaemonSet;
 
 fn manifest() -> String {
@@ -31,10 +30,11 @@ spec:
     )
 }
 
-/// How many ready ones each node has.
-async fn counted(c: &Context) -> Result<BTreeMap<String, usize>> {
-    let nodes = c.any("/api/v1/nodes").await?;
-    let pods = c.any(&format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3Ddaemon")).await?;
+/// The number of ready DaemonSet pods on each node.
+async fn ready_pods_per_node(c: &Context) -> Result<BTreeMap<String, usize>> {
+    let nodes = c.get_from_any_master("/api/v1/nodes").await?;
+    let pods =
+        c.get_from_any_master(&format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3Ddaemon")).await?;
     let count = |node: &Value| {
         let name = node["metadata"]["name"].as_str().unwrap_or_default();
         let pods = pods["items"].as_array().into_iter().flatten();
@@ -60,11 +60,11 @@ impl Workload for DaemonSet {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let end = c.now() + PATIENCE;
+        let deadline = c.now() + FINISH_TIMEOUT;
         loop {
-            let daemons = counted(c).await?;
-            if daemons.values().all(|count| *count == 1) || c.now() >= end {
-                c.record.lock().daemons = daemons;
+            let daemons = ready_pods_per_node(c).await?;
+            if daemons.values().all(|count| *count == 1) || c.now() >= deadline {
+                c.record.lock().daemon_pods = daemons;
                 return Ok(());
             }
             tokio::time::sleep(Duration::from_millis(300)).await;

@@ -1,8 +1,8 @@
-//! A Deployment that is scaled up and down, and rolled out whenever all of it is there.
+//! A Deployment that is scaled up and down, and rolled out whenever it is fully available.
 
 use super::{Context, NAMESPACE, Workload, setup};
-use crate::lab::Answer;
-use crate::record::{Service, Target};
+use crate::lab::ApiResult;
+use crate::record::{DeploymentTarget, RecoveryResult};
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use http::Method;
@@ -10,12 +10,10 @@ use rand::Rng;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Its name.
 pub const NAME: &str = "scaled";
-/// Longer than a lost node takes to be replaced.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// Longer than it takes to replace a lost node's pods.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// See the module.
 pub(super) struct Deployment;
 
 fn path() -> String {
@@ -38,12 +36,12 @@ spec:
       terminationGracePeriodSeconds: 3
       containers: [{}]
 "#,
-        setup::web()
+        setup::web_container()
     )
 }
 
-/// Exactly so many, all of the newest template, all available.
-fn reached(object: &Value, replicas: u32) -> bool {
+/// Whether the Deployment has exactly `replicas` pods, all updated and available.
+fn is_settled(object: &Value, replicas: u32) -> bool {
     let status = &object["status"];
     let counts = ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"];
     status["observedGeneration"] == object["metadata"]["generation"]
@@ -51,47 +49,48 @@ fn reached(object: &Value, replicas: u32) -> bool {
         && counts.iter().all(|count| status[count].as_u64() == Some(replicas.into()))
 }
 
-/// Says it to one master after the other until one has done it; false if it is over.
+/// Tries each master in turn until one accepts the patch. Returns `false` if the workloads are stopped first.
 async fn patch(c: &Context, body: &Value) -> bool {
-    let mut at = 0;
-    while !c.over() {
-        if let Answer::Said(200, _) = c.api.ask(at, Method::PATCH, &path(), Some(body)).await {
+    let mut master = 0;
+    while !c.is_stopped() {
+        if let ApiResult::Response(200, _) = c.api.request(master, Method::PATCH, &path(), Some(body)).await {
             return true;
         }
-        at = (at + 1) % c.api.names().len().max(1);
+        master = (master + 1) % c.api.names().len().max(1);
         c.pause(Duration::from_millis(200)).await;
     }
     false
 }
 
 async fn settle(c: &Context, replicas: u32) -> Option<Duration> {
-    let end = c.now() + PATIENCE;
-    let mut at = 0;
-    while !c.over() && c.now() < end {
-        match c.api.get(at, &path()).await {
-            Ok(object) if reached(&object, replicas) => return Some(c.now()),
+    let deadline = c.now() + SETTLE_TIMEOUT;
+    let mut master = 0;
+    while !c.is_stopped() && c.now() < deadline {
+        match c.api.get(master, &path()).await {
+            Ok(object) if is_settled(&object, replicas) => return Some(c.now()),
             Ok(_) => {}
-            Err(_) => at = (at + 1) % c.api.names().len().max(1),
+            Err(_) => master = (master + 1) % c.api.names().len().max(1),
         }
         c.pause(Duration::from_millis(300)).await;
     }
     None
 }
 
-/// The status says so, and so many pods are there.
-async fn exact(c: &Context, replicas: u32) -> Result<()> {
-    let object = c.any(&path()).await?;
-    ensure!(reached(&object, replicas), "its status is {}", object["status"]);
-    let pods = c.any(&format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3D{NAME}")).await?;
-    let going = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_string();
-    let all: Vec<&Value> = pods["items"].as_array().into_iter().flatten().filter(|pod| !going(pod)).collect();
+/// Checks both the Deployment's status and the actual number of pods.
+async fn ensure_exact_replicas(c: &Context, replicas: u32) -> Result<()> {
+    let object = c.get_from_any_master(&path()).await?;
+    ensure!(is_settled(&object, replicas), "its status is {}", object["status"]);
+    let pods =
+        c.get_from_any_master(&format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3D{NAME}")).await?;
+    let is_terminating = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_string();
+    let all: Vec<&Value> = pods["items"].as_array().into_iter().flatten().filter(|pod| !is_terminating(pod)).collect();
     ensure!(all.len() == replicas as usize, "there are {} pods", all.len());
     Ok(())
 }
 
-/// One step: known before anybody is told.
+/// Applies one change and waits for it to settle. The target is recorded before the patch is sent.
 async fn step(c: &Context, replicas: u32, rollout: bool, body: &Value) -> bool {
-    let target = Target { at: c.now(), replicas, rollout, reached: None };
+    let target = DeploymentTarget { at: c.now(), replicas, rollout, reached: None };
     c.record.lock().targets.push(target);
     if !patch(c, body).await {
         return false;
@@ -100,8 +99,8 @@ async fn step(c: &Context, replicas: u32, rollout: bool, body: &Value) -> bool {
     if let Some(last) = c.record.lock().targets.last_mut() {
         last.reached = reached;
     }
-    if reached.is_none() && !c.over() {
-        c.note(format!("Deployment {NAME} was not at {replicas} within {} s", PATIENCE.as_secs()));
+    if reached.is_none() && !c.is_stopped() {
+        c.note(format!("Deployment {NAME} was not at {replicas} within {} s", SETTLE_TIMEOUT.as_secs()));
     }
     reached.is_some()
 }
@@ -115,7 +114,8 @@ impl Workload for Deployment {
     async fn prepare(&self, c: &Context) -> Result<()> {
         c.apply(manifest()).await?;
         c.kubectl(&format!("rollout status deployment/{NAME} --timeout=120s --request-timeout=0")).await?;
-        let target = Target { at: Duration::ZERO, replicas: 3, rollout: false, reached: Some(Duration::ZERO) };
+        let target =
+            DeploymentTarget { at: Duration::ZERO, replicas: 3, rollout: false, reached: Some(Duration::ZERO) };
         c.record.lock().targets.push(target);
         Ok(())
     }
@@ -123,12 +123,12 @@ impl Workload for Deployment {
     async fn run(&self, c: &Context) -> Result<()> {
         let mut rng = c.rng(100);
         let mut round = 0;
-        while !c.over() {
+        while !c.is_stopped() {
             let replicas = rng.random_range(2..=6);
             let scaled = step(c, replicas, false, &json!({"spec": {"replicas": replicas}})).await;
             c.pause(Duration::from_secs(2)).await;
-            // Only from a whole state does a rollout promise anything.
-            if scaled && !c.over() {
+            // A rollout's guarantees only hold from a fully available state.
+            if scaled && !c.is_stopped() {
                 round += 1;
                 let annotation = json!({"chaos/round": round.to_string()});
                 let template = json!({"spec": {"template": {"metadata": {"annotations": annotation}}}});
@@ -139,29 +139,30 @@ impl Workload for Deployment {
         Ok(())
     }
 
-    /// It ends with exactly what was asked for last.
+    /// Checks that the Deployment ends with exactly the last requested size.
     async fn finish(&self, c: &Context) -> Result<()> {
         let Some(replicas) = c.record.lock().targets.last().map(|target| target.replicas) else { return Ok(()) };
-        let begun = c.now();
-        // Whether the last word reached anybody before it was over, nobody knows.
+        let start = c.now();
+        // The last patch may not have been applied before the workloads stopped, so repeat it.
         let body = json!({"spec": {"replicas": replicas}});
-        let said =
-            async |at: usize| matches!(c.api.ask(at, Method::PATCH, &path(), Some(&body)).await, Answer::Said(200, _));
-        let mut at = 0;
-        while !said(at).await && c.now() < begun + PATIENCE {
-            at = (at + 1) % c.api.names().len().max(1);
+        let try_patch = async |master: usize| {
+            matches!(c.api.request(master, Method::PATCH, &path(), Some(&body)).await, ApiResult::Response(200, _))
+        };
+        let mut master = 0;
+        while !try_patch(master).await && c.now() < start + SETTLE_TIMEOUT {
+            master = (master + 1) % c.api.names().len().max(1);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        let (what, mut last) = (format!("deployment {NAME} ends with exactly {replicas} pods"), String::new());
+        let (name, mut last_error) = (format!("deployment {NAME} ends with exactly {replicas} pods"), String::new());
         let mut after = None;
-        while after.is_none() && c.now() < begun + PATIENCE {
-            match exact(c, replicas).await {
-                Ok(()) => after = Some(c.now() - begun),
-                Err(error) => last = format!("{error:#}"),
+        while after.is_none() && c.now() < start + SETTLE_TIMEOUT {
+            match ensure_exact_replicas(c, replicas).await {
+                Ok(()) => after = Some(c.now() - start),
+                Err(error) => last_error = format!("{error:#}"),
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
-        c.record.lock().service.push(Service { what, after, last });
+        c.record.lock().recovery_checks.push(RecoveryResult { name, after, last_error });
         Ok(())
     }
 }
@@ -171,13 +172,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reached_is_exactly_that_and_seen_by_the_controller() {
+    fn settled_requires_exact_counts_and_observed_generation() {
         let object = |observed: u32, ready: u32| {
             json!({"metadata": {"generation": 4}, "spec": {"replicas": 3},
                 "status": {"observedGeneration": observed, "replicas": 3, "updatedReplicas": 3, "readyReplicas": ready,
                            "availableReplicas": ready}})
         };
-        assert!(reached(&object(4, 3), 3));
-        assert!(!reached(&object(3, 3), 3) && !reached(&object(4, 2), 3) && !reached(&object(4, 3), 4));
+        assert!(is_settled(&object(4, 3), 3));
+        assert!(!is_settled(&object(3, 3), 3) && !is_settled(&object(4, 2), 3) && !is_settled(&object(4, 3), 4));
     }
 }

@@ -1,7 +1,7 @@
-//! HTTP through every node's port from outside, and by a Service's address and name from a pod on every node.
+//! HTTP traffic: through every node's node port from outside, and by ClusterIP and DNS name from a pod on every node.
 
-use super::policy::GUARDED;
-use super::{Context, Diary, NAMESPACE, Workload, setup};
+use super::policy::RESTRICTED_PORT;
+use super::{Context, NAMESPACE, PodLogDir, Workload, setup};
 use crate::record::{Request, Stream};
 use crate::steps::BUSYBOX;
 use anyhow::{Context as _, Result, bail};
@@ -10,15 +10,14 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Between two requests through one node.
-const EVERY: Duration = Duration::from_millis(200);
-/// Longer than anything takes on a machine that has too much to do. How long nobody was answered is judged apart.
-const PATIENCE: Duration = Duration::from_secs(8);
+/// The interval between two requests through one node.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
+/// Longer than any request takes on a loaded machine. Gaps without a success are checked separately.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The Service's port on every node.
 pub(super) const PORT: u16 = 30080;
 
-/// See the module.
 pub(super) struct Http;
 
 fn servers() -> String {
@@ -43,12 +42,12 @@ kind: Service
 metadata: {{name: web}}
 spec: {{type: NodePort, selector: {{app: web}}, ports: [{{port: 80, targetPort: 8080, nodePort: {PORT}}}]}}
 "#,
-        setup::web_beside(&format!("httpd -p {GUARDED} -h /www;"))
+        setup::web_container_with(&format!("httpd -p {RESTRICTED_PORT} -h /www;"))
     )
 }
 
-/// A pod that asks and writes down what became of it. It stays on its node whatever happens to that.
-fn asker(node: &str, ip: &str, dir: &str) -> String {
+/// A pod that sends requests and logs their results. It stays on its node through all faults.
+fn client_pod(node: &str, ip: &str, dir: &str) -> String {
     format!(
         r#"---
 apiVersion: v1
@@ -85,53 +84,63 @@ spec:
     )
 }
 
-/// One request; whatever is no page is an error.
-pub(crate) async fn page(address: &str) -> Result<()> {
-    let ask = async {
+/// Sends one request. Anything but a 200 response is an error.
+pub(crate) async fn fetch_page(address: &str) -> Result<()> {
+    let fetch = async {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(b"GET / HTTP/1.0\r\nHost: web\r\n\r\n").await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        match answer.lines().next() {
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        match response.lines().next() {
             Some(first) if first.contains(" 200 ") => Ok(()),
-            first => bail!("it said {first:?}"),
+            first => bail!("unexpected response: {first:?}"),
         }
     };
-    tokio::time::timeout(PATIENCE, ask).await.with_context(|| format!("no answer within {} s", PATIENCE.as_secs()))?
+    tokio::time::timeout(REQUEST_TIMEOUT, fetch)
+        .await
+        .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
 }
 
-/// Asks at an address until it is over, side by side: one that waits in vain must not hide when the others are answered again.
-pub(super) async fn steadily(c: &Context, stream: Stream, through: &'static str, address: &str) {
-    let mut open = tokio::task::JoinSet::new();
-    while !c.over() {
+/// Polls `address` until the workloads stop. Requests run concurrently, so that a hanging one does not hide the
+/// recovery.
+pub(super) async fn poll_continuously(c: &Context, stream: Stream, through: &'static str, address: &str) {
+    let mut tasks = tokio::task::JoinSet::new();
+    while !c.is_stopped() {
         let (context, address) = (c.clone(), address.to_owned());
-        open.spawn(async move {
+        tasks.spawn(async move {
             let at = context.now();
-            let error = page(&address).await.err().map(|error| format!("{error:#}"));
-            context.asked(stream, through, at, error);
+            let error = fetch_page(&address).await.err().map(|error| format!("{error:#}"));
+            context.record_request(stream, through, at, error);
         });
-        c.pause(EVERY).await;
-        while open.try_join_next().is_some() {}
+        c.pause(REQUEST_INTERVAL).await;
+        while tasks.try_join_next().is_some() {}
     }
-    while open.join_next().await.is_some() {}
+    while tasks.join_next().await.is_some() {}
 }
 
-/// `ip END ok` or `dns END failed WHY`, by a pod.
-fn request(node: &str, at: Duration, word: &str, offset: Duration) -> Option<Request> {
-    let mut words = word.splitn(4, ' ');
-    let stream = if words.next()? == "ip" { Stream::ClusterIp } else { Stream::Dns };
-    let end = Duration::try_from_secs_f64(words.next()?.parse().ok()?).ok()?.saturating_sub(offset);
-    let failed = words.next()? == "failed";
-    let why = words.next().unwrap_or_default().trim();
-    let error = failed.then(|| if why.is_empty() { "no page within 8 s" } else { why }.to_owned());
-    Some(Request { stream, through: node.to_owned(), keeps: None, at, took: end.saturating_sub(at), error })
+/// Parses a client pod's message: `ip END ok` or `dns END failed REASON`.
+fn parse_request(node: &str, at: Duration, message: &str, offset: Duration) -> Option<Request> {
+    let mut fields = message.splitn(4, ' ');
+    let stream = if fields.next()? == "ip" { Stream::ClusterIp } else { Stream::Dns };
+    let end = Duration::try_from_secs_f64(fields.next()?.parse().ok()?).ok()?.saturating_sub(offset);
+    let failed = fields.next()? == "failed";
+    let reason = fields.next().unwrap_or_default().trim();
+    let error = failed.then(|| if reason.is_empty() { "no page within 8 s" } else { reason }.to_owned());
+    Some(Request {
+        stream,
+        through: node.to_owned(),
+        keep_alive_client: None,
+        at,
+        duration: end.saturating_sub(at),
+        error,
+    })
 }
 
-/// What the pod on a node has asked so far, since the beginning of the run.
-pub(crate) fn asker_said(diary: &Diary, node: &str, offset: Duration) -> Vec<Request> {
-    let lines = diary.read(offset).remove(&format!("ask-{node}")).unwrap_or_default();
-    let asked = lines.iter().filter(|line| line.at > Duration::ZERO);
-    asked.filter_map(|line| request(node, line.at, &line.word, offset)).collect()
+/// The requests that the client pod on `node` has made since the start of the run.
+pub(crate) fn client_pod_requests(log_dir: &PodLogDir, node: &str, offset: Duration) -> Vec<Request> {
+    let lines = log_dir.read(offset).remove(&format!("ask-{node}")).unwrap_or_default();
+    let requests = lines.iter().filter(|line| line.at > Duration::ZERO);
+    requests.filter_map(|line| parse_request(node, line.at, &line.message, offset)).collect()
 }
 
 #[async_trait]
@@ -144,14 +153,14 @@ impl Workload for Http {
         c.apply(servers()).await?;
         c.kubectl("rollout status deployment/web --timeout=120s --request-timeout=0").await?;
         let ip = c.kubectl("get service web -ojsonpath={.spec.clusterIP}").await?;
-        let dir = c.diary.dir().display().to_string();
-        c.apply(c.cluster.nodes().iter().map(|node| asker(node, &ip, &dir)).collect()).await?;
+        let dir = c.log_dir.dir().display().to_string();
+        c.apply(c.cluster.nodes().iter().map(|node| client_pod(node, &ip, &dir)).collect()).await?;
         c.kubectl("wait --for=condition=Ready pod -l app=ask --timeout=60s --request-timeout=0").await.map(drop)
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
         let node = |node: &'static str| async move {
-            steadily(c, Stream::NodePort, node, &c.web(node)?).await;
+            poll_continuously(c, Stream::NodePort, node, &c.node_port_address(node)?).await;
             Ok(())
         };
         futures::future::join_all(c.cluster.nodes().map(node)).await.into_iter().collect()
@@ -160,8 +169,9 @@ impl Workload for Http {
     async fn finish(&self, c: &Context) -> Result<()> {
         let end = c.now();
         for node in c.cluster.nodes() {
-            let asked = asker_said(&c.diary, node, c.uptime()).into_iter().filter(|request| request.at < end);
-            c.record.lock().requests.extend(asked);
+            let requests =
+                client_pod_requests(&c.log_dir, node, c.uptime()).into_iter().filter(|request| request.at < end);
+            c.record.lock().requests.extend(requests);
         }
         Ok(())
     }
@@ -172,14 +182,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_pods_wrote_becomes_requests() {
+    fn parses_client_pod_lines() {
         let (at, offset) = (Duration::from_millis(1500), Duration::from_secs(10));
-        let good = request("n1", at, "ip 11.75 ok", offset);
-        let took = Duration::from_millis(250);
+        let good = parse_request("n1", at, "ip 11.75 ok", offset);
+        let duration = Duration::from_millis(250);
         let through = "n1".to_owned();
-        assert_eq!(good, Some(Request { stream: Stream::ClusterIp, through, keeps: None, at, took, error: None }));
-        let bad = request("n1", at, "dns 13.50 failed wget: bad address", offset).and_then(|request| request.error);
+        assert_eq!(
+            good,
+            Some(Request { stream: Stream::ClusterIp, through, keep_alive_client: None, at, duration, error: None })
+        );
+        let bad =
+            parse_request("n1", at, "dns 13.50 failed wget: bad address", offset).and_then(|request| request.error);
         assert_eq!(bad.as_deref(), Some("wget: bad address"));
-        assert_eq!(request("n1", at, "ip", offset), None);
+        assert_eq!(parse_request("n1", at, "ip", offset), None);
     }
 }

@@ -1,8 +1,8 @@
-//! Jobs: each run writes down that it has ended; what the status counts must agree with it.
+//! Jobs whose pods log their completion. The Job's status must agree with the log.
 
-use super::{Context, Diary, NAMESPACE, Workload};
-use crate::lab::Answer;
-use crate::record::{JobEnd, Line};
+use super::{Context, NAMESPACE, PodLogDir, Workload};
+use crate::lab::ApiResult;
+use crate::record::{JobResult, PodLogLine};
 use crate::steps::BUSYBOX;
 use anyhow::Result;
 use async_trait::async_trait;
@@ -12,26 +12,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const COMPLETIONS: u32 = 4;
-/// Jobs at once: two processors have other things to do.
-const AT_ONCE: usize = 2;
-const EVERY: Duration = Duration::from_secs(6);
-/// Once everything is healed.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// Kept low, because the test machine may have only two CPUs.
+const MAX_ACTIVE_JOBS: usize = 2;
+const JOB_INTERVAL: Duration = Duration::from_secs(6);
+/// Counted from when all faults are healed.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// See the module.
-pub(super) struct Jobs(pub(super) Diary);
+pub(super) struct Jobs(pub(super) PodLogDir);
 
-fn all() -> String {
+fn jobs_path() -> String {
     format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs")
 }
 
-/// Every other one: its runs have indexes.
+/// Every second Job is indexed.
 fn indexed(number: u64) -> bool {
     number.is_multiple_of(2)
 }
 
-/// Of a Job whose runs write into the file of its name.
-pub(super) fn spec(diary: &Diary, completions: u32, indexed: bool) -> Value {
+/// The spec of a Job whose pods write to the log file named after it.
+pub(super) fn spec(log_dir: &PodLogDir, completions: u32, indexed: bool) -> Value {
     let script = "life=$(cat /proc/sys/kernel/random/uuid); sleep 1; read up rest < /proc/uptime; \
                   echo \"$up $NODE $life ${JOB_COMPLETION_INDEX:-0}\" >> /diary/$JOB";
     let mode = if indexed { "Indexed" } else { "NonIndexed" };
@@ -40,7 +39,7 @@ pub(super) fn spec(diary: &Diary, completions: u32, indexed: bool) -> Value {
         "completions": completions, "parallelism": 2, "completionMode": mode, "backoffLimit": 100,
         "template": {"spec": {
             "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
-            "volumes": [{"name": "diary", "hostPath": {"path": diary.dir()}}],
+            "volumes": [{"name": "diary", "hostPath": {"path": log_dir.dir()}}],
             "containers": [{
                 "name": "c", "image": BUSYBOX, "command": ["sh", "-c", script],
                 "env": [variable("NODE", "spec.nodeName"), variable("JOB", "metadata.labels['job-name']")],
@@ -50,26 +49,26 @@ pub(super) fn spec(diary: &Diary, completions: u32, indexed: bool) -> Value {
     })
 }
 
-pub(super) fn complete(job: &Value) -> bool {
+pub(super) fn is_complete(job: &Value) -> bool {
     let conditions = job["status"]["conditions"].as_array().into_iter().flatten();
     conditions.into_iter().any(|condition| condition["type"] == "Complete" && condition["status"] == "True")
 }
 
-/// What a Job says of itself, and what its runs have written.
-pub(super) fn end(diary: &Diary, name: &str, job: &Value, c: &Context) -> JobEnd {
+/// Combines a Job's status with what its pods have logged.
+pub(super) fn job_result(log_dir: &PodLogDir, name: &str, job: &Value, c: &Context) -> JobResult {
     let status = &job["status"];
-    let lines = diary.read(c.uptime()).remove(name).unwrap_or_default();
-    let mut ran: BTreeMap<u32, Vec<Line>> = BTreeMap::new();
+    let lines = log_dir.read(c.uptime()).remove(name).unwrap_or_default();
+    let mut ran: BTreeMap<u32, Vec<PodLogLine>> = BTreeMap::new();
     for line in lines {
-        if let Ok(index) = line.word.trim().parse() {
+        if let Ok(index) = line.message.trim().parse() {
             ran.entry(index).or_default().push(line);
         }
     }
-    JobEnd {
+    JobResult {
         name: name.to_owned(),
         completions: job["spec"]["completions"].as_u64().map_or(COMPLETIONS, |count| count as u32),
         indexed: job["spec"]["completionMode"] == "Indexed",
-        complete: complete(job),
+        complete: is_complete(job),
         succeeded: status["succeeded"].as_u64().unwrap_or(0) as u32,
         indexes: status["completedIndexes"].as_str().unwrap_or_default().to_owned(),
         uncounted: status["uncountedTerminatedPods"].as_object().is_some_and(|pods| !pods.is_empty()),
@@ -78,19 +77,19 @@ pub(super) fn end(diary: &Diary, name: &str, job: &Value, c: &Context) -> JobEnd
 }
 
 impl Jobs {
-    /// Looks at those that are open; what is complete is written down and removed.
-    async fn look(&self, c: &Context, open: &mut Vec<String>, at: usize) {
-        for name in std::mem::take(open) {
-            let path = format!("{}/{name}", all());
-            match c.api.get(at, &path).await {
-                Ok(job) if complete(&job) => {
-                    let ended = end(&self.0, &name, &job, c);
-                    c.record.lock().jobs.push(ended);
+    /// Records and deletes the pending Jobs that are complete.
+    async fn collect_completed(&self, c: &Context, pending: &mut Vec<String>, master: usize) {
+        for name in std::mem::take(pending) {
+            let path = format!("{}/{name}", jobs_path());
+            match c.api.get(master, &path).await {
+                Ok(job) if is_complete(&job) => {
+                    let result = job_result(&self.0, &name, &job, c);
+                    c.record.lock().jobs.push(result);
                     let options = json!({"propagationPolicy": "Background"});
-                    // One that stays for lack of an answer does no harm.
-                    let _ = c.api.ask(at, Method::DELETE, &path, Some(&options)).await;
+                    // A Job left behind by a failed request does no harm.
+                    let _ = c.api.request(master, Method::DELETE, &path, Some(&options)).await;
                 }
-                _ => open.push(name),
+                _ => pending.push(name),
             }
         }
     }
@@ -107,39 +106,41 @@ impl Workload for Jobs {
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
-        let (mut open, mut made, mut at) = (Vec::new(), 0, 0);
-        while !c.over() {
-            at = (at + 1) % c.api.names().len().max(1);
-            self.look(c, &mut open, at).await;
-            if open.len() < AT_ONCE {
-                let name = format!("job-{made}");
-                // One that was made by a question without an answer is there the next time.
-                let spec = spec(&self.0, COMPLETIONS, indexed(made));
+        let (mut pending, mut created, mut master) = (Vec::new(), 0, 0);
+        while !c.is_stopped() {
+            master = (master + 1) % c.api.names().len().max(1);
+            self.collect_completed(c, &mut pending, master).await;
+            if pending.len() < MAX_ACTIVE_JOBS {
+                let name = format!("job-{created}");
+                // If an earlier request created the Job without a response, the retry gets 409.
+                let spec = spec(&self.0, COMPLETIONS, indexed(created));
                 let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec});
-                if let Answer::Said(201 | 409, _) = c.api.ask(at, Method::POST, &all(), Some(&job)).await {
-                    made += 1;
-                    open.push(name);
+                if let ApiResult::Response(201 | 409, _) =
+                    c.api.request(master, Method::POST, &jobs_path(), Some(&job)).await
+                {
+                    created += 1;
+                    pending.push(name);
                 }
             }
-            c.pause(EVERY / 2).await;
+            c.pause(JOB_INTERVAL / 2).await;
         }
-        c.leave(open);
+        c.set_pending_jobs(pending);
         Ok(())
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let mut open = c.left();
-        let until = c.now() + PATIENCE;
-        let mut at = 0;
-        while !open.is_empty() && c.now() < until {
-            at = (at + 1) % c.api.names().len().max(1);
-            self.look(c, &mut open, at).await;
+        let mut pending = c.take_pending_jobs();
+        let deadline = c.now() + FINISH_TIMEOUT;
+        let mut master = 0;
+        while !pending.is_empty() && c.now() < deadline {
+            master = (master + 1) % c.api.names().len().max(1);
+            self.collect_completed(c, &mut pending, master).await;
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
-        for name in open {
-            let job = c.api.get(at, &format!("{}/{name}", all())).await.unwrap_or_default();
-            let ended = end(&self.0, &name, &job, c);
-            c.record.lock().jobs.push(ended);
+        for name in pending {
+            let job = c.api.get(master, &format!("{}/{name}", jobs_path())).await.unwrap_or_default();
+            let result = job_result(&self.0, &name, &job, c);
+            c.record.lock().jobs.push(result);
         }
         Ok(())
     }

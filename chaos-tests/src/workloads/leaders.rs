@@ -1,23 +1,21 @@
-//! Who leads, as each master says.
+//! Samples each master's view of the current leader.
 
 use super::{Context, Workload};
-use crate::invariants::Seen;
-use crate::record::Lead;
+use crate::invariants::Observation;
+use crate::record::LeaderSample;
 use anyhow::Result;
 use async_trait::async_trait;
 use std::time::Duration;
 
-/// Between two questions to one master.
-const EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// See the module.
 pub(super) struct Leaders;
 
-async fn observe(c: &Context, at: usize) {
+async fn observe(c: &Context, master: usize) {
     let mut known = None;
-    while !c.over() {
-        let asked = c.now();
-        if let Ok(status) = c.api.get(at, "/raftsman/v1/status").await {
+    while !c.is_stopped() {
+        let sampled_at = c.now();
+        if let Ok(status) = c.api.get(master, "/raftsman/v1/status").await {
             let name = |id: Option<u64>| {
                 let all = status["members"].as_array().into_iter().flatten();
                 let found = all.into_iter().find(|member| member["id"].as_u64() == id)?;
@@ -25,17 +23,22 @@ async fn observe(c: &Context, at: usize) {
             };
             let (term, leader) = (status["term"].as_u64().unwrap_or(0), status["leader"].as_u64());
             let member = status["member"].as_u64();
-            let now = (term, leader);
-            if known != Some(now) {
-                known = Some(now);
+            let current = (term, leader);
+            if known != Some(current) {
+                known = Some(current);
                 if let (Some(member), true) = (member, leader.is_some() && leader == member) {
-                    c.saw(Seen::Leading { member, term });
+                    c.record_event(Observation::Leading { member, term });
                 }
-                let lead = Lead { at: asked, says: c.api.name(at).to_owned(), leader: name(leader), term };
-                c.record.lock().leads.push(lead);
+                let sample = LeaderSample {
+                    at: sampled_at,
+                    reporter: c.api.name(master).to_owned(),
+                    leader: name(leader),
+                    term,
+                };
+                c.record.lock().leader_samples.push(sample);
             }
         }
-        c.pause(EVERY).await;
+        c.pause(POLL_INTERVAL).await;
     }
 }
 
@@ -50,7 +53,7 @@ impl Workload for Leaders {
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
-        futures::future::join_all((0..c.api.names().len()).map(|at| observe(c, at))).await;
+        futures::future::join_all((0..c.api.names().len()).map(|master| observe(c, master))).await;
         Ok(())
     }
 

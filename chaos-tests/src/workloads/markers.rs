@@ -5,8 +5,8 @@
 use super::{Context, Workload};
 use crate::cluster::Cluster;
 use crate::faults::rolls_back;
-use crate::lab::Answer;
-use crate::record::{Marker, Span};
+use crate::lab::ApiResult;
+use crate::record::{FaultSpan, VolumeMarker};
 use crate::steps::BUSYBOX;
 use anyhow::Result;
 use async_trait::async_trait;
@@ -21,7 +21,6 @@ const CREATE_INTERVAL: Duration = Duration::from_secs(4);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The workload.
 pub(super) struct Markers;
 
 fn claim(name: &str) -> Value {
@@ -49,7 +48,8 @@ fn writer(name: &str) -> Value {
 async fn send(c: &Context, method: Method, path: &str, body: Option<&Value>) {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/{path}");
     for master in 0..c.api.names().len() {
-        if let Answer::Said(200..=299 | 404 | 409, _) = c.api.ask(master, method.clone(), &path, body).await {
+        if let ApiResult::Response(200..=299 | 404 | 409, _) = c.api.request(master, method.clone(), &path, body).await
+        {
             return;
         }
     }
@@ -69,14 +69,14 @@ async fn find(cluster: &Cluster, name: &str) -> Result<Option<&'static str>> {
 }
 
 /// Creates a volume and waits for its marker.
-async fn write_marker(c: &Context, name: &str) -> Result<Option<Marker>> {
+async fn write_marker(c: &Context, name: &str) -> Result<Option<VolumeMarker>> {
     let created = c.now();
     send(c, Method::POST, "persistentvolumeclaims", Some(&claim(name))).await;
     send(c, Method::POST, "pods", Some(&writer(name))).await;
-    while !c.over() && c.now() < created + WRITE_TIMEOUT {
+    while !c.is_stopped() && c.now() < created + WRITE_TIMEOUT {
         if let Some(node) = find(&c.cluster, name).await? {
             let (name, node) = (name.to_owned(), node.to_owned());
-            return Ok(Some(Marker { name, node, created, released: false, present: false }));
+            return Ok(Some(VolumeMarker { name, node, created, released: false, present: false }));
         }
         c.pause(POLL_INTERVAL).await;
     }
@@ -96,18 +96,18 @@ impl Workload for Markers {
 
     async fn run(&self, c: &Context) -> Result<()> {
         let mut release_next = false;
-        while !c.over() {
-            let name = format!("marker-{}", c.value());
+        while !c.is_stopped() {
+            let name = format!("marker-{}", c.unique_value());
             let marker = write_marker(c, &name).await?;
             send(c, Method::DELETE, &format!("pods/{name}"), None).await;
             // A volume that the masters are about to forget is kept: it is what a restore must not delete.
-            let pending = |span: &Span| rolls_back(span) && span.until.is_none() && span.error.is_none();
-            let release = release_next && !c.record.lock().spans.iter().any(pending);
+            let pending = |span: &FaultSpan| rolls_back(span) && span.healed.is_none() && span.error.is_none();
+            let release = release_next && !c.record.lock().faults.iter().any(pending);
             if marker.is_none() || release {
                 send(c, Method::DELETE, &format!("persistentvolumeclaims/{name}"), None).await;
             }
             if let Some(marker) = marker {
-                c.record.lock().markers.push(Marker { released: release, ..marker });
+                c.record.lock().markers.push(VolumeMarker { released: release, ..marker });
                 release_next = !release;
             }
             c.pause(CREATE_INTERVAL).await;

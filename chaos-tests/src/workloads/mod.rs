@@ -1,32 +1,32 @@
-//! What goes on in the cluster while things happen to it, one file each.
+//! Workloads that use the cluster during a chaos run, one per file.
 
-mod beats;
+mod cli_user;
 mod cron_job;
 mod daemon_set;
 mod deployment;
-mod diary;
-mod follow;
+pub(crate) mod external;
 mod http;
 mod jobs;
 mod leaders;
 mod markers;
-pub(crate) mod outside;
-mod person;
+mod pod_logs;
 mod pods;
 mod policy;
 mod registers;
+mod scheduling_probes;
 mod setup;
 mod stateful_set;
+mod streaming;
 pub(crate) mod vip;
 mod watchers;
 
-pub use diary::Diary;
-pub(crate) use http::{asker_said, page};
+pub(crate) use http::{client_pod_requests, fetch_page};
+pub use pod_logs::PodLogDir;
 
 use crate::cluster::Cluster;
-use crate::invariants::{Event, Seen};
-use crate::lab::Api;
-use crate::record::{Record, Request, Stream};
+use crate::invariants::{Event, Observation};
+use crate::lab::MasterClients;
+use crate::record::{Request, RunRecord, Stream};
 use anyhow::{Context as _, Result};
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -36,35 +36,34 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 
-/// Longer than our CLI tries all masters.
-const CLI_PATIENCE: Duration = Duration::from_secs(45);
+/// Longer than the CLI takes to try all masters.
+const CLI_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Where all of it lives.
+/// The namespace of the workloads.
 pub const NAMESPACE: &str = "chaos";
 
-/// Something that uses the cluster and writes down what it sees.
+/// A client of the cluster that records what it observes.
 #[async_trait]
 pub trait Workload: Send + Sync {
-    /// Its name.
     fn name(&self) -> &'static str;
 
-    /// It only looks on, and goes on until nobody writes any more ([`Context::closed`]).
-    fn watches(&self) -> bool {
+    /// Whether the workload only observes, and so runs until all writers have stopped ([`Context::is_closed`]).
+    fn is_watcher(&self) -> bool {
         false
     }
 
-    /// Makes what it needs.
+    /// Creates the objects that the workload needs.
     async fn prepare(&self, c: &Context) -> Result<()>;
 
-    /// Works until [`Context::over`]; who watches, until [`Context::closed`].
+    /// Runs until [`Context::is_stopped`], or until [`Context::is_closed`] for watchers.
     async fn run(&self, c: &Context) -> Result<()>;
 
-    /// After everything was healed: looks at the end.
+    /// Records the final state, after all faults are healed.
     async fn finish(&self, c: &Context) -> Result<()>;
 }
 
-/// The workloads of a run. One in which the masters lose writes on purpose has none that checks the API's history.
-pub fn all(diary: &Diary, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
+/// The workloads of a run. If the masters lose writes on purpose, those that check the API's history are left out.
+pub fn all(log_dir: &PodLogDir, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
     let mut all: Vec<Arc<dyn Workload>> = vec![Arc::new(leaders::Leaders)];
     if !loses_writes {
         all.extend([
@@ -76,9 +75,9 @@ pub fn all(diary: &Diary, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
     all.extend([
         Arc::new(http::Http) as Arc<dyn Workload>,
         Arc::new(policy::Policy),
-        Arc::new(outside::Outside),
-        Arc::new(stateful_set::StatefulSet::members(diary)),
-        Arc::new(stateful_set::StatefulSet::owners(diary)),
+        Arc::new(external::ExternalTraffic),
+        Arc::new(stateful_set::StatefulSet::stateless(log_dir)),
+        Arc::new(stateful_set::StatefulSet::with_volumes(log_dir)),
         Arc::new(daemon_set::DaemonSet),
         Arc::new(vip::Vip),
         Arc::new(markers::Markers),
@@ -86,122 +85,115 @@ pub fn all(diary: &Diary, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
     if !loses_writes {
         all.extend([
             Arc::new(deployment::Deployment) as Arc<dyn Workload>,
-            Arc::new(jobs::Jobs(diary.clone())),
-            Arc::new(cron_job::CronJob::new(diary)),
-            Arc::new(person::KUBECTL),
-            Arc::new(person::CLI),
-            Arc::new(follow::Follow),
-            Arc::new(beats::Beats),
+            Arc::new(jobs::Jobs(log_dir.clone())),
+            Arc::new(cron_job::CronJob::new(log_dir)),
+            Arc::new(cli_user::KUBECTL),
+            Arc::new(cli_user::CLI),
+            Arc::new(streaming::Streaming),
+            Arc::new(scheduling_probes::SchedulingProbes),
         ]);
     }
     all
 }
 
-/// What a workload works with.
+/// State shared by all workloads of a run.
 #[derive(Clone)]
 pub struct Context {
-    /// The masters.
-    pub api: Api,
-    /// The command lines.
+    pub api: MasterClients,
+    /// Runs kubectl and the raftsman CLI.
     pub cluster: Cluster,
-    /// The shared place.
-    pub diary: Diary,
-    /// What was seen.
-    pub record: Arc<Mutex<Record>>,
-    begun: Instant,
+    /// The directory that pods write their logs to.
+    pub log_dir: PodLogDir,
+    /// Everything observed so far.
+    pub record: Arc<Mutex<RunRecord>>,
+    started_at: Instant,
     uptime: Duration,
-    over: Arc<AtomicBool>,
-    closed: Arc<AtomicBool>,
-    open: Arc<Mutex<Vec<String>>>,
-    values: Arc<AtomicU64>,
+    is_stopped: Arc<AtomicBool>,
+    is_closed: Arc<AtomicBool>,
+    pending_jobs: Arc<Mutex<Vec<String>>>,
+    last_value: Arc<AtomicU64>,
     seed: u64,
 }
 
 impl Context {
-    /// For a run that begins now.
-    ///
-    /// # Errors
-    /// The machine does not tell its uptime.
-    pub fn new(api: Api, cluster: Cluster, diary: Diary, seed: u64) -> Result<Self> {
+    /// Creates the context of a run that starts now. Fails if the uptime cannot be read.
+    pub fn new(api: MasterClients, cluster: Cluster, log_dir: PodLogDir, seed: u64) -> Result<Self> {
         Ok(Self {
             api,
             cluster,
-            diary,
+            log_dir,
             record: Arc::default(),
-            begun: Instant::now(),
-            uptime: diary::uptime()?,
-            over: Arc::default(),
-            closed: Arc::default(),
-            open: Arc::default(),
-            values: Arc::default(),
+            started_at: Instant::now(),
+            uptime: pod_logs::uptime()?,
+            is_stopped: Arc::default(),
+            is_closed: Arc::default(),
+            pending_jobs: Arc::default(),
+            last_value: Arc::default(),
             seed,
         })
     }
 
-    /// The machine's uptime at the beginning.
+    /// The machine's uptime at the start of the run.
     pub fn uptime(&self) -> Duration {
         self.uptime
     }
 
-    /// Time begins again: everything is prepared.
-    pub fn begin(&mut self) -> Result<()> {
-        self.begun = Instant::now();
-        self.uptime = diary::uptime()?;
+    /// Restarts the run's clock, once all workloads are prepared.
+    pub fn reset_clock(&mut self) -> Result<()> {
+        self.started_at = Instant::now();
+        self.uptime = pod_logs::uptime()?;
         Ok(())
     }
 
-    /// Watchers are to end, too: nobody writes any more, and they have heard of everything.
-    pub fn closed(&self) -> bool {
-        self.closed.load(Ordering::Relaxed)
+    /// Whether watchers should stop too: the writers have stopped, and all changes have been received.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
     }
 
-    /// Ends the watchers.
+    /// Stops the watchers.
     pub fn close(&self) {
-        self.closed.store(true, Ordering::Relaxed);
+        self.is_closed.store(true, Ordering::Relaxed);
     }
 
-    /// Jobs that were open when it was over.
-    fn leave(&self, open: Vec<String>) {
-        *self.open.lock() = open;
+    /// Saves the Jobs that were unfinished when the workloads stopped.
+    fn set_pending_jobs(&self, pending_jobs: Vec<String>) {
+        *self.pending_jobs.lock() = pending_jobs;
     }
 
-    fn left(&self) -> Vec<String> {
-        std::mem::take(&mut self.open.lock())
+    fn take_pending_jobs(&self) -> Vec<String> {
+        std::mem::take(&mut self.pending_jobs.lock())
     }
 
-    /// Since the beginning.
+    /// The time since the start of the run.
     pub fn now(&self) -> Duration {
-        self.begun.elapsed()
+        self.started_at.elapsed()
     }
 
-    /// Workloads are to end.
-    pub fn over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
+    /// Whether workloads should stop.
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
     }
 
-    /// Ends them.
-    pub fn end(&self) {
-        self.over.store(true, Ordering::Relaxed);
+    /// Stops the workloads.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
     }
 
-    /// A value that nobody else writes.
-    pub fn value(&self) -> u64 {
-        self.values.fetch_add(1, Ordering::Relaxed) + 1
+    /// A value that is unique within the run.
+    pub fn unique_value(&self) -> u64 {
+        self.last_value.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// A random number generator of one's own.
+    /// A random number generator derived from the run's seed and `stream`.
     pub fn rng(&self, stream: u64) -> rand::rngs::StdRng {
         rand::SeedableRng::seed_from_u64(self.seed.wrapping_add(stream.wrapping_mul(0x9e37_79b9)))
     }
 
-    /// Reads from whichever master answers.
-    ///
-    /// # Errors
-    /// None does; the last one's reason.
-    pub async fn any(&self, path: &str) -> Result<serde_json::Value> {
+    /// Reads from the first master that responds. If none does, returns the last error.
+    pub async fn get_from_any_master(&self, path: &str) -> Result<serde_json::Value> {
         let mut last = anyhow::anyhow!("there is no master");
-        for at in 0..self.api.names().len() {
-            match self.api.get(at, path).await {
+        for master in 0..self.api.names().len() {
+            match self.api.get(master, path).await {
                 Ok(value) => return Ok(value),
                 Err(error) => last = error,
             }
@@ -209,59 +201,56 @@ impl Context {
         Err(last)
     }
 
-    /// Where the web answers on a node: its address and the Service's port.
-    ///
-    /// # Errors
-    /// The node's configuration cannot be read.
-    pub fn web(&self, node: &str) -> Result<String> {
+    /// The `ip:port` of the web Service's node port on `node`.
+    pub fn node_port_address(&self, node: &str) -> Result<String> {
         Ok(format!("{}:{}", self.cluster.address(node)?, http::PORT))
     }
 
-    /// Writes an event down.
-    pub fn saw(&self, seen: Seen) {
-        let event = Event { at: self.now(), seen };
+    pub fn record_event(&self, observation: Observation) {
+        let event = Event { at: self.now(), observation };
         self.record.lock().events.push(event);
     }
 
-    /// Writes a request down that began at a moment and has just ended.
-    pub fn asked(&self, stream: Stream, through: &str, at: Duration, error: Option<String>) {
-        self.asked_by(None, stream, through, at, error);
+    /// Records a request that started at time `at` and has just ended.
+    pub fn record_request(&self, stream: Stream, through: &str, at: Duration, error: Option<String>) {
+        self.record_client_request(None, stream, through, at, error);
     }
 
-    /// Likewise one that a client sent on the connection that it keeps.
-    pub fn asked_by(&self, keeps: Option<u64>, stream: Stream, through: &str, at: Duration, error: Option<String>) {
-        let took = self.now().saturating_sub(at);
+    /// Like [`Self::record_request`], with the ID of the keep-alive client that sent it, if any.
+    pub fn record_client_request(
+        &self,
+        keep_alive_client: Option<u64>,
+        stream: Stream,
+        through: &str,
+        at: Duration,
+        error: Option<String>,
+    ) {
+        let duration = self.now().saturating_sub(at);
         let through = through.to_owned();
-        self.record.lock().requests.push(Request { stream, through, keeps, at, took, error });
+        self.record.lock().requests.push(Request { stream, through, keep_alive_client, at, duration, error });
     }
 
-    /// Worth saying in the report.
+    /// Adds a note to the report.
     pub fn note(&self, text: String) {
         let at = self.now().as_secs_f64();
         self.record.lock().notes.push(format!("{at:.1} s: {text}"));
     }
 
-    /// Waits a while, less if it is over.
-    pub async fn pause(&self, how_long: Duration) {
-        let end = Instant::now() + how_long;
-        while !self.over() && Instant::now() < end {
-            tokio::time::sleep(Duration::from_millis(50).min(how_long)).await;
+    /// Sleeps for `duration`, or until the workloads are stopped.
+    pub async fn pause(&self, duration: Duration) {
+        let deadline = Instant::now() + duration;
+        while !self.is_stopped() && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(50).min(duration)).await;
         }
     }
 
-    /// kubectl against the virtual address, its words split at spaces; on a thread of its own.
-    ///
-    /// # Errors
-    /// It fails.
+    /// Runs kubectl against the virtual IP on a blocking thread. `line` is split at spaces.
     pub async fn kubectl(&self, line: &str) -> Result<String> {
         let (cluster, line) = (self.cluster.clone(), format!("-n {NAMESPACE} --request-timeout=10s {line}"));
         tokio::task::spawn_blocking(move || cluster.k(&line)).await?
     }
 
-    /// Our own CLI, its words split at spaces, with something to read.
-    ///
-    /// # Errors
-    /// It fails, or does not end.
+    /// Runs the raftsman CLI with `input` on stdin. `line` is split at spaces. Fails on an error or a timeout.
     pub async fn cli_with(&self, line: &str, input: &str) -> Result<String> {
         let mut command = tokio::process::Command::from(self.cluster.raftsman_command(line));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
@@ -269,31 +258,25 @@ impl Context {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(input.as_bytes()).await?;
         }
-        let ended = tokio::time::timeout(CLI_PATIENCE, child.wait_with_output()).await;
+        let result = tokio::time::timeout(CLI_TIMEOUT, child.wait_with_output()).await;
         let output =
-            ended.with_context(|| format!("raftsman {line}: no end within {} s", CLI_PATIENCE.as_secs()))??;
-        let said = String::from_utf8_lossy(&output.stderr);
-        anyhow::ensure!(output.status.success(), "raftsman {line}: {}", said.trim());
+            result.with_context(|| format!("raftsman {line}: timed out after {} s", CLI_TIMEOUT.as_secs()))??;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        anyhow::ensure!(output.status.success(), "raftsman {line}: {}", stderr.trim());
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Our own CLI, its words split at spaces.
-    ///
-    /// # Errors
-    /// It fails, or does not end.
+    /// Like [`Self::cli_with`], without input.
     pub async fn cli(&self, line: &str) -> Result<String> {
         self.cli_with(line, "").await
     }
 
-    /// `kubectl apply` of a manifest; again while masters are away.
-    ///
-    /// # Errors
-    /// It goes on failing.
+    /// Runs `kubectl apply` on a manifest.
     pub async fn apply(&self, manifest: String) -> Result<()> {
         let cluster = self.cluster.clone();
         let apply = move || {
-            let arguments = ["-n", NAMESPACE, "apply", "-f", "-"];
-            cluster.kubectl_with(&arguments, &manifest)?.ok().map(drop)
+            let args = ["-n", NAMESPACE, "apply", "-f", "-"];
+            cluster.kubectl_with(&args, &manifest)?.ok().map(drop)
         };
         tokio::task::spawn_blocking(apply).await?
     }

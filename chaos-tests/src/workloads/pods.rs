@@ -1,4 +1,4 @@
-//! Every state that the pods were in, by a watch that goes from master to master.
+//! Records every pod state, using a watch that rotates through the masters.
 
 use super::{Context, NAMESPACE, Workload};
 use crate::record::PodChange;
@@ -8,16 +8,15 @@ use futures::StreamExt;
 use serde_json::Value;
 use std::time::Duration;
 
-const SILENCE: Duration = Duration::from_secs(4);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// See the module.
 pub(super) struct Pods;
 
-pub(super) fn change(pod: &Value, gone: bool, at: Duration) -> Option<PodChange> {
+pub(super) fn change(pod: &Value, deleted: bool, at: Duration) -> Option<PodChange> {
     let metadata = &pod["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    let ready = conditions.into_iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
+    let ready = conditions.into_iter().any(|item| item["type"] == "Ready" && item["status"] == "True");
     let restarts = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
     Some(PodChange {
         at,
@@ -26,11 +25,11 @@ pub(super) fn change(pod: &Value, gone: bool, at: Duration) -> Option<PodChange>
         uid: text(&metadata["uid"]),
         app: text(&metadata["labels"]["app"]),
         node: text(&pod["spec"]["nodeName"]),
-        restarts: restarts.filter_map(|one| one["restartCount"].as_u64()).sum(),
-        gone,
+        restarts: restarts.filter_map(|item| item["restartCount"].as_u64()).sum(),
+        deleted,
         deleting: metadata["deletionTimestamp"].is_string(),
         ready,
-        ended: matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")),
+        terminated: matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")),
     })
 }
 
@@ -46,18 +45,18 @@ impl Workload for Pods {
 
     async fn run(&self, c: &Context) -> Result<()> {
         let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods");
-        let mut at = 0;
-        let list = c.api.get(at, &pods).await?;
+        let mut master = 0;
+        let list = c.api.get(master, &pods).await?;
         let now = c.now();
         let known = list["items"].as_array().into_iter().flatten().filter_map(|pod| change(pod, false, now));
         c.record.lock().pods.extend(known);
         let mut after: u64 =
             list["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok()).unwrap_or_default();
-        while !c.over() {
+        while !c.is_stopped() {
             let path = format!("{pods}?watch=true&allowWatchBookmarks=true&resourceVersion={after}&timeoutSeconds=30");
-            if let Ok(mut lines) = c.api.watch(at, &path).await {
-                while !c.over() {
-                    let Ok(Some(Ok(line))) = tokio::time::timeout(SILENCE, lines.next()).await else { break };
+            if let Ok(mut lines) = c.api.watch(master, &path).await {
+                while !c.is_stopped() {
+                    let Ok(Some(Ok(line))) = tokio::time::timeout(IDLE_TIMEOUT, lines.next()).await else { break };
                     let Ok(event) = serde_json::from_str::<Value>(&line) else { break };
                     let Some(revision) =
                         event["object"]["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok())
@@ -73,7 +72,7 @@ impl Workload for Pods {
             } else {
                 c.pause(Duration::from_millis(100)).await;
             }
-            at = (at + 1) % c.api.names().len().max(1);
+            master = (master + 1) % c.api.names().len().max(1);
         }
         Ok(())
     }

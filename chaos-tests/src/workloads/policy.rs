@@ -1,17 +1,16 @@
-//! A port of the web that a network policy opens to one pod only, and a pod on every node that knocks there all the time.
+//! A NetworkPolicy opens a port of the web pods to one pod only, while a pod on every node probes that port
+//! continuously.
 
 use super::{Context, Workload};
-use crate::record::Knock;
+use crate::record::PolicyProbe;
 use crate::steps::BUSYBOX;
 use anyhow::Result;
 use async_trait::async_trait;
 
-/// The port.
-pub(super) const GUARDED: u16 = 8081;
-/// The node of the pod that the policy names.
-const NAMED: &str = "n1";
+pub(super) const RESTRICTED_PORT: u16 = 8081;
+/// The node of the pod that the policy allows.
+const ALLOWED_NODE: &str = "n1";
 
-/// See the module.
 pub(super) struct Policy;
 
 fn manifest() -> String {
@@ -24,19 +23,19 @@ spec:
   podSelector: {{matchLabels: {{app: web}}}}
   ingress:
   - ports: [{{port: 8080}}]
-  - ports: [{{port: {GUARDED}}}]
-    from: [{{podSelector: {{matchLabels: {{app: knock, node: {NAMED}}}}}}}]
+  - ports: [{{port: {RESTRICTED_PORT}}}]
+    from: [{{podSelector: {{matchLabels: {{app: knock, node: {ALLOWED_NODE}}}}}}}]
 ---
 apiVersion: v1
 kind: Service
 metadata: {{name: guarded}}
-spec: {{selector: {{app: web}}, publishNotReadyAddresses: true, ports: [{{port: 80, targetPort: {GUARDED}}}]}}
+spec: {{selector: {{app: web}}, publishNotReadyAddresses: true, ports: [{{port: 80, targetPort: {RESTRICTED_PORT}}}]}}
 "
     )
 }
 
-/// It stays on its node whatever happens to that.
-fn knocker(node: &str, ip: &str, dir: &str) -> String {
+/// A probe pod that stays on its node through all faults.
+fn probe_pod(node: &str, ip: &str, dir: &str) -> String {
     format!(
         r#"---
 apiVersion: v1
@@ -74,8 +73,8 @@ impl Workload for Policy {
     async fn prepare(&self, c: &Context) -> Result<()> {
         c.apply(manifest()).await?;
         let ip = c.kubectl("get service guarded -ojsonpath={.spec.clusterIP}").await?;
-        let dir = c.diary.dir().display().to_string();
-        c.apply(c.cluster.nodes().iter().map(|node| knocker(node, &ip, &dir)).collect()).await?;
+        let dir = c.log_dir.dir().display().to_string();
+        c.apply(c.cluster.nodes().iter().map(|node| probe_pod(node, &ip, &dir)).collect()).await?;
         c.kubectl("wait --for=condition=Ready pod -l app=knock --timeout=60s --request-timeout=0").await.map(drop)
     }
 
@@ -84,14 +83,14 @@ impl Workload for Policy {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let diaries = c.diary.read(c.uptime()).into_iter().filter(|(name, _)| name.starts_with("knock-"));
-        let knocks = diaries.flat_map(|(_, lines)| lines).filter(|line| !line.at.is_zero()).map(|line| Knock {
+        let logs = c.log_dir.read(c.uptime()).into_iter().filter(|(name, _)| name.starts_with("knock-"));
+        let probes = logs.flat_map(|(_, lines)| lines).filter(|line| !line.at.is_zero()).map(|line| PolicyProbe {
             at: line.at,
-            named: line.node == NAMED,
-            answered: line.word == "answered",
+            allowed: line.node == ALLOWED_NODE,
+            connected: line.message == "answered",
             node: line.node,
         });
-        c.record.lock().knocks.extend(knocks);
+        c.record.lock().policy_probes.extend(probes);
         Ok(())
     }
 }

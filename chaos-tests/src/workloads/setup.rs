@@ -2,16 +2,17 @@
 
 use crate::steps::BUSYBOX;
 
-/// A web server's container that says its name, is ready a second after it serves, and ends when told to.
-pub(super) fn web() -> String {
-    web_beside("")
+/// A web server container that serves its host name, is ready within a second of serving, and supports graceful
+/// termination.
+pub(super) fn web_container() -> String {
+    web_container_with("")
 }
 
-/// The same, which runs a line of a shell first.
-pub(super) fn web_beside(first: &str) -> String {
+/// Like [`web_container`], but runs the shell commands `prelude` first.
+pub(super) fn web_container_with(prelude: &str) -> String {
     format!(
         r#"{{name: c, image: {BUSYBOX}, ports: [{{containerPort: 8080}}],
-         command: [sh, -c, "mkdir -p /www; hostname > /www/index.html; {first} exec httpd -f -p 8080 -h /www"],
+         command: [sh, -c, "mkdir -p /www; hostname > /www/index.html; {prelude} exec httpd -f -p 8080 -h /www"],
          lifecycle: {{preStop: {{exec: {{command: [sleep, '2']}}}}}},
          readinessProbe: {{httpGet: {{port: 8080}}, periodSeconds: 1, failureThreshold: 2}}}}"#
     )

@@ -1,37 +1,36 @@
-//! StatefulSets whose members write who they are, without a pause, to the shared place: one whose members come all at once and
-//! have nothing of their own, and one whose members come one after the other and count on in a volume.
+//! Two StatefulSets whose pods continuously log their identity to the shared directory: a `Parallel` one without
+//! volumes, and an `OrderedReady` one whose pods keep a counter in a volume.
 
-use super::{Context, Diary, Workload};
+use super::{Context, PodLogDir, Workload};
 use crate::steps::BUSYBOX;
 use anyhow::Result;
 use async_trait::async_trait;
 
-/// See the module.
 pub(super) struct StatefulSet {
-    diary: Diary,
-    /// Its name, and the beginning of its members' files.
+    diary: PodLogDir,
+    /// The StatefulSet's name, and the prefix of its pods' log files.
     name: &'static str,
     replicas: u32,
-    volume: bool,
+    has_volume: bool,
 }
 
 impl StatefulSet {
-    /// Members that may run anywhere.
-    pub(super) fn members(diary: &Diary) -> Self {
-        Self { diary: diary.clone(), name: "member", replicas: 3, volume: false }
+    /// Pods that can run on any node.
+    pub(super) fn stateless(log_dir: &PodLogDir) -> Self {
+        Self { diary: log_dir.clone(), name: "member", replicas: 3, has_volume: false }
     }
 
-    /// Members that count, each in a volume of its own, which stays on its node.
-    pub(super) fn owners(diary: &Diary) -> Self {
-        Self { diary: diary.clone(), name: "owner", replicas: 2, volume: true }
+    /// Pods that each keep a counter in a node-local volume.
+    pub(super) fn with_volumes(log_dir: &PodLogDir) -> Self {
+        Self { diary: log_dir.clone(), name: "owner", replicas: 2, has_volume: true }
     }
 
     fn manifest(&self) -> String {
         let Self { name, replicas, .. } = self;
         let dir = self.diary.dir().display();
-        let policy = if self.volume { "OrderedReady" } else { "Parallel" };
-        let (mount, begin, count) = match self.volume {
-            // What cannot be kept is counted all the same: whether it should have been is judged afterwards.
+        let policy = if self.has_volume { "OrderedReady" } else { "Parallel" };
+        let (mount, init, count) = match self.has_volume {
+            // Keep counting even if the write fails; the check decides later whether a loss was acceptable.
             true => (
                 ", {name: data, mountPath: /data}",
                 "n=$(cat /data/n || echo 0)",
@@ -39,7 +38,7 @@ impl StatefulSet {
             ),
             false => ("", "n=", ""),
         };
-        let claims = match self.volume {
+        let claims = match self.has_volume {
             true => {
                 "  volumeClaimTemplates:
   - metadata: {name: data}
@@ -79,7 +78,7 @@ spec:
         - |
           life=$(cat /proc/sys/kernel/random/uuid)
           name=$(hostname)
-          {begin}
+          {init}
           while true; do {count} read up rest < /proc/uptime; echo "$up $NODE $life $n" >> /diary/$name; sleep 0.2; done
 {claims}"#
         )
@@ -89,7 +88,7 @@ spec:
 #[async_trait]
 impl Workload for StatefulSet {
     fn name(&self) -> &'static str {
-        if self.volume { "stateful set with volumes" } else { "stateful set" }
+        if self.has_volume { "stateful set with volumes" } else { "stateful set" }
     }
 
     async fn prepare(&self, c: &Context) -> Result<()> {
@@ -103,13 +102,13 @@ impl Workload for StatefulSet {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let members = self.diary.read(c.uptime()).into_iter().filter(|(file, _)| file.starts_with(self.name));
+        let logs = self.diary.read(c.uptime()).into_iter().filter(|(file, _)| file.starts_with(self.name));
         let mut record = c.record.lock();
-        for (name, lines) in members {
-            if self.volume {
-                record.tied.insert(name.clone());
+        for (name, lines) in logs {
+            if self.has_volume {
+                record.node_local_identities.insert(name.clone());
             }
-            record.diaries.insert(name, lines);
+            record.pod_logs.insert(name, lines);
         }
         Ok(())
     }
@@ -120,12 +119,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_written_as_kubernetes_reads_it() -> Result<()> {
+    fn manifests_are_valid_yaml_with_expected_fields() -> Result<()> {
         let scratch = tempfile::tempdir()?;
-        let diary = Diary::new(scratch.path())?;
-        for (set, policy, claims) in
-            [(StatefulSet::members(&diary), "Parallel", 0), (StatefulSet::owners(&diary), "OrderedReady", 1)]
-        {
+        let log_dir = PodLogDir::new(scratch.path())?;
+        for (set, policy, claims) in [
+            (StatefulSet::stateless(&log_dir), "Parallel", 0),
+            (StatefulSet::with_volumes(&log_dir), "OrderedReady", 1),
+        ] {
             let text = set.manifest();
             let documents: Vec<&str> = text.split("---").collect();
             let object: serde_json::Value = serde_yaml::from_str(documents.last().unwrap_or(&""))?;

@@ -1,7 +1,7 @@
-//! Small writes through the virtual address, each on a connection of its own, and others on one that is kept.
+//! Small writes through the virtual IP, both on new connections and on one keep-alive connection.
 
 use super::{Context, NAMESPACE, Workload};
-use crate::lab::{Answer, ask};
+use crate::lab::{ApiResult, request};
 use crate::record::Stream;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
@@ -10,57 +10,60 @@ use kube::Client;
 use serde_json::json;
 use std::time::Duration;
 
-/// Between two requests.
-const EVERY: Duration = Duration::from_millis(200);
-/// The client that keeps its connection.
-const KEEPER: u64 = 0;
+const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
+/// The ID of the keep-alive client.
+const KEEP_ALIVE_CLIENT: u64 = 0;
 
-/// See the module.
 pub(super) struct Vip;
 
-/// One write: what was said.
-async fn write(c: &Context, client: &Client) -> Answer {
+async fn write(c: &Context, client: &Client) -> ApiResult {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/configmaps/vip");
     let body = json!({"data": {"n": c.now().as_millis().to_string()}});
-    ask(client, Method::PATCH, &path, Some(&body)).await
+    request(client, Method::PATCH, &path, Some(&body)).await
 }
 
-fn failure(answer: &Answer) -> Option<String> {
-    (!matches!(answer, Answer::Said(200, _))).then(|| answer.words())
+fn failure(response: &ApiResult) -> Option<String> {
+    (!matches!(response, ApiResult::Response(200, _))).then(|| response.describe())
 }
 
-/// A write on a new connection works.
-pub(crate) async fn works(c: &Context) -> Result<()> {
-    let failed = failure(&write(c, &c.api.at_address()?).await);
-    ensure!(failed.is_none(), "{}", failed.unwrap_or_default());
+/// Checks that a write on a new connection succeeds.
+pub(crate) async fn probe(c: &Context) -> Result<()> {
+    let error = failure(&write(c, &c.api.vip_client()?).await);
+    ensure!(error.is_none(), "{}", error.unwrap_or_default());
     Ok(())
 }
 
-/// Side by side: one that waits in vain must not hide when the others are answered again.
-async fn fresh(c: &Context) -> Result<()> {
-    let mut open = tokio::task::JoinSet::new();
-    while !c.over() {
-        let (context, client) = (c.clone(), c.api.at_address()?);
-        open.spawn(async move {
+/// Requests run concurrently, so that a hanging one does not hide the recovery.
+async fn write_on_new_connections(c: &Context) -> Result<()> {
+    let mut tasks = tokio::task::JoinSet::new();
+    while !c.is_stopped() {
+        let (context, client) = (c.clone(), c.api.vip_client()?);
+        tasks.spawn(async move {
             let at = context.now();
-            let failed = failure(&write(&context, &client).await);
-            context.asked(Stream::Vip, "", at, failed);
+            let error = failure(&write(&context, &client).await);
+            context.record_request(Stream::Vip, "", at, error);
         });
-        c.pause(EVERY).await;
-        while open.try_join_next().is_some() {}
+        c.pause(REQUEST_INTERVAL).await;
+        while tasks.try_join_next().is_some() {}
     }
-    while open.join_next().await.is_some() {}
+    while tasks.join_next().await.is_some() {}
     Ok(())
 }
 
-/// One after the other, as long as the connection lasts.
-async fn kept(c: &Context) -> Result<()> {
-    let client = c.api.at_address()?;
-    while !c.over() {
+/// Sequential writes that reuse the connection for as long as it lasts.
+async fn write_on_keep_alive(c: &Context) -> Result<()> {
+    let client = c.api.vip_client()?;
+    while !c.is_stopped() {
         let at = c.now();
-        let answer = write(c, &client).await;
-        c.asked_by(answer.sent().then_some(KEEPER), Stream::Vip, "", at, failure(&answer));
-        c.pause(EVERY).await;
+        let response = write(c, &client).await;
+        c.record_client_request(
+            response.was_sent().then_some(KEEP_ALIVE_CLIENT),
+            Stream::Vip,
+            "",
+            at,
+            failure(&response),
+        );
+        c.pause(REQUEST_INTERVAL).await;
     }
     Ok(())
 }
@@ -68,7 +71,7 @@ async fn kept(c: &Context) -> Result<()> {
 #[async_trait]
 impl Workload for Vip {
     fn name(&self) -> &'static str {
-        "virtual address"
+        "virtual IP"
     }
 
     async fn prepare(&self, c: &Context) -> Result<()> {
@@ -76,7 +79,7 @@ impl Workload for Vip {
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
-        tokio::try_join!(fresh(c), kept(c)).map(drop)
+        tokio::try_join!(write_on_new_connections(c), write_on_keep_alive(c)).map(drop)
     }
 
     async fn finish(&self, _: &Context) -> Result<()> {

@@ -1,18 +1,18 @@
-//! Watchers of the registers: one at each master, going on at another one from the same revision when theirs is away.
+//! Watchers of the registers, one per master. When a master is unavailable, its watcher resumes on another from the
+//! same revision.
 
-use super::registers::held;
+use super::registers::value_and_revision;
 use super::{Context, NAMESPACE, Workload};
-use crate::invariants::Seen;
+use crate::invariants::Observation;
 use anyhow::Result;
 use async_trait::async_trait;
 use futures::StreamExt;
 use serde_json::Value;
 use std::time::Duration;
 
-/// Bookmarks come more often; a master that is stopped says nothing at all.
-const SILENCE: Duration = Duration::from_secs(4);
+/// Longer than the bookmark interval. A stopped master sends nothing at all.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// See the module.
 pub(super) struct Watchers;
 
 fn path(after: u64) -> String {
@@ -24,26 +24,30 @@ fn path(after: u64) -> String {
 
 async fn watcher(c: &Context, number: usize) {
     let masters = c.api.names().len();
-    let mut at = number;
+    let mut master = number;
     let mut after = loop {
-        let list = c.api.get(at, &format!("/api/v1/namespaces/{NAMESPACE}/configmaps?limit=1")).await;
+        let list = c.api.get(master, &format!("/api/v1/namespaces/{NAMESPACE}/configmaps?limit=1")).await;
         let revision = list.ok().and_then(|list| list["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok());
         match revision {
             Some(revision) => break revision,
-            None if c.over() => return,
+            None if c.is_stopped() => return,
             None => c.pause(Duration::from_millis(100)).await,
         }
     };
     let watcher = number as u64;
-    c.saw(Seen::Watching { watcher, after });
-    while !c.closed() {
-        match c.api.watch(at, &path(after)).await {
+    c.record_event(Observation::Watching { watcher, after });
+    while !c.is_closed() {
+        match c.api.watch(master, &path(after)).await {
             Ok(mut lines) => {
-                while !c.closed() {
-                    let Ok(Some(Ok(line))) = tokio::time::timeout(SILENCE, lines.next()).await else { break };
+                while !c.is_closed() {
+                    let Ok(Some(Ok(line))) = tokio::time::timeout(IDLE_TIMEOUT, lines.next()).await else { break };
                     let Ok(event) = serde_json::from_str::<Value>(&line) else { break };
                     if event["type"] == "ERROR" {
-                        c.note(format!("watcher {number} was told by {}: {}", c.api.name(at), event["object"]));
+                        c.note(format!(
+                            "watcher {number} got an error from {}: {}",
+                            c.api.name(master),
+                            event["object"]
+                        ));
                         break;
                     }
                     let Some(revision) =
@@ -54,22 +58,28 @@ async fn watcher(c: &Context, number: usize) {
                     if let ("ADDED" | "MODIFIED" | "DELETED", Some(key)) =
                         (event["type"].as_str().unwrap_or_default(), event["object"]["metadata"]["name"].as_str())
                     {
-                        let value =
-                            if event["type"] == "DELETED" { None } else { held(&event["object"]).map(|(v, _)| v) };
-                        let (member, key) = (at as u64, key.to_owned());
-                        c.saw(Seen::Change { member, revision, key: key.clone(), value });
-                        c.saw(Seen::Watched { watcher, member, revision, key, value });
+                        let value = if event["type"] == "DELETED" {
+                            None
+                        } else {
+                            value_and_revision(&event["object"]).map(|(v, _)| v)
+                        };
+                        let (member, key) = (master as u64, key.to_owned());
+                        c.record_event(Observation::Change { member, revision, key: key.clone(), value });
+                        c.record_event(Observation::Watched { watcher, member, revision, key, value });
                     }
                     after = revision;
                 }
             }
-            Err((410, why)) => {
-                c.record.lock().broken.push(format!("watcher {number} lost its place at {}: {why}", c.api.name(at)));
+            Err((410, message)) => {
+                c.record
+                    .lock()
+                    .workload_errors
+                    .push(format!("watcher {number} got 410 Gone from {}: {message}", c.api.name(master)));
                 return;
             }
             Err(_) => c.pause(Duration::from_millis(50)).await,
         }
-        at = (at + 1) % masters.max(1);
+        master = (master + 1) % masters.max(1);
     }
 }
 
@@ -79,7 +89,7 @@ impl Workload for Watchers {
         "watchers"
     }
 
-    fn watches(&self) -> bool {
+    fn is_watcher(&self) -> bool {
         true
     }
 

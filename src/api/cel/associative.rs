@@ -1,65 +1,65 @@
-//! Lists whose order says nothing: sets, and lists whose items have keys.
+//! Order-independent lists (`x-kubernetes-list-type` `set` and `map`): equality and concatenation.
 
-use super::budget::{Budget, Fault};
-use super::operators::{contains, equals, same};
-use super::schema::Items;
+use super::budget::{Budget, EvalError};
+use super::operators::{contains, element_equals, values_equal};
+use super::schema::ListType;
 use super::value::{Key, List, Value};
 use std::collections::BTreeMap;
 
-/// What tells an item from the others: the item itself if it is a scalar, or its keys.
-fn identity<'a>(item: &Value<'a>, kind: Items<'a>) -> Option<Vec<Option<Key<'a>>>> {
+/// What identifies a list item: the item itself if it is a scalar, or its key fields.
+fn identity<'a>(item: &Value<'a>, kind: ListType<'a>) -> Option<Vec<Option<Key<'a>>>> {
     match (kind, item) {
-        (Items::Map(keys), Value::Map(map)) => {
-            let part = |key: &'a String| Key::of(&map.get(&Key::Text(key.as_str().into()))?);
+        (ListType::Map(keys), Value::Map(map)) => {
+            let part = |key: &'a String| Key::from_value(&map.get(&Key::Text(key.as_str().into()))?);
             Some(keys.iter().map(part).collect())
         }
-        _ => Some(vec![Some(Key::of(item)?)]),
+        _ => Some(vec![Some(Key::from_value(item)?)]),
     }
 }
 
-/// Whether two lists of one length have the same items.
+/// Whether two lists of equal length have the same items, in any order.
 pub(super) fn same_items<'a>(
     budget: &mut Budget,
     left: &List<'a>,
     right: &List<'a>,
-    kind: Items<'a>,
-) -> Result<bool, Fault> {
-    let known: BTreeMap<_, _> = right.iter().filter_map(|item| Some((identity(&item, kind)?, item))).collect();
+    kind: ListType<'a>,
+) -> Result<bool, EvalError> {
+    let by_identity: BTreeMap<_, _> = right.iter().filter_map(|item| Some((identity(&item, kind)?, item))).collect();
     for item in left.iter() {
-        let there = match identity(&item, kind).and_then(|identity| known.get(&identity)) {
-            Some(other) => same(budget, &item, other)?,
+        let found = match identity(&item, kind).and_then(|identity| by_identity.get(&identity)) {
+            Some(other) => values_equal(budget, &item, other)?,
             None => contains(budget, right, &item)?,
         };
-        if !there {
+        if !found {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// Both lists in one. What both have stands where the left one has it, as the right one has it.
+/// Merges two lists. An item in both keeps its position from the left and takes its value from the right.
 pub(super) fn union<'a>(
     budget: &mut Budget,
     left: &List<'a>,
     right: &List<'a>,
-    kind: Items<'a>,
-) -> Result<Vec<Value<'a>>, Fault> {
+    kind: ListType<'a>,
+) -> Result<Vec<Value<'a>>, EvalError> {
     let mut items: Vec<Value<'a>> = left.iter().collect();
-    let places = items.iter().enumerate().filter_map(|(at, item)| Some((identity(item, kind)?, at)));
-    let mut places: BTreeMap<_, _> = places.collect();
+    let positions = items.iter().enumerate().filter_map(|(at, item)| Some((identity(item, kind)?, at)));
+    let mut positions: BTreeMap<_, _> = positions.collect();
     for item in right.iter() {
         let identity = identity(&item, kind);
-        let there = identity.as_ref().and_then(|identity| places.get(identity)).copied();
-        if let Some(there) = there.and_then(|at| items.get_mut(at)) {
-            *there = item;
+        let found = identity.as_ref().and_then(|identity| positions.get(identity)).copied();
+        if let Some(found) = found.and_then(|at| items.get_mut(at)) {
+            *found = item;
             continue;
         }
         match identity {
             Some(identity) => {
-                places.insert(identity, items.len());
+                positions.insert(identity, items.len());
             }
             // Whole objects can be items of a set, too.
-            None if has(budget, &items, &item)? => continue,
+            None if contains_item(budget, &items, &item)? => continue,
             None => {}
         }
         items.push(item);
@@ -67,9 +67,9 @@ pub(super) fn union<'a>(
     Ok(items)
 }
 
-fn has<'a>(budget: &mut Budget, items: &[Value<'a>], item: &Value<'a>) -> Result<bool, Fault> {
+fn contains_item<'a>(budget: &mut Budget, items: &[Value<'a>], item: &Value<'a>) -> Result<bool, EvalError> {
     for other in items {
-        if equals(budget, other, item)? {
+        if element_equals(budget, other, item)? {
             return Ok(true);
         }
     }

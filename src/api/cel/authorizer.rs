@@ -1,50 +1,47 @@
-//! Questions of authorization that expressions ask: `authorizer.group('').resource('pods').check('create').allowed()`.
+//! The CEL `authorizer` variable: `authorizer.group('').resource('pods').check('create').allowed()`.
 
 use std::sync::Arc;
 
-/// Answers whether the one whose request is looked at, or a service account, may do something.
+/// Decides whether the requesting user, or a service account, may perform an action.
 pub trait Authorizer: Send + Sync {
-    /// Decides.
     fn authorize(&self, check: &Check) -> Decision;
 }
 
-/// A question.
+/// Attributes of an authorization check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Check {
-    /// Namespace and name of the service account that is asked about; otherwise it is the one who sent the request.
+    /// Namespace and name of the service account to check. `None` checks the requesting user.
     pub service_account: Option<(String, String)>,
-    /// The path of something that is no resource. Then only the verb counts besides.
+    /// A non-resource path. If set, the only other attribute that applies is the verb.
     pub path: Option<String>,
-    /// What is to be done.
     pub verb: String,
-    /// API group, empty for the core.
+    /// API group; empty for core.
     pub group: String,
     /// Plural name.
     pub resource: String,
     /// Empty for the resource itself.
     pub subresource: String,
-    /// Empty for all, and for what has none.
+    /// Empty for all namespaces and for cluster-scoped resources.
     pub namespace: String,
     /// Empty for any.
     pub name: String,
-    /// As written, if it can be read.
+    /// The raw selector, if it is valid.
     pub field_selector: String,
-    /// As written, if it can be read.
+    /// The raw selector, if it is valid.
     pub label_selector: String,
 }
 
-/// An answer.
+/// Result of an authorization check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// It may. No opinion is no.
+    /// False for both deny and no opinion.
     pub allowed: bool,
-    /// Why.
     pub reason: String,
-    /// Why it could not be decided.
+    /// Set if the check could not be evaluated.
     pub error: Option<String>,
 }
 
-/// How far a question has come.
+/// The CEL type that a partially built check currently has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Authorizer,
@@ -53,16 +50,16 @@ pub(super) enum Stage {
     Resource,
 }
 
-/// A question on its way.
+/// A partially built authorization check.
 #[derive(Clone)]
-pub(super) struct Question<'a> {
+pub(super) struct CheckBuilder<'a> {
     pub authorizer: &'a dyn Authorizer,
     pub check: Arc<Check>,
     pub stage: Stage,
 }
 
-impl Question<'_> {
-    /// The question with something added.
+impl CheckBuilder<'_> {
+    /// Returns a modified copy at the given stage.
     pub fn with(&self, stage: Stage, change: impl FnOnce(&mut Check)) -> Self {
         let mut check = Check::clone(&self.check);
         change(&mut check);

@@ -1,80 +1,78 @@
-//! What expressions may cost. The units are upstream's: about one for a step, one for ten bytes of text read or written.
+//! Runtime cost limits, in upstream's units: about one per step, and one per ten bytes of text read or written.
 
 use std::borrow::Cow;
 
-/// Most that one expression may cost.
-const EXPRESSION_MOST: u64 = 1_000_000;
-/// Most that the expressions of one request to one policy, or the rules of one custom object, may cost together.
-const REQUEST_MOST: u64 = 10_000_000;
-/// Most that the match conditions of one webhook or policy may cost together.
-const CONDITIONS_MOST: u64 = 2_500_000;
+const PER_EXPRESSION_LIMIT: u64 = 1_000_000;
+/// Total for one policy's expressions in one request, or for the rules of one custom resource.
+const PER_REQUEST_LIMIT: u64 = 10_000_000;
+/// Total for the match conditions of one webhook or policy.
+const MATCH_CONDITIONS_LIMIT: u64 = 2_500_000;
 
-/// Why an evaluation came to no value. The words are upstream's.
+/// Why an evaluation failed. The messages are upstream's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
-    /// The expression does not fit the values: a missing key, an overflow, a text that is no number.
+pub enum EvalError {
+    /// A runtime error, such as a missing key, an overflow or a failed conversion.
     #[error("{0}")]
     Failed(Cow<'static, str>),
-    /// This expression has cost more than one may.
+    /// The per-expression cost limit was exceeded.
     #[error("operation cancelled: actual cost limit exceeded")]
-    TooCostly,
-    /// All that may be spent on this request is spent.
+    CostLimitExceeded,
+    /// The request's cost budget is exhausted.
     #[error("validation failed due to running out of cost budget, no further validation rules will be run")]
     OutOfBudget,
 }
 
-impl Fault {
-    /// Nothing else of this request can be evaluated either.
-    pub fn is_final(&self) -> bool {
+impl EvalError {
+    /// Whether evaluation of the whole request must stop.
+    pub fn is_fatal(&self) -> bool {
         !matches!(self, Self::Failed(_))
     }
 }
 
-/// What is left to spend.
+/// The remaining cost budget.
 #[derive(Debug, Clone)]
 pub struct Budget {
-    left: u64,
-    expression: u64,
+    remaining: u64,
+    expression_remaining: u64,
 }
 
 impl Budget {
-    /// So much for everything that is evaluated with it.
-    pub fn new(most: u64) -> Self {
-        Self { left: most, expression: EXPRESSION_MOST }
+    /// A budget shared by all expressions evaluated with it.
+    pub fn new(limit: u64) -> Self {
+        Self { remaining: limit, expression_remaining: PER_EXPRESSION_LIMIT }
     }
 
-    /// For the rules of a custom object, or the expressions of a policy's binding.
+    /// For the rules of a custom resource, or the expressions of a policy binding.
     pub fn for_request() -> Self {
-        Self::new(REQUEST_MOST)
+        Self::new(PER_REQUEST_LIMIT)
     }
 
     /// For the match conditions of a webhook or a policy.
     pub fn for_conditions() -> Self {
-        Self::new(CONDITIONS_MOST)
+        Self::new(MATCH_CONDITIONS_LIMIT)
     }
 
-    /// What is left.
-    pub fn left(&self) -> u64 {
-        self.left
+    pub fn remaining(&self) -> u64 {
+        self.remaining
     }
 
-    /// Runs one expression, which has a limit of its own.
-    pub(super) fn expression<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
-        let outer = std::mem::replace(&mut self.expression, EXPRESSION_MOST);
-        let found = run(self);
-        self.expression = outer;
-        found
+    /// Runs one expression under a fresh per-expression limit.
+    pub(super) fn with_expression_limit<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.expression_remaining, PER_EXPRESSION_LIMIT);
+        let result = run(self);
+        self.expression_remaining = outer;
+        result
     }
 
-    pub(super) fn spend(&mut self, cost: u64) -> Result<(), Fault> {
-        self.expression = self.expression.checked_sub(cost).ok_or(Fault::TooCostly)?;
-        let left = self.left.checked_sub(cost);
-        self.left = left.unwrap_or(0);
-        left.map(|_| ()).ok_or(Fault::OutOfBudget)
+    pub(super) fn spend(&mut self, cost: u64) -> Result<(), EvalError> {
+        self.expression_remaining = self.expression_remaining.checked_sub(cost).ok_or(EvalError::CostLimitExceeded)?;
+        let remaining = self.remaining.checked_sub(cost);
+        self.remaining = remaining.unwrap_or(0);
+        remaining.map(|_| ()).ok_or(EvalError::OutOfBudget)
     }
 
-    /// Reading or writing so many bytes, beside the step that does it.
-    pub(super) fn traverse(&mut self, bytes: usize) -> Result<(), Fault> {
+    /// Charges for reading or writing this many bytes, in addition to the step itself.
+    pub(super) fn spend_bytes(&mut self, bytes: usize) -> Result<(), EvalError> {
         self.spend(bytes as u64 / 10)
     }
 }

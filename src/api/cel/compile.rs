@@ -1,4 +1,4 @@
-//! Resolves the names of a syntax tree, checks its types, and makes of it what is evaluated.
+//! Type checker: resolves names in a syntax tree, checks types, and produces the tree that is evaluated.
 
 mod calls;
 mod macros;
@@ -7,9 +7,9 @@ use super::constructed::{JSON_PATCH, is_constructible};
 use super::environment::Environment;
 use super::escape::unescape;
 use super::expression::{Compiled, Expression};
-use super::issue::{Issue, show};
+use super::issue::{Issue, format_issues};
 use super::node::Node;
-use super::parse::{DEPTH_MOST, parse, too_deep};
+use super::parse::{MAX_EXPRESSION_DEPTH, parse, too_deep_message};
 use super::pattern::Pattern;
 use super::types::Type;
 use super::value::Value;
@@ -19,8 +19,8 @@ use cel::common::ast::{
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Names that stand for types, as `type()` gives them.
-const TYPES: &[&str] = &[
+/// Identifiers that denote types, as returned by `type()`.
+const TYPE_NAMES: &[&str] = &[
     "bool",
     "bytes",
     "double",
@@ -42,14 +42,14 @@ const TYPES: &[&str] = &[
     "net.IP",
 ];
 
-/// Most issues collected for one expression: finding the line and column of each reads the whole text.
+/// Maximum number of issues per expression: computing the line and column of each scans the whole text.
 const MAX_ISSUES: usize = 200;
 
-/// A part of an expression and its type.
+/// A compiled subexpression and its type.
 type Typed<'s> = (Node, Type<'s>);
 
 pub(super) fn compile(environment: &Environment<'_>, text: &str) -> Result<Expression, String> {
-    let (root, source) = parse(text).map_err(|issues| show(text, issues))?;
+    let (root, source) = parse(text).map_err(|issues| format_issues(text, issues))?;
     let mut compiler = Compiler {
         environment,
         text,
@@ -60,22 +60,22 @@ pub(super) fn compile(environment: &Environment<'_>, text: &str) -> Result<Expre
         patterns: HashMap::new(),
         pattern_weight: 0,
         height: 0,
-        mixed: false,
-        items: Vec::new(),
+        allow_mixed_items: false,
+        last_item_types: Vec::new(),
     };
     let (root, result) = compiler.node(&root, 0);
     if !compiler.issues.is_empty() {
-        return Err(show(text, compiler.issues));
+        return Err(format_issues(text, compiler.issues));
     }
-    let Compiler { names, patterns, height, .. } = compiler;
-    Ok(Expression::new(Compiled { root, names, patterns, result: result.detached(), height }))
+    let Compiler { names: used_variables, patterns, height: depth, .. } = compiler;
+    Ok(Expression::new(Compiled { root, used_variables, patterns, result: result.to_static(), depth }))
 }
 
 struct Compiler<'e, 's> {
     environment: &'e Environment<'s>,
     text: &'e str,
     source: &'e SourceInfo,
-    /// The variables of the macros around this place.
+    /// Variables of the enclosing macros.
     locals: Vec<(String, Type<'s>)>,
     issues: Vec<Issue>,
     names: BTreeSet<String>,
@@ -83,19 +83,19 @@ struct Compiler<'e, 's> {
     /// Sum of [`Pattern::weight_of`] over the regular expressions compiled so far.
     pattern_weight: u64,
     height: usize,
-    /// Lists may have items of different types here.
-    mixed: bool,
-    /// The types of the items of the last list.
-    items: Vec<Type<'s>>,
+    /// Whether list items may currently have different types.
+    allow_mixed_items: bool,
+    /// Item types of the most recently compiled list literal.
+    last_item_types: Vec<Type<'s>>,
 }
 
-fn nothing<'s>() -> Typed<'s> {
+fn placeholder<'s>() -> Typed<'s> {
     (Node::Constant(Value::Null), Type::Dyn)
 }
 
 impl<'s> Compiler<'_, 's> {
-    /// Complains about the place of a part.
-    fn wrong(&mut self, id: u64, message: impl Into<String>) {
+    /// Records an issue at the position of expression `id`.
+    fn report(&mut self, id: u64, message: impl Into<String>) {
         if self.issues.len() >= MAX_ISSUES {
             return;
         }
@@ -104,149 +104,151 @@ impl<'s> Compiler<'_, 's> {
     }
 
     fn undeclared(&mut self, id: u64, name: &str) -> Typed<'s> {
-        self.wrong(id, format!("undeclared reference to '{name}' (in container '')"));
-        nothing()
+        self.report(id, format!("undeclared reference to '{name}' (in container '')"));
+        placeholder()
     }
 
-    /// Notes how deep a part lies; `false` if that is too deep.
-    fn reach(&mut self, id: u64, depth: usize) -> bool {
+    /// Records a nesting depth. Returns false if it exceeds the limit.
+    fn check_depth(&mut self, id: u64, depth: usize) -> bool {
         self.height = self.height.max(depth);
-        if depth > DEPTH_MOST {
-            let message = too_deep(DEPTH_MOST);
+        if depth > MAX_EXPRESSION_DEPTH {
+            let message = too_deep_message(MAX_EXPRESSION_DEPTH);
             if !self.issues.iter().any(|issue| issue.message == message) {
-                self.wrong(id, message);
+                self.report(id, message);
             }
         }
-        depth <= DEPTH_MOST
+        depth <= MAX_EXPRESSION_DEPTH
     }
 
-    fn node(&mut self, part: &IdedExpr, depth: usize) -> Typed<'s> {
-        if !self.reach(part.id, depth) {
-            return nothing();
+    fn node(&mut self, expr: &IdedExpr, depth: usize) -> Typed<'s> {
+        if !self.check_depth(expr.id, depth) {
+            return placeholder();
         }
-        let (node, kind) = self.known(part, depth + 1);
+        let (node, kind) = self.compile_expr(expr, depth + 1);
         (node, kind.bounded())
     }
 
-    fn known(&mut self, part: &IdedExpr, depth: usize) -> Typed<'s> {
-        match &part.expr {
+    fn compile_expr(&mut self, expr: &IdedExpr, depth: usize) -> Typed<'s> {
+        match &expr.expr {
             Expr::Literal(literal) => constant(literal),
-            Expr::Ident(name) => self.name(part.id, name),
-            Expr::Select(select) => self.select(part.id, select, depth),
-            Expr::Call(call) => self.call(part.id, call, depth),
+            Expr::Ident(name) => self.identifier(expr.id, name),
+            Expr::Select(select) => self.select(expr.id, select, depth),
+            Expr::Call(call) => self.call(expr.id, call, depth),
             Expr::List(list) => self.list(list, depth),
             Expr::Map(map) => self.map(map, depth),
-            Expr::Struct(object) => self.construct(part.id, object, depth),
+            Expr::Struct(object) => self.construct(expr.id, object, depth),
             Expr::Unspecified | Expr::Comprehension(_) => {
-                self.wrong(part.id, "unsupported expression");
-                nothing()
+                self.report(expr.id, "unsupported expression");
+                placeholder()
             }
         }
     }
 
-    /// A variable of the inputs.
+    /// Resolves an input variable.
     fn input(&mut self, name: &str) -> Option<Typed<'s>> {
-        let (_, kind) = self.environment.variables.iter().find(|(known, _)| known == name)?;
+        let (_, kind) = self.environment.variables.iter().find(|(candidate, _)| candidate == name)?;
         self.names.insert(name.to_owned());
         Some((Node::Input(name.into()), kind.clone()))
     }
 
-    fn name(&mut self, id: u64, name: &str) -> Typed<'s> {
+    fn identifier(&mut self, id: u64, name: &str) -> Typed<'s> {
         let absolute = name.strip_prefix('.');
         if absolute.is_none()
-            && let Some(place) = self.locals.iter().rposition(|(known, _)| known == name)
+            && let Some(index) = self.locals.iter().rposition(|(candidate, _)| candidate == name)
         {
-            let kind = self.locals.get(place).map_or(Type::Dyn, |(_, kind)| kind.clone());
-            return (Node::Local(place), kind);
+            let kind = self.locals.get(index).map_or(Type::Dyn, |(_, kind)| kind.clone());
+            return (Node::Local(index), kind);
         }
         let plain = absolute.unwrap_or(name);
         let found = self.input(plain).or_else(|| type_name(plain));
         found.unwrap_or_else(|| self.undeclared(id, name))
     }
 
-    /// The whole of `a.b.c`, if it begins with no variable of a macro.
-    fn path(&self, part: &IdedExpr) -> Option<String> {
-        match &part.expr {
-            Expr::Ident(name) if !self.locals.iter().any(|(known, _)| known == name) => Some(name.clone()),
-            Expr::Select(select) if !select.test => Some(format!("{}.{}", self.path(&select.operand)?, select.field)),
+    /// The full `a.b.c` path, unless it starts with a macro variable.
+    fn dotted_path(&self, expr: &IdedExpr) -> Option<String> {
+        match &expr.expr {
+            Expr::Ident(name) if !self.locals.iter().any(|(candidate, _)| candidate == name) => Some(name.clone()),
+            Expr::Select(select) if !select.test => {
+                Some(format!("{}.{}", self.dotted_path(&select.operand)?, select.field))
+            }
             _ => None,
         }
     }
 
     fn select(&mut self, id: u64, select: &SelectExpr, depth: usize) -> Typed<'s> {
-        if let Some(path) = self.path(&select.operand) {
-            if path == "variables" && !self.environment.defined.is_empty() {
-                return self.defined(id, &select.field, depth);
+        if let Some(path) = self.dotted_path(&select.operand) {
+            if path == "variables" && !self.environment.composite_variables.is_empty() {
+                return self.composite_variable(id, &select.field, depth);
             }
             let path = format!("{path}.{}", select.field);
             if let Some(found) = self.input(&path).or_else(|| type_name(&path)) {
                 return found;
             }
         }
-        let (of, kind) = self.node(&select.operand, depth);
-        let found = self.field(id, &kind, &select.field);
-        (Node::Select(Box::new(of), select.field.clone().into()), found)
+        let (operand, kind) = self.node(&select.operand, depth);
+        let found = self.field_type(id, &kind, &select.field);
+        (Node::Select(Box::new(operand), select.field.clone().into()), found)
     }
 
     /// `variables.NAME`
-    fn defined(&mut self, id: u64, name: &str, depth: usize) -> Typed<'s> {
+    fn composite_variable(&mut self, id: u64, name: &str, depth: usize) -> Typed<'s> {
         let environment = self.environment;
-        let Some(defined) = environment.defined.iter().rfind(|defined| defined.name == name) else {
-            self.wrong(id, format!("undefined field '{name}'"));
-            return nothing();
+        let Some(defined) = environment.composite_variables.iter().rfind(|defined| defined.name == name) else {
+            self.report(id, format!("undefined field '{name}'"));
+            return placeholder();
         };
-        let parts = defined.expression.parts();
-        self.names.extend(parts.names.iter().cloned());
-        self.reach(id, depth + parts.height);
-        (Node::Defined(defined.clone()), parts.result.clone())
+        let parts = defined.expression.compiled();
+        self.names.extend(parts.used_variables.iter().cloned());
+        self.check_depth(id, depth + parts.depth);
+        (Node::CompositeVariable(defined.clone()), parts.result.clone())
     }
 
-    /// The type of a field. That of an optional is optional, too.
-    fn field(&mut self, id: u64, kind: &Type<'s>, name: &str) -> Type<'s> {
+    /// Selecting a field of an optional yields an optional.
+    fn field_type(&mut self, id: u64, kind: &Type<'s>, name: &str) -> Type<'s> {
         let found = match kind.unwrapped() {
-            Type::Open => Some(Type::Open),
+            Type::Unresolved => Some(Type::Unresolved),
             Type::Dyn | Type::Null => Some(Type::Dyn),
-            Type::Map(_, of) => Some(Type::clone(of)),
+            Type::Map(_, value_type) => Some(Type::clone(value_type)),
             Type::Schema(schema) => {
                 let found = schema.field(name).or_else(|| schema.field(&unescape(name)?));
-                found.map(Type::of)
+                found.map(Type::from_schema)
             }
             Type::Record(record) => {
-                record.fields.iter().find(|(known, _)| *known == name).map(|(_, kind)| kind.clone())
+                record.fields.iter().find(|(candidate, _)| *candidate == name).map(|(_, kind)| kind.clone())
             }
-            Type::Named(made) if is_constructible(made) => Some(Type::Dyn),
+            Type::Named(constructed) if is_constructible(constructed) => Some(Type::Dyn),
             other => {
                 let other = other.to_string();
-                self.wrong(id, format!("type '{other}' does not support field selection"));
+                self.report(id, format!("type '{other}' does not support field selection"));
                 Some(Type::Dyn)
             }
         };
         let found = found.unwrap_or_else(|| {
-            self.wrong(id, format!("undefined field '{name}'"));
+            self.report(id, format!("undefined field '{name}'"));
             Type::Dyn
         });
         if matches!(kind, Type::Optional(_)) { Type::optional(found) } else { found }
     }
 
-    /// The type of items or entries that go together. One that is not known goes with none that is.
-    fn joined(&mut self, id: u64, known: &Type<'s>, next: &Type<'s>) -> Type<'s> {
-        let alike = matches!((known, next), (Type::Open, _) | (_, Type::Open))
-            || matches!(known, Type::Dyn) == matches!(next, Type::Dyn);
-        known.join(next).filter(|_| alike).unwrap_or_else(|| {
-            if !self.mixed {
-                self.wrong(id, format!("expected type '{known}' but found '{next}'"));
+    /// The common type of the items or entries of a literal. `dyn` does not mix with concrete types.
+    fn join_element_types(&mut self, id: u64, current: &Type<'s>, next: &Type<'s>) -> Type<'s> {
+        let compatible = matches!((current, next), (Type::Unresolved, _) | (_, Type::Unresolved))
+            || matches!(current, Type::Dyn) == matches!(next, Type::Dyn);
+        current.join(next).filter(|_| compatible).unwrap_or_else(|| {
+            if !self.allow_mixed_items {
+                self.report(id, format!("expected type '{current}' but found '{next}'"));
             }
             Type::Dyn
         })
     }
 
-    /// The type of what an optional part adds.
-    fn present(&mut self, id: u64, kind: Type<'s>, optional: bool) -> Type<'s> {
+    /// The type that an element contributes: `T` for an optional element (`?x`) of type `optional(T)`.
+    fn unwrap_optional(&mut self, id: u64, kind: Type<'s>, optional: bool) -> Type<'s> {
         match kind {
-            Type::Optional(of) if optional => Type::clone(&of),
-            Type::Dyn | Type::Open => Type::Dyn,
+            Type::Optional(inner) if optional => Type::clone(&inner),
+            Type::Dyn | Type::Unresolved => Type::Dyn,
             kind if optional => {
-                self.wrong(id, format!("expected type 'optional_type({kind})' but found '{kind}'"));
+                self.report(id, format!("expected type 'optional_type({kind})' but found '{kind}'"));
                 Type::Dyn
             }
             kind => kind,
@@ -254,29 +256,29 @@ impl<'s> Compiler<'_, 's> {
     }
 
     fn list(&mut self, list: &ListExpr, depth: usize) -> Typed<'s> {
-        let (mut items, mut kinds, mut kind) = (Vec::new(), Vec::new(), Type::Open);
+        let (mut items, mut kinds, mut kind) = (Vec::new(), Vec::new(), Type::Unresolved);
         let optional_indices: BTreeSet<usize> = list.optional_indices.iter().copied().collect();
         for (at, item) in list.elements.iter().enumerate() {
             let optional = optional_indices.contains(&at);
             let (node, next) = self.node(item, depth);
-            let next = self.present(item.id, next, optional);
-            kind = self.joined(item.id, &kind, &next);
+            let next = self.unwrap_optional(item.id, next, optional);
+            kind = self.join_element_types(item.id, &kind, &next);
             kinds.push(next);
             items.push((node, optional));
         }
-        self.items = kinds;
+        self.last_item_types = kinds;
         (Node::List(items), Type::list(kind))
     }
 
     fn map(&mut self, map: &MapExpr, depth: usize) -> Typed<'s> {
-        let (mut entries, mut keys, mut values) = (Vec::new(), Type::Open, Type::Open);
+        let (mut entries, mut keys, mut values) = (Vec::new(), Type::Unresolved, Type::Unresolved);
         for entry in &map.entries {
             let EntryExpr::MapEntry(entry) = &entry.expr else { continue };
             let (key, next) = self.node(&entry.key, depth);
-            keys = self.joined(entry.key.id, &keys, &next);
+            keys = self.join_element_types(entry.key.id, &keys, &next);
             let (value, next) = self.node(&entry.value, depth);
-            let next = self.present(entry.value.id, next, entry.optional);
-            values = self.joined(entry.value.id, &values, &next);
+            let next = self.unwrap_optional(entry.value.id, next, entry.optional);
+            values = self.join_element_types(entry.value.id, &values, &next);
             entries.push((key, value, entry.optional));
         }
         (Node::Map(entries), Type::Map(keys.into(), values.into()))
@@ -285,41 +287,40 @@ impl<'s> Compiler<'_, 's> {
     fn construct(&mut self, id: u64, object: &StructExpr, depth: usize) -> Typed<'s> {
         let name = object.type_name.trim_start_matches('.');
         if type_name(name).is_some() {
-            self.wrong(id, format!("'{name}' is not a message type"));
-            return nothing();
+            self.report(id, format!("'{name}' is not a message type"));
+            return placeholder();
         }
-        if !self.environment.constructs || !is_constructible(name) {
+        if !self.environment.allows_construction || !is_constructible(name) {
             return self.undeclared(id, name);
         }
         let mut fields = Vec::new();
         for entry in &object.entries {
             let EntryExpr::StructField(field) = &entry.expr else { continue };
             let (value, kind) = self.node(&field.value, depth);
-            let kind = self.present(field.value.id, kind, field.optional);
+            let kind = self.unwrap_optional(field.value.id, kind, field.optional);
             if name == JSON_PATCH {
-                self.operation(entry.id, &field.field, &kind);
+                self.check_json_patch_field(entry.id, &field.field, &kind);
             }
             fields.push((field.field.clone().into(), value, field.optional));
         }
         (Node::Construct(name.to_owned().into(), fields), Type::Named(name.into()))
     }
 
-    /// Checks a field of an operation of a JSON patch.
-    fn operation(&mut self, id: u64, name: &str, kind: &Type<'s>) {
+    fn check_json_patch_field(&mut self, id: u64, name: &str, kind: &Type<'s>) {
         match name {
-            "op" | "path" | "from" if !matches!(kind, Type::Text | Type::Dyn | Type::Open) => {
-                let rule = format!("expected type of field '{name}' is 'string' but provided type is '{kind}'");
-                self.wrong(id, rule);
+            "op" | "path" | "from" if !matches!(kind, Type::Text | Type::Dyn | Type::Unresolved) => {
+                let message = format!("expected type of field '{name}' is 'string' but provided type is '{kind}'");
+                self.report(id, message);
             }
             "op" | "path" | "from" | "value" => {}
-            _ => self.wrong(id, format!("undefined field '{name}'")),
+            _ => self.report(id, format!("undefined field '{name}'")),
         }
     }
 }
 
 fn type_name<'s>(name: &str) -> Option<Typed<'s>> {
-    let known = TYPES.iter().find(|known| **known == name)?;
-    Some((Node::Constant(Value::Type((*known).into())), Type::Type))
+    let candidate = TYPE_NAMES.iter().find(|candidate| **candidate == name)?;
+    Some((Node::Constant(Value::Type((*candidate).into())), Type::Type))
 }
 
 fn constant<'s>(literal: &LiteralValue) -> Typed<'s> {

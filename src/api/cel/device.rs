@@ -1,19 +1,18 @@
-//! The variable `device` of expressions that choose devices.
+//! The `device` variable of DRA device selectors.
 
-use super::library::Foreign;
+use super::library::Opaque;
 use super::value::{Key, Map, Value};
-use crate::devices::qualified;
+use crate::devices::split_qualified_name;
 use k8s_openapi::api::resource::v1::{Device, DeviceAttribute};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 type Entries<'a> = BTreeMap<Key<'a>, Value<'a>>;
 
-/// A device of a driver.
-pub(super) fn read<'a>(driver: &'a str, device: &'a Device) -> Value<'a> {
+pub(super) fn to_value<'a>(driver: &'a str, device: &'a Device) -> Value<'a> {
     let attributes = device.attributes.iter().flatten().filter_map(|(name, found)| Some((name, attribute(found)?)));
     let capacity = device.capacity.iter().flatten().filter_map(|(name, found)| {
-        Some((name, Value::Foreign(Foreign::Quantity(Arc::new(found.value.0.parse().ok()?)))))
+        Some((name, Value::Opaque(Opaque::Quantity(Arc::new(found.value.0.parse().ok()?)))))
     });
     let fields = [
         ("driver", Value::Text(driver.into())),
@@ -27,7 +26,7 @@ pub(super) fn read<'a>(driver: &'a str, device: &'a Device) -> Value<'a> {
 fn by_domain<'a>(driver: &'a str, values: impl Iterator<Item = (&'a String, Value<'a>)>) -> Value<'a> {
     let mut domains: BTreeMap<&str, Entries<'a>> = BTreeMap::new();
     for (name, value) in values {
-        let (domain, name) = qualified(name, driver);
+        let (domain, name) = split_qualified_name(name, driver);
         domains.entry(domain).or_default().insert(Key::Text(name.into()), value);
     }
     let domains = domains.into_iter();
@@ -37,12 +36,12 @@ fn by_domain<'a>(driver: &'a str, values: impl Iterator<Item = (&'a String, Valu
 
 fn attribute(found: &DeviceAttribute) -> Option<Value<'_>> {
     fn version<'a>(text: &str) -> Option<Value<'a>> {
-        Some(Value::Foreign(Foreign::Semver(Arc::new(semver::Version::parse(text).ok()?))))
+        Some(Value::Opaque(Opaque::Semver(Arc::new(semver::Version::parse(text).ok()?))))
     }
-    let DeviceAttribute { bool, bools, int, ints, string, strings, version: one, versions } = found;
+    let DeviceAttribute { bool, bools, int, ints, string, strings, version: single_version, versions } = found;
     let single = bool.map(Value::Bool).or(int.map(Value::Int));
     let single = single.or(string.as_deref().map(|text| Value::Text(text.into())));
-    single.or_else(|| version(one.as_deref()?)).or_else(|| {
+    single.or_else(|| version(single_version.as_deref()?)).or_else(|| {
         let items = bools.iter().flatten().map(|flag| Value::Bool(*flag));
         let items = items.chain(ints.iter().flatten().map(|int| Value::Int(*int)));
         let items = items.chain(strings.iter().flatten().map(|text| Value::Text(text.as_str().into())));
@@ -58,7 +57,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_device_is_read_by_domain_with_versions_and_quantities() {
+    fn exposes_attributes_and_capacity_by_domain() {
         let device = serde_json::from_value(json!({
             "name": "gpu-0", "capacity": {"memory": {"value": "40Gi"}},
             "attributes": {"model": {"string": "a"}, "pci.io/root": {"int": 3}, "firmware": {"version": "1.10.0"}},
@@ -67,7 +66,7 @@ mod tests {
         let evaluate = |text: &str| {
             let expression = Environment::for_devices().compile(text)?;
             let inputs = Inputs::new().with_device("x.io", &device);
-            expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|fault| fault.to_string())
+            expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|error| error.to_string())
         };
         for text in [
             "device.driver == 'x.io' && !device.allowMultipleAllocations",
@@ -80,6 +79,9 @@ mod tests {
             assert_eq!(evaluate(text), Ok(json!(true)), "{text}");
         }
         assert_eq!(evaluate("device.attributes['other.io'].model == 'a'"), Err("no such key: model".to_owned()));
-        assert!(Environment::new().compile("cel.bind(a, 1, a == 1)").is_err(), "only selectors of devices have it");
+        assert!(
+            Environment::new().compile("cel.bind(a, 1, a == 1)").is_err(),
+            "cel.bind is only available in device selectors"
+        );
     }
 }

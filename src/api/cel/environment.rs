@@ -1,8 +1,8 @@
-//! What an expression may use.
+//! CEL environments: the variables and features available to an expression.
 
 use super::compile::compile;
 use super::expression::Expression;
-use super::node::Defined;
+use super::node::CompositeVariable;
 use super::types::{Record, Type};
 use std::sync::Arc;
 
@@ -10,88 +10,81 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub struct Environment<'s> {
     pub(super) variables: Vec<(String, Type<'s>)>,
-    pub(super) defined: Vec<Arc<Defined>>,
-    pub(super) constructs: bool,
-    /// Expressions may use `cel.bind`.
-    pub(super) binds: bool,
+    pub(super) composite_variables: Vec<Arc<CompositeVariable>>,
+    pub(super) allows_construction: bool,
+    /// Whether expressions may use `cel.bind`.
+    pub(super) allows_bind: bool,
 }
 
 impl<'s> Environment<'s> {
-    /// No variables.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Has a variable besides.
     #[must_use]
-    pub fn with(mut self, name: &str, of: Type<'s>) -> Self {
-        self.variables.push((name.to_owned(), of));
+    pub fn with_variable(mut self, name: &str, var_type: Type<'s>) -> Self {
+        self.variables.push((name.to_owned(), var_type));
         self
     }
 
-    /// What policies and match conditions see: `object`, `oldObject`, `request`, `namespaceObject`, and `params` and
-    /// `authorizer` where there are some.
+    /// For admission policies and match conditions: `object`, `oldObject`, `request`, `namespaceObject`, and optionally
+    /// `params` and `authorizer`.
     pub fn for_admission(params: bool, authorizer: bool) -> Self {
-        Self::for_admission_of(Type::Dyn, params.then_some(Type::Dyn), authorizer)
+        Self::for_typed_admission(Type::Dyn, params.then_some(Type::Dyn), authorizer)
     }
 
-    /// The same where the types of the object and of the parameters are known.
-    pub fn for_admission_of(object: Type<'s>, params: Option<Type<'s>>, authorizer: bool) -> Self {
+    /// Like [`Self::for_admission`], with known object and parameter types.
+    pub fn for_typed_admission(object: Type<'s>, params: Option<Type<'s>>, authorizer: bool) -> Self {
         let mut environment = Self::new()
-            .with("object", object.clone())
-            .with("oldObject", object)
-            .with("request", request())
-            .with("namespaceObject", namespace());
+            .with_variable("object", object.clone())
+            .with_variable("oldObject", object)
+            .with_variable("request", request_type())
+            .with_variable("namespaceObject", namespace_type());
         if let Some(params) = params {
-            environment = environment.with("params", params);
+            environment = environment.with_variable("params", params);
         }
         if authorizer {
             let named = |name: &str| Type::Named(format!("kubernetes.authorization.{name}").into());
             environment = environment
-                .with("authorizer", named("Authorizer"))
-                .with("authorizer.requestResource", named("ResourceCheck"));
+                .with_variable("authorizer", named("Authorizer"))
+                .with_variable("authorizer.requestResource", named("ResourceCheck"));
         }
         environment
     }
 
-    /// What issuers' tokens are judged and read by: `claims`.
+    /// For JWT claim validation rules and mappings: `claims`.
     pub fn for_claims() -> Self {
-        Self::new().with("claims", Type::map(Type::Dyn))
+        Self::new().with_variable("claims", Type::map(Type::Dyn))
     }
 
-    /// What users are judged by whom such tokens prove: `user`.
+    /// For JWT user validation rules: `user`.
     pub fn for_user() -> Self {
-        Self::new().with("user", user())
+        Self::new().with_variable("user", user_type())
     }
 
-    /// What selectors of devices see: `device`, and they may name values with `cel.bind`.
+    /// For device selectors: `device`, and the `cel.bind` macro.
     pub fn for_devices() -> Self {
-        Self { binds: true, ..Self::new().with("device", Type::Dyn) }
+        Self { allows_bind: true, ..Self::new().with_variable("device", Type::Dyn) }
     }
 
-    /// Expressions can make objects: `Object{…}` and `JSONPatch{…}`, for policies that mutate.
+    /// Enables `Object{…}` and `JSONPatch{…}` literals, for mutating policies.
     #[must_use]
     pub fn with_mutations(mut self) -> Self {
-        self.constructs = true;
+        self.allows_construction = true;
         self
     }
 
-    /// Defines `variables.NAME`, which expressions compiled from now on can use. It is evaluated when one does.
-    ///
-    /// # Errors
-    /// The text does not compile.
+    /// Defines `variables.NAME` for expressions compiled afterwards. It is evaluated lazily. Fails if `text` does not
+    /// compile.
     pub fn define(&mut self, name: &str, text: &str) -> Result<(), String> {
         let expression = self.compile(text)?;
-        self.defined.push(Arc::new(Defined { name: name.to_owned(), expression }));
+        self.composite_variables.push(Arc::new(CompositeVariable { name: name.to_owned(), expression }));
         Ok(())
     }
 
-    /// Compiles an expression.
-    ///
-    /// # Errors
-    /// What is wrong with it and where, in upstream's words.
+    /// Compiles an expression. The error lists the issues and their positions in upstream's wording.
     pub fn compile(&self, text: &str) -> Result<Expression, String> {
-        compile(self, text).map_err(|wrong| format!("compilation failed: {wrong}"))
+        compile(self, text).map_err(|issues| format!("compilation failed: {issues}"))
     }
 }
 
@@ -99,11 +92,11 @@ fn record<'s>(name: &'static str, fields: Vec<(&'static str, Type<'s>)>) -> Type
     Type::Record(Arc::new(Record { name, fields }))
 }
 
-fn texts<'s, const N: usize>(name: &'static str, fields: [&'static str; N]) -> Type<'s> {
+fn string_record<'s, const N: usize>(name: &'static str, fields: [&'static str; N]) -> Type<'s> {
     record(name, fields.map(|field| (field, Type::Text)).into())
 }
 
-fn user<'s>() -> Type<'s> {
+fn user_type<'s>() -> Type<'s> {
     let fields = vec![
         ("username", Type::Text),
         ("uid", Type::Text),
@@ -114,9 +107,9 @@ fn user<'s>() -> Type<'s> {
 }
 
 /// An AdmissionRequest without its objects.
-fn request<'s>() -> Type<'s> {
-    let kind = || texts("kubernetes.GroupVersionKind", ["group", "version", "kind"]);
-    let resource = || texts("kubernetes.GroupVersionResource", ["group", "version", "resource"]);
+fn request_type<'s>() -> Type<'s> {
+    let kind = || string_record("kubernetes.GroupVersionKind", ["group", "version", "kind"]);
+    let resource = || string_record("kubernetes.GroupVersionResource", ["group", "version", "resource"]);
     let fields = vec![
         ("kind", kind()),
         ("resource", resource()),
@@ -127,15 +120,15 @@ fn request<'s>() -> Type<'s> {
         ("name", Type::Text),
         ("namespace", Type::Text),
         ("operation", Type::Text),
-        ("userInfo", user()),
+        ("userInfo", user_type()),
         ("dryRun", Type::Bool),
         ("options", Type::Dyn),
     ];
     record("kubernetes.AdmissionRequest", fields)
 }
 
-/// A Namespace without those fields that are not for everybody.
-fn namespace<'s>() -> Type<'s> {
+/// The subset of Namespace fields that expressions may see.
+fn namespace_type<'s>() -> Type<'s> {
     let metadata = vec![
         ("name", Type::Text),
         ("generateName", Type::Text),

@@ -1,6 +1,6 @@
-//! Names of fields that the language cannot write, as Kubernetes escapes them.
+//! Kubernetes' escaping of field names that are not valid CEL identifiers.
 
-/// Words of the language, which no name may be.
+/// CEL keywords and reserved words.
 const RESERVED: &[&str] = &[
     "true",
     "false",
@@ -24,10 +24,10 @@ const RESERVED: &[&str] = &[
     "void",
     "while",
 ];
-const SIGNS: &[(&str, &str)] = &[("underscores", "__"), ("dot", "."), ("dash", "-"), ("slash", "/")];
+const ESCAPES: &[(&str, &str)] = &[("underscores", "__"), ("dot", "."), ("dash", "-"), ("slash", "/")];
 
-/// The name by which an expression reaches a field: `foo-bar` is `foo__dash__bar`, `namespace` is `__namespace__`. `None` if
-/// there is none.
+/// The identifier for a field: `foo-bar` is `foo__dash__bar`, `namespace` is `__namespace__`. `None` if the name cannot
+/// be escaped.
 pub fn escape(name: &str) -> Option<String> {
     if name.is_empty() || name.starts_with(|first: char| first.is_ascii_digit()) {
         return None;
@@ -38,9 +38,9 @@ pub fn escape(name: &str) -> Option<String> {
     let mut out = String::with_capacity(name.len());
     let mut rest = name;
     while let Some(next) = rest.chars().next() {
-        if let Some((word, sign)) = SIGNS.iter().find(|(_, sign)| rest.starts_with(*sign)) {
+        if let Some((word, symbol)) = ESCAPES.iter().find(|(_, symbol)| rest.starts_with(*symbol)) {
             out.extend(["__", *word, "__"]);
-            rest = &rest[sign.len()..];
+            rest = &rest[symbol.len()..];
         } else if next.is_ascii_alphanumeric() || next == '_' {
             out.push(next);
             rest = &rest[1..];
@@ -51,22 +51,26 @@ pub fn escape(name: &str) -> Option<String> {
     Some(out)
 }
 
-/// The field that an expression means by a name. `None` if the name escapes nothing, or not rightly.
+/// Reverses [`escape`]. `None` if the name contains no escape, or an invalid one.
 pub fn unescape(name: &str) -> Option<String> {
     let mut out = String::with_capacity(name.len());
     let mut rest = name;
     let mut changed = false;
     while let Some((before, after)) = rest.split_once("__") {
-        let (word, behind) = after.split_once("__")?;
+        let (word, remainder) = after.split_once("__")?;
         out.push_str(before);
-        match SIGNS.iter().find(|(known, _)| *known == word) {
-            Some((_, sign)) => out.push_str(sign),
-            None if RESERVED.contains(&word) && rest.len() == name.len() && before.is_empty() && behind.is_empty() => {
+        match ESCAPES.iter().find(|(known, _)| *known == word) {
+            Some((_, symbol)) => out.push_str(symbol),
+            None if RESERVED.contains(&word)
+                && rest.len() == name.len()
+                && before.is_empty()
+                && remainder.is_empty() =>
+            {
                 out.push_str(word);
             }
             None => return None,
         }
-        (rest, changed) = (behind, true);
+        (rest, changed) = (remainder, true);
     }
     out.push_str(rest);
     changed.then_some(out)
@@ -77,7 +81,7 @@ mod tests {
     use super::{escape, unescape};
 
     #[test]
-    fn names_go_there_and_back() {
+    fn escaping_round_trips() {
         for (name, escaped) in [
             ("a", Some("a")),
             ("namespace", Some("__namespace__")),

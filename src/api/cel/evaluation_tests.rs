@@ -1,8 +1,8 @@
-//! What expressions come to: the language, and each function of the libraries.
+//! Evaluation tests for the language and every library function.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::{Authorizer, Budget, Check, Decision, Environment, Expression, Fault, Inputs, Type};
+use super::{Authorizer, Budget, Check, Decision, Environment, EvalError, Expression, Inputs, Type};
 use serde_json::{Value as Json, json};
 
 fn object() -> Json {
@@ -18,33 +18,34 @@ fn object() -> Json {
 
 fn run(text: &str) -> Result<Json, String> {
     let object = object();
-    let mut environment = Environment::new().with("object", Type::Dyn).with("a", Type::Dyn).with_mutations();
+    let mut environment =
+        Environment::new().with_variable("object", Type::Dyn).with_variable("a", Type::Dyn).with_mutations();
     environment.define("replicas", "object.spec.replicas").unwrap();
     environment.define("wrong", "object.spec.nothing").unwrap();
     environment.define("twice", "variables.replicas * 2").unwrap();
     let expression = environment.compile(text)?;
     let inputs = Inputs::new().with("object", &object).with("a", &Json::Null);
-    expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|fault| fault.to_string())
+    expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|error| error.to_string())
 }
 
-/// Each row: an expression that is true.
-fn hold(rows: &[&str]) {
+/// Asserts that every expression evaluates to true.
+fn assert_all_true(rows: &[&str]) {
     for text in rows {
         assert_eq!(run(text), Ok(Json::Bool(true)), "{text}");
     }
 }
 
-/// Each row: an expression, and how its complaint begins.
-fn fail(rows: &[(&str, &str)]) {
-    for (text, complaint) in rows {
+/// Asserts that every expression fails with an error that contains the given text.
+fn assert_all_fail(rows: &[(&str, &str)]) {
+    for (text, message) in rows {
         let found = run(text).expect_err(text);
-        assert!(found.contains(complaint), "{text}: {found}");
+        assert!(found.contains(message), "{text}: {found}");
     }
 }
 
 #[test]
 fn operators_and_literals() {
-    hold(&[
+    assert_all_true(&[
         "1 + 2 * 3 == 7 && 7 / 2 == 3 && 7 % 4 == 3 && -7 / 2 == -3",
         "1.5 + 1.5 == 3.0 && 2u + 3u == 5u && -(1.5) == -1.5",
         "'a' + 'b' == 'ab' && b'a' + b'b' == b'ab' && [1] + [2] == [1, 2]",
@@ -57,11 +58,11 @@ fn operators_and_literals() {
         "{'a': [1], 'b': [2]} == {'b': [2], 'a': [1]} && null == null && [null] != [dyn(0)]",
         "type(1) == int && type('') == string && type([]) == list && type(null) == null_type && type(int) == type",
         "type(timestamp(0)) == google.protobuf.Timestamp && type(ip('::1')) == net.IP",
-        // What decides wins over what fails.
+        // A decisive operand wins over an error.
         "object.spec.nothing == 1 || true",
         "!(object.spec.nothing == 1 && false)",
     ]);
-    fail(&[
+    assert_all_fail(&[
         ("9223372036854775807 + 1 == 0", "integer overflow"),
         ("-9223372036854775808 / -1 == 0", "integer overflow"),
         ("0u - 1u == 0u", "unsigned integer overflow"),
@@ -79,7 +80,7 @@ fn operators_and_literals() {
 
 #[test]
 fn fields_and_optionals() {
-    hold(&[
+    assert_all_true(&[
         "object.spec.replicas == 3 && object.metadata.labels['app'] == 'web' && object.spec.big == 9007199254740993",
         "object.spec.foo__dash__bar == 1 && object.spec.a__dot__b__slash__c == 2 && object.spec.x__underscores__y == 3",
         "object.spec['foo-bar'] == 1",
@@ -98,7 +99,7 @@ fn fields_and_optionals() {
         "variables.replicas == 3 && variables.twice == 6 && [1, 2].all(i, variables.replicas == 3)",
         "true || variables.wrong == 1",
     ]);
-    fail(&[
+    assert_all_fail(&[
         ("optional.none().value() == 1", "optional.none() dereference"),
         ("variables.wrong == 1", "composited variable \"wrong\" fails to evaluate: no such key: nothing"),
         ("variables.other == 1", "undefined field 'other'"),
@@ -107,7 +108,7 @@ fn fields_and_optionals() {
 
 #[test]
 fn macros() {
-    hold(&[
+    assert_all_true(&[
         "[1, 2, 3].all(x, x > 0) && !([1, 2].all(x, x > 1)) && [].all(x, false)",
         "object.spec.ports.exists(p, p.port == 443) && !object.spec.ports.exists(p, p.port == 1)",
         "[1, 2, 2].exists_one(x, x == 1) && ![1, 2, 2].exists_one(x, x == 2)",
@@ -122,11 +123,11 @@ fn macros() {
         "{'a': 1, 'b': 2}.transformMap(k, v, v > 1, v * 2) == {'b': 4}",
         "{'a': 'x'}.transformMapEntry(k, v, {v: k}) == {'x': 'a'}",
         "[3, 1, 2].sortBy(x, -x) == [3, 2, 1] && object.spec.ports.sortBy(p, -p.port)[0].port == 443",
-        // One that holds decides, whatever the others do.
+        // A decisive element wins over errors in the others.
         "[dyn(1), dyn('a')].exists(x, x == 'a' || x + 1 == 0)",
         "![dyn('a'), dyn(1)].all(x, x + 1 == 0)",
     ]);
-    fail(&[
+    assert_all_fail(&[
         ("[dyn('a')].all(x, x + 1 == 0)", "no such overload"),
         ("{'a': 1, 'b': 1}.transformMapEntry(k, v, {v: k}) == {}", "key 1 already exists"),
         ("[1].all(1, true)", "argument must be a simple name"),
@@ -137,7 +138,7 @@ fn macros() {
 
 #[test]
 fn conversions_and_times() {
-    hold(&[
+    assert_all_true(&[
         "int('5') == 5 && int(5.9) == 5 && int(5u) == 5 && uint(5) == 5u && double('1.5') == 1.5 && bool('true')",
         "string(5) == '5' && string(1.0) == '1' && string(true) == 'true' && string(b'a') == 'a' && bytes('a') == b'a'",
         "string(1000000.0) == '1e+06' && string(duration('90m')) == '5400s'",
@@ -154,7 +155,7 @@ fn conversions_and_times() {
         "duration('90m').getHours() == 1 && duration('90m').getMinutes() == 90 && duration('1s') < duration('1m')",
         "string(timestamp('2023-02-03T23:31:20Z')) == '2023-02-03T23:31:20Z' && int(timestamp(5)) == 5",
     ]);
-    fail(&[
+    assert_all_fail(&[
         ("int('a') == 1", "type conversion error from 'string' to 'int'"),
         ("int(1e30) == 1", "integer overflow"),
         ("uint(-1) == 1u", "unsigned integer overflow"),
@@ -168,7 +169,7 @@ fn conversions_and_times() {
 
 #[test]
 fn strings() {
-    hold(&[
+    assert_all_true(&[
         "'tacocat'.charAt(3) == 'o' && 'ab'.charAt(2) == ''",
         "'hello mellow'.indexOf('ello') == 1 && 'hello mellow'.indexOf('jello') == -1 && 'hello mellow'.indexOf('', 2) == 2",
         "'hello mellow'.indexOf('ello', 2) == 7 && 'hello mellow'.indexOf('ello', 20) == -1 && 'ähello'.indexOf('h') == 1",
@@ -191,7 +192,7 @@ fn strings() {
         "'%s %s'.format([{'a': 1.5}, duration('1m')]) == '{\"a\":1.500000} 60s' && '%x'.format(['hi']) == '6869'",
         "'%s'.format([null]) == 'null' && '%b'.format([true]) == '1' && '%d'.format([-5]) == '-5'",
     ]);
-    fail(&[
+    assert_all_fail(&[
         ("'a'.charAt(2) == ''", "index out of range: 2"),
         ("'tacocat'.substring(2, 1) == ''", "invalid substring range. start: 2, end: 1"),
         ("'tacocat'.substring(-1) == ''", "index out of range: -1"),
@@ -209,7 +210,7 @@ fn strings() {
 
 #[test]
 fn lists() {
-    hold(&[
+    assert_all_true(&[
         "[1, 2, 2].isSorted() && ![2.0, 1.0].isSorted() && [].isSorted() && !object.spec.names.isSorted()",
         "[1, 3].sum() == 4 && [1.0, 3.0].sum() == 4.0 && [duration('1m'), duration('1s')].sum() == duration('61s')",
         "[].sum() == 0 && [3, 1].min() == 1 && [1, 3].max() == 3 && ['b', 'a'].min() == 'a'",
@@ -220,7 +221,7 @@ fn lists() {
         "sets.contains([1, 2, 3], [2, 3]) && !sets.contains([1], [2]) && sets.equivalent([1, 2, 2], [2, 1])",
         "sets.intersects([1, 2], [2, 3]) && !sets.intersects([1], [2])",
     ]);
-    fail(&[
+    assert_all_fail(&[
         ("[].min() == 1", "min called on empty list"),
         ("[1].slice(0, 2) == []", "cannot slice(0, 2), list is length 1"),
         ("[1].slice(-1, 1) == []", "negative indexes not supported"),
@@ -232,7 +233,7 @@ fn lists() {
 
 #[test]
 fn kubernetes_libraries() {
-    hold(&[
+    assert_all_true(&[
         "url('https://user:pass@example.com:80/path?query=val#fragment').getHost() == 'example.com:80'",
         "url('https://[::1]:80/').getHostname() == '::1' && url('https://[::1]:80/').getPort() == '80'",
         "url('/path').getScheme() == '' && url('/path').getHost() == '' && url('HTTPS://a.b').getScheme() == 'https'",
@@ -259,7 +260,7 @@ fn kubernetes_libraries() {
         "semver('1.2.3').isLessThan(semver('2.0.0')) && semver('1.2.3').major() == 1 && !isSemver('v1.0')",
         "isSemver('v1.0', true) && semver('01.01.01', true) == semver('1.1.1') && semver('1.0.0-a').compareTo(semver('1.0.0')) == -1",
     ]);
-    fail(&[
+    assert_all_fail(&[
         (
             "url('../a') == url('/a')",
             "URL parse error during conversion from string: parse \"../a\": invalid URI for request",
@@ -272,28 +273,30 @@ fn kubernetes_libraries() {
     ]);
 }
 
-struct Known;
+struct FakeAuthorizer;
 
-impl Authorizer for Known {
+impl Authorizer for FakeAuthorizer {
     fn authorize(&self, check: &Check) -> Decision {
         let account = check.service_account.as_ref().map_or("", |(_, name)| name);
-        let what = [&check.group, &check.resource, &check.subresource, &check.namespace, &check.name, &check.verb];
-        let what = what.map(String::as_str).join("/");
-        let allowed = what == "apps/deployments/scale/test/web/update" || check.path.as_deref() == Some("/healthz");
+        let attributes =
+            [&check.group, &check.resource, &check.subresource, &check.namespace, &check.name, &check.verb];
+        let attributes = attributes.map(String::as_str).join("/");
+        let allowed =
+            attributes == "apps/deployments/scale/test/web/update" || check.path.as_deref() == Some("/healthz");
         let error = (account == "lost").then(|| "gone".to_owned());
-        Decision { allowed: allowed && error.is_none(), reason: what, error }
+        Decision { allowed: allowed && error.is_none(), reason: attributes, error }
     }
 }
 
 #[test]
-fn questions_of_authorization() {
-    let ask = |text: &str| {
+fn authorizer_checks() {
+    let evaluate = |text: &str| {
         let request = Check { resource: "pods".to_owned(), namespace: "here".to_owned(), ..Check::default() };
         let expression = Environment::for_admission(false, true).compile(text).unwrap();
-        expression.evaluate(&Inputs::new().with_authorizer(&Known, request), &mut Budget::for_request())
+        expression.evaluate(&Inputs::new().with_authorizer(&FakeAuthorizer, request), &mut Budget::for_request())
     };
     let scale = "authorizer.group('apps').resource('deployments').subresource('scale').namespace('test').name('web')";
-    for (text, found) in [
+    for (text, expected) in [
         (format!("{scale}.check('update').allowed()"), json!(true)),
         (format!("{scale}.check('get').allowed()"), json!(false)),
         ("authorizer.path('/healthz').check('get').allowed()".to_owned(), json!(true)),
@@ -303,12 +306,14 @@ fn questions_of_authorization() {
             json!("gone"),
         ),
     ] {
-        assert_eq!(ask(&text), Ok(found), "{text}");
+        assert_eq!(evaluate(&text), Ok(expected), "{text}");
     }
     let two = format!("{scale}.check('get').allowed() || {scale}.check('list').allowed()");
-    assert_eq!(ask(&two), Ok(json!(false)));
-    assert_eq!(ask(&format!("{two} || {scale}.check('watch').allowed()")), Err(Fault::TooCostly));
-    assert!(ask("authorizer.path(' ').check('get').allowed()").unwrap_err().to_string().contains("must not be empty"));
+    assert_eq!(evaluate(&two), Ok(json!(false)));
+    assert_eq!(evaluate(&format!("{two} || {scale}.check('watch').allowed()")), Err(EvalError::CostLimitExceeded));
+    assert!(
+        evaluate("authorizer.path(' ').check('get').allowed()").unwrap_err().to_string().contains("must not be empty")
+    );
 }
 
 #[test]
@@ -333,7 +338,7 @@ fn results_are_json() {
     ] {
         assert_eq!(run(text), Ok(found), "{text}");
     }
-    fail(&[
+    assert_all_fail(&[
         (
             "Object{spec: Object.wrong{}}",
             "type mismatch: unexpected type name \"Object.wrong\", expected \"Object.spec\", which matches field name path from root Object type",
@@ -345,17 +350,17 @@ fn results_are_json() {
 }
 
 #[test]
-fn complaints_are_upstreams() {
-    let ask = |text: &str| Expression::compile(text, &["self"]).expect_err(text);
+fn compile_errors_match_upstream() {
+    let compile_error = |text: &str| Expression::compile(text, &["self"]).expect_err(text);
     assert_eq!(
-        ask("self.a == b"),
+        compile_error("self.a == b"),
         "compilation failed: ERROR: <input>:1:11: undeclared reference to 'b' (in container '')\n | self.a == b\n | ..........^"
     );
     assert_eq!(
-        ask("self.a =="),
+        compile_error("self.a =="),
         "compilation failed: ERROR: <input>:1:10: Syntax error: mismatched input '<EOF>' expecting {'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}\n | self.a ==\n | .........^"
     );
-    for (text, complaint) in [
+    for (text, message) in [
         ("1 + 'a'", "1:3: found no matching overload for '_+_' applied to '(int, string)'"),
         ("'a'.foo()", "1:8: undeclared reference to 'foo' (in container '')"),
         ("'a'.size(1)", "found no matching overload for 'size' applied to 'string.(int)'"),
@@ -368,14 +373,14 @@ fn complaints_are_upstreams() {
         ("", "Syntax error: "),
         ("for", "reserved identifier: for"),
     ] {
-        assert!(ask(text).contains(complaint), "{text}: {}", ask(text));
+        assert!(compile_error(text).contains(message), "{text}: {}", compile_error(text));
     }
-    let several = ask("x +\n y");
+    let several = compile_error("x +\n y");
     assert!(several.contains("<input>:1:1: ") && several.contains("\nERROR: <input>:2:2: "), "{several}");
 }
 
 #[test]
-fn what_is_used_and_what_comes_of_it_is_known() {
+fn reports_used_variables_and_result_type() {
     let rule =
         Expression::compile("self.a >= oldSelf.a && [1].all(self2, self2 > 0)", &["self", "oldSelf", "self2"]).unwrap();
     assert!(rule.uses("self") && rule.uses("oldSelf") && !rule.uses("self2"));
@@ -391,11 +396,11 @@ fn what_is_used_and_what_comes_of_it_is_known() {
         ("[1].map(x, string(x))", "list(string)"),
         ("optional.none().orValue(true)", "bool"),
     ] {
-        assert_eq!(environment.compile(text).unwrap().result().to_string(), kind, "{text}");
+        assert_eq!(environment.compile(text).unwrap().result_type().to_string(), kind, "{text}");
     }
-    let given = |text: &str, types: &[&str]| environment.compile(text).unwrap().must_give(types);
-    assert_eq!(given("object.spec.replicas > 1", &["bool"]), Ok(()));
-    assert_eq!(given("object.spec.paused", &["bool"]), Err("must evaluate to bool but got dyn".to_owned()));
-    assert_eq!(given("null", &["string", "null_type"]), Ok(()));
+    let check_type = |text: &str, types: &[&str]| environment.compile(text).unwrap().check_result_type(types);
+    assert_eq!(check_type("object.spec.replicas > 1", &["bool"]), Ok(()));
+    assert_eq!(check_type("object.spec.paused", &["bool"]), Err("must evaluate to bool but got dyn".to_owned()));
+    assert_eq!(check_type("null", &["string", "null_type"]), Ok(()));
     assert!(environment.compile("request.user").unwrap_err().contains("undefined field 'user'"));
 }

@@ -1,20 +1,20 @@
-//! No text and no value makes an expression panic or run away.
+//! Robustness tests: no expression or input may cause a panic or unbounded work.
 
 #![allow(clippy::unwrap_used)]
 
-use super::{Budget, Environment, Expression, Fault, Inputs, Type};
+use super::{Budget, Environment, EvalError, Expression, Inputs, Type};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
-fn evaluate(text: &str, object: &Json) -> Option<Result<Json, Fault>> {
-    let environment = Environment::new().with("a", Type::Dyn).with("b", Type::Dyn).with_mutations();
+fn evaluate(text: &str, object: &Json) -> Option<Result<Json, EvalError>> {
+    let environment = Environment::new().with_variable("a", Type::Dyn).with_variable("b", Type::Dyn).with_mutations();
     let expression = environment.compile(text).ok()?;
     let inputs = Inputs::new().with("a", object).with("b", object);
     Some(expression.evaluate(&inputs, &mut Budget::for_request()))
 }
 
 #[test]
-fn what_costs_too_much_is_ended() {
+fn aborts_expensive_expressions() {
     let list: Vec<i64> = (0..1000).collect();
     let object = json!({ "list": list, "text": "a".repeat(10_000) });
     for text in [
@@ -24,14 +24,14 @@ fn what_costs_too_much_is_ended() {
         "a.text.replace('', a.text)",
         "a.text.replace('a', a.text).replace('a', a.text)",
         "a.list.map(x, a.text).join(a.text)",
-        // Few steps, and a value that is very large once it is written.
+        // Few steps, but a very large result once serialized.
         "[[0]].map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x])\
          .map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x])\
          .map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x])",
         "a.list.exists(x, a.text.matches('(.*)(.*)(.*)(.*)(.*)(.*)(.*)(.*)(.*)[0-9' + string(x) + ']'))",
     ] {
         let found = evaluate(text, &object).unwrap();
-        assert_eq!(found, Err(Fault::TooCostly), "{text}");
+        assert_eq!(found, Err(EvalError::CostLimitExceeded), "{text}");
     }
 }
 
@@ -44,39 +44,39 @@ fn literals_errors_and_patterns_are_not_free() {
         "lists.range(20000).exists(x, a.text in a.map)".to_owned(),
         "lists.range(100).exists(x, ''.matches('(a{99}){99}' + string(x)))".to_owned(),
     ] {
-        assert_eq!(evaluate(&text, &object).unwrap(), Err(Fault::TooCostly), "{text:.60}");
+        assert_eq!(evaluate(&text, &object).unwrap(), Err(EvalError::CostLimitExceeded), "{text:.60}");
     }
     let terms: Vec<String> = (0..20).map(|number| format!("a.matches('(a{{99}}){{99}}{number}')")).collect();
-    assert_eq!(Expression::compile(&terms.join("||"), &["a"]).unwrap().parts().patterns.len(), 4);
+    assert_eq!(Expression::compile(&terms.join("||"), &["a"]).unwrap().compiled().patterns.len(), 4);
 }
 
 #[test]
-fn a_budget_is_shared() {
+fn budget_is_shared_across_evaluations() {
     let object = json!({ "list": (0..1000).collect::<Vec<i64>>() });
     let expression = Expression::compile("a.list.all(x, x >= 0)", &["a"]).unwrap();
     let inputs = Inputs::new().with("a", &object);
     let mut budget = Budget::new(30_000);
     let rounds = (0..100).take_while(|_| expression.evaluate(&inputs, &mut budget).is_ok()).count();
     assert!((2..20).contains(&rounds), "{rounds}");
-    assert_eq!(expression.evaluate(&inputs, &mut budget), Err(Fault::OutOfBudget));
-    assert_eq!(budget.left(), 0);
+    assert_eq!(expression.evaluate(&inputs, &mut budget), Err(EvalError::OutOfBudget));
+    assert_eq!(budget.remaining(), 0);
 }
 
 #[test]
-fn types_do_not_grow_without_end() {
+fn type_size_is_bounded() {
     for link in [".map(x, {x: x})", ".map(x, [x, x])", ".transformMap(i, x, {i: {1: x}})"] {
         evaluate(&format!("[1]{}", link.repeat(80)), &Json::Null);
     }
 }
 
-/// Texts that nest or chain: each is read or refused, on half of the stack that a server's threads have.
+/// Deeply nested or chained expressions compile or are rejected on half the stack of a server thread.
 #[test]
-fn depth_has_an_end() {
+fn nesting_depth_is_bounded() {
     let small = std::thread::Builder::new().stack_size(1 << 20).spawn(nest_and_chain);
     small.unwrap().join().unwrap();
     assert!(evaluate(&format!("1{}", "+1".repeat(200)), &Json::Null).unwrap().is_ok());
-    let refused = Expression::compile(&format!("a{}", ".b".repeat(1000)), &["a"]).unwrap_err();
-    assert!(refused.contains("expression recursion limit exceeded: 250"), "{refused}");
+    let error = Expression::compile(&format!("a{}", ".b".repeat(1000)), &["a"]).unwrap_err();
+    assert!(error.contains("expression recursion limit exceeded: 250"), "{error}");
 }
 
 fn nest_and_chain() {
@@ -136,8 +136,8 @@ fn nest_and_chain() {
 }
 
 #[test]
-fn variables_of_variables_have_an_end() {
-    let mut environment = Environment::new().with("a", Type::Dyn);
+fn composite_variable_depth_is_bounded() {
+    let mut environment = Environment::new().with_variable("a", Type::Dyn);
     environment.define("v0", "[a, a]").unwrap();
     let defined = (1..1000).take_while(|at| {
         let text = format!("[variables.v{0}, variables.v{0}]", at - 1);
@@ -150,8 +150,8 @@ fn variables_of_variables_have_an_end() {
     assert!(found.is_err(), "{found:?}");
 }
 
-/// Pieces of which most texts are nearly expressions.
-const PIECES: &[&str] = &[
+/// Tokens whose concatenations are mostly near-valid expressions.
+const FRAGMENTS: &[&str] = &[
     "a",
     "b",
     "a.x",
@@ -248,22 +248,22 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_text_panics(pieces in prop::collection::vec(prop::sample::select(PIECES), 0..12), object in value()) {
-        evaluate(&pieces.concat(), &object);
+    fn token_sequences_never_panic(fragments in prop::collection::vec(prop::sample::select(FRAGMENTS), 0..12), object in value()) {
+        evaluate(&fragments.concat(), &object);
     }
 
     #[test]
-    fn no_letters_panic(text in "\\PC{0,30}") {
+    fn arbitrary_text_never_panics(text in "\\PC{0,30}") {
         evaluate(&text, &Json::Null);
     }
 
-    /// Each function, called on each value with each other.
+    /// Calls each function with arbitrary arguments.
     #[test]
-    fn no_call_panics(
+    fn function_calls_never_panic(
         call in prop::sample::select(CALLS),
-        one in value(), two in value(), number in any::<i64>(), small in -3_i64..12,
+        first in value(), second in value(), number in any::<i64>(), small in -3_i64..12,
     ) {
-        let object = json!({ "x": one, "y": two, "n": number, "s": small });
+        let object = json!({ "x": first, "y": second, "n": number, "s": small });
         evaluate(call, &object);
     }
 }

@@ -1,10 +1,10 @@
-//! The values of one request.
+//! Variable bindings for the evaluations of one request (CEL's "activation").
 
-use super::authorizer::{Authorizer, Check, Question, Stage};
-use super::budget::Fault;
-use super::library::Foreign;
-use super::node::Defined;
-use super::schema::{Known, Schema};
+use super::authorizer::{Authorizer, Check, CheckBuilder, Stage};
+use super::budget::EvalError;
+use super::library::Opaque;
+use super::node::CompositeVariable;
+use super::schema::{OptionalSchema, Schema};
 use super::value::Value;
 use k8s_openapi::api::resource::v1::Device;
 use serde_json::Value as Json;
@@ -12,77 +12,76 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The variables of an evaluation. They are borrowed, and read where an expression looks.
+/// The variables of an evaluation. Values are borrowed and converted lazily.
 ///
-/// What a policy's own variables (`variables.x`) came to is kept here, so that each is evaluated once for a request.
+/// Also caches the results of a policy's composite variables (`variables.x`), so that each is evaluated once per
+/// request.
 #[derive(Default)]
 pub struct Inputs<'a> {
-    given: Vec<(&'a str, Value<'a>)>,
-    defined: RefCell<HashMap<usize, Found<'a>>>,
+    bindings: Vec<(&'a str, Value<'a>)>,
+    composite_cache: RefCell<HashMap<usize, CachedResult<'a>>>,
 }
 
-/// The definition is kept as long as the result: its address tells it from others.
-type Found<'a> = (Arc<Defined>, Result<Value<'a>, Fault>);
+/// Keeps the definition alive, because its address is the cache key.
+type CachedResult<'a> = (Arc<CompositeVariable>, Result<Value<'a>, EvalError>);
 
 impl<'a> Inputs<'a> {
-    /// None yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    fn put(mut self, name: &'a str, value: Value<'a>) -> Self {
-        self.given.push((name, value));
+    fn bind(mut self, name: &'a str, value: Value<'a>) -> Self {
+        self.bindings.push((name, value));
         self
     }
 
-    /// A variable whose types show in its JSON: `object`, `params`.
+    /// Binds a variable whose types are inferred from its JSON: `object`, `params`.
     #[must_use]
     pub fn with(self, name: &'a str, value: &'a Json) -> Self {
-        self.put(name, Value::read(value, None))
+        self.bind(name, Value::from_json(value, None))
     }
 
-    /// A variable with a schema: `self`, `oldSelf`.
+    /// Binds a variable with a schema: `self`, `oldSelf`.
     #[must_use]
     pub fn with_schema(self, name: &'a str, value: &'a Json, schema: &'a dyn Schema) -> Self {
-        self.put(name, Value::read(value, Some(schema)))
+        self.bind(name, Value::from_json(value, Some(schema)))
     }
 
-    /// A variable that may be without value, and that expressions take for an optional: `oldSelf` of a rule with
-    /// `optionalOldSelf`.
+    /// Binds an optional variable: `oldSelf` in a rule with `optionalOldSelf`.
     #[must_use]
     pub fn with_optional(self, name: &'a str, value: Option<&'a Json>, schema: Option<&'a dyn Schema>) -> Self {
-        let schema: Known<'a> = schema;
-        self.put(name, Value::Optional(value.map(|value| Arc::new(Value::read(value, schema)))))
+        let schema: OptionalSchema<'a> = schema;
+        self.bind(name, Value::Optional(value.map(|value| Arc::new(Value::from_json(value, schema)))))
     }
 
-    /// The variable `device`: one that a driver offers.
+    /// Binds `device` to one of a driver's devices.
     #[must_use]
     pub fn with_device(self, driver: &'a str, device: &'a Device) -> Self {
-        self.put("device", super::device::read(driver, device))
+        self.bind("device", super::device::to_value(driver, device))
     }
 
-    /// The variables `authorizer`, and `authorizer.requestResource`, which asks about what the request is about.
+    /// Binds `authorizer`, and `authorizer.requestResource` for checks on the request's own resource.
     #[must_use]
     pub fn with_authorizer(self, authorizer: &'a dyn Authorizer, request: Check) -> Self {
-        let question =
-            |stage, check| Value::Foreign(Foreign::Question(Question { authorizer, check: Arc::new(check), stage }));
-        self.put("authorizer", question(Stage::Authorizer, Check::default()))
-            .put("authorizer.requestResource", question(Stage::Resource, request))
+        let builder =
+            |stage, check| Value::Opaque(Opaque::Check(CheckBuilder { authorizer, check: Arc::new(check), stage }));
+        self.bind("authorizer", builder(Stage::Authorizer, Check::default()))
+            .bind("authorizer.requestResource", builder(Stage::Resource, request))
     }
 
     pub(super) fn get(&self, name: &str) -> Option<Value<'a>> {
-        self.given.iter().find(|(given, _)| *given == name).map(|(_, value)| value.clone())
+        self.bindings.iter().find(|(bound, _)| *bound == name).map(|(_, value)| value.clone())
     }
 
-    pub(super) fn found(&self, defined: &Arc<Defined>) -> Option<Result<Value<'a>, Fault>> {
-        self.defined.borrow().get(&Self::address(defined)).map(|(_, found)| found.clone())
+    pub(super) fn cached(&self, defined: &Arc<CompositeVariable>) -> Option<Result<Value<'a>, EvalError>> {
+        self.composite_cache.borrow().get(&Self::address(defined)).map(|(_, found)| found.clone())
     }
 
-    pub(super) fn keep(&self, defined: &Arc<Defined>, found: Result<Value<'a>, Fault>) {
-        self.defined.borrow_mut().insert(Self::address(defined), (Arc::clone(defined), found));
+    pub(super) fn cache(&self, defined: &Arc<CompositeVariable>, found: Result<Value<'a>, EvalError>) {
+        self.composite_cache.borrow_mut().insert(Self::address(defined), (Arc::clone(defined), found));
     }
 
-    fn address(defined: &Arc<Defined>) -> usize {
+    fn address(defined: &Arc<CompositeVariable>) -> usize {
         Arc::as_ptr(defined).addr()
     }
 }

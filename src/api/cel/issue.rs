@@ -1,24 +1,23 @@
-//! What is wrong with the text of an expression, shown as upstream shows it.
+//! Compile errors, formatted as upstream does.
 
 use std::fmt::Write;
 
-/// Most that are told.
-const TOLD_MOST: usize = 100;
-/// Longest line that is shown with its complaint.
-const LINE_MOST: usize = 16_384;
+const MAX_REPORTED_ISSUES: usize = 100;
+/// Longest source line that is quoted with its issue.
+const MAX_SNIPPET_BYTES: usize = 16_384;
 
-/// A complaint about a place.
+/// An error at a source position.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Issue {
-    /// From 1.
+    /// 1-based.
     pub line: usize,
-    /// From 0, in characters.
+    /// 0-based, in characters.
     pub column: usize,
     pub message: String,
 }
 
 impl Issue {
-    /// A complaint about the character at an offset in bytes.
+    /// An issue at a byte offset.
     pub fn at(source: &str, offset: usize, message: impl Into<String>) -> Self {
         let mut end = offset.min(source.len());
         while !source.is_char_boundary(end) {
@@ -30,46 +29,46 @@ impl Issue {
     }
 }
 
-/// All complaints, in the order of the text, each with its line.
-pub(super) fn show(source: &str, mut issues: Vec<Issue>) -> String {
+/// Formats all issues in source order, each with its line.
+pub(super) fn format_issues(source: &str, mut issues: Vec<Issue>) -> String {
     issues.sort_by_key(|issue| (issue.line, issue.column));
     issues.dedup();
-    let more = issues.len().saturating_sub(TOLD_MOST);
+    let omitted = issues.len().saturating_sub(MAX_REPORTED_ISSUES);
     let mut out = String::new();
-    for issue in issues.iter().take(TOLD_MOST) {
+    for issue in issues.iter().take(MAX_REPORTED_ISSUES) {
         if !out.is_empty() {
             out.push('\n');
         }
         let Issue { line, column, message } = issue;
         let _ = write!(out, "ERROR: <input>:{line}:{}: {message}", column + 1);
-        let shown = source.split('\n').nth(line.saturating_sub(1)).unwrap_or("").trim_end_matches('\r');
-        if shown.len() <= LINE_MOST && !source.is_empty() {
-            let mut letters = shown.chars();
-            let dots: String = letters.by_ref().take(*column).map(|letter| pick(letter, ".", "．")).collect();
-            let mark = letters.next().map_or("^", |letter| pick(letter, "^", "＾"));
-            let _ = write!(out, "\n | {}\n | {dots}{mark}", shown.replace('\t', " "));
+        let snippet = source.split('\n').nth(line.saturating_sub(1)).unwrap_or("").trim_end_matches('\r');
+        if snippet.len() <= MAX_SNIPPET_BYTES && !source.is_empty() {
+            let mut chars = snippet.chars();
+            let dots: String = chars.by_ref().take(*column).map(|ch| by_width(ch, ".", "．")).collect();
+            let mark = chars.next().map_or("^", |ch| by_width(ch, "^", "＾"));
+            let _ = write!(out, "\n | {}\n | {dots}{mark}", snippet.replace('\t', " "));
         }
     }
-    if more > 0 {
-        let _ = write!(out, "\n{more} more errors were truncated");
+    if omitted > 0 {
+        let _ = write!(out, "\n{omitted} more errors were truncated");
     }
     out
 }
 
-fn pick(letter: char, narrow: &'static str, wide: &'static str) -> &'static str {
-    if letter.is_ascii() { narrow } else { wide }
+fn by_width(ch: char, narrow: &'static str, wide: &'static str) -> &'static str {
+    if ch.is_ascii() { narrow } else { wide }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Issue, show};
+    use super::{Issue, format_issues};
 
     #[test]
-    fn shown_as_upstream() {
+    fn format_matches_upstream() {
         let source = "a ==\n 'ä' + b";
         let issue = |offset, message: &str| Issue::at(source, offset, message);
         assert_eq!(
-            show(source, vec![issue(13, "late"), issue(0, "early")]),
+            format_issues(source, vec![issue(13, "late"), issue(0, "early")]),
             "ERROR: <input>:1:1: early\n | a ==\n | ^\nERROR: <input>:2:8: late\n |  'ä' + b\n | ..．....^"
         );
     }

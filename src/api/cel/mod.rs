@@ -1,12 +1,12 @@
-//! The Common Expression Language as Kubernetes speaks it: validation rules of custom kinds, admission policies, match
-//! conditions of webhooks.
+//! Common Expression Language (CEL) as used by Kubernetes: CRD validation rules, admission policies and webhook match
+//! conditions.
 //!
-//! An [`Environment`] says which variables an expression may use and of which types they are; it compiles a text to an
-//! [`Expression`], once. [`Inputs`] are the values of one request, read where an expression looks and nowhere else. A
-//! [`Budget`] ends what costs too much.
+//! An [`Environment`] declares variables and their types, and compiles source text into a reusable [`Expression`].
+//! [`Inputs`] holds the values of one request, which are converted lazily. A [`Budget`] aborts evaluations that cost
+//! too much.
 //!
-//! The parser is the `cel` crate's, whose grammar and complaints are upstream's. What it reads is checked and evaluated here,
-//! since no evaluation may run without an end to its cost.
+//! The parser is the `cel` crate's, whose grammar and error messages match upstream. Type checking and evaluation are
+//! implemented here, because every evaluation must have a cost limit.
 
 mod associative;
 mod authorizer;
@@ -38,14 +38,14 @@ mod types;
 mod value;
 
 pub use authorizer::{Authorizer, Check, Decision};
-pub use budget::{Budget, Fault};
+pub use budget::{Budget, EvalError};
 pub use environment::Environment;
 pub use escape::{escape, unescape};
 pub use expression::Expression;
 pub use inputs::Inputs;
 pub use mutation::{apply_configuration, apply_operations};
 pub use pattern::Pattern;
-pub use schema::{Items, Kind, Schema};
+pub use schema::{Kind, ListType, Schema};
 pub use types::Type;
 
 #[cfg(test)]

@@ -1,41 +1,42 @@
-//! What a policy makes of an object: the change that an expression came to, joined with it.
+//! MutatingAdmissionPolicy patches: applies the result of an expression to an object.
 
 use crate::kind::Strategy;
-use crate::managed_fields::{Applier, apply, check};
+use crate::managed_fields::{ApplyOptions, apply, validate_config};
 use crate::patch::{self, PatchError};
 use crate::value::{At, copy, set};
 use json_patch::PatchErrorKind;
 use serde_json::{Map, Value};
 
-/// Under this name the change is applied. Nobody can have it, and nothing of it stays.
+/// Field manager for the apply. No client can use this name, and its entry is removed afterwards.
 const MANAGER: &str = "\u{0}policy";
 
-/// Joins what an `Object{…}` says with the object, as server-side apply does, and leaves who owns what as it was. The result
-/// is yet to be decoded, like that of an apply.
+/// Merges an `Object{…}` into the object like server-side apply, leaving field ownership unchanged. The result must
+/// still be decoded, like that of an apply.
 ///
 /// # Errors
-/// The change does not fit the type, or touches something that is owned as a whole: what it does not say would be lost.
+///
+/// The change does not match the schema, or touches an atomic field, whose omitted parts would be lost.
 pub fn apply_configuration(kind: &dyn Strategy, object: &Value, change: &Value) -> Result<Value, String> {
     let mut change = change.clone();
     for name in ["apiVersion", "kind"] {
         copy(&mut change, object, name);
     }
-    let wrong = check(kind, &change);
-    if !wrong.is_empty() {
-        let wrong = wrong.join("\n");
-        return Err(format!("error applying patch: failed to convert patch object to typed object: {wrong}"));
+    let errors = validate_config(kind, &change);
+    if !errors.is_empty() {
+        let errors = errors.join("\n");
+        return Err(format!("error applying patch: failed to convert patch object to typed object: {errors}"));
     }
-    let applier = Applier { manager: MANAGER, subresource: "", force: true, now: "" };
-    let mut changed = apply(kind, Some(object), &change, &applier)
+    let options = ApplyOptions { manager: MANAGER, subresource: "", force: true, now: "" };
+    let mut changed = apply(kind, Some(object), &change, &options)
         .map_err(|_| "error applying patch: failed to merge patch".to_owned())?;
     let entries = changed.list("metadata.managedFields").iter();
-    let said = entries.filter(|entry| entry.text("manager") == MANAGER).map(|entry| entry.at("fieldsV1"));
-    let mut whole = Vec::new();
-    said.for_each(|fields| atomics(fields, &change, String::new(), &mut whole));
-    if !whole.is_empty() {
-        let whole = whole.join(", ");
+    let applied_fields = entries.filter(|entry| entry.text("manager") == MANAGER).map(|entry| entry.at("fieldsV1"));
+    let mut atomic_paths = Vec::new();
+    applied_fields.for_each(|fields| find_atomic_paths(fields, &change, String::new(), &mut atomic_paths));
+    if !atomic_paths.is_empty() {
+        let atomic_paths = atomic_paths.join(", ");
         let rule = "may not mutate atomic arrays, maps or structs";
-        return Err(format!("error applying patch: invalid ApplyConfiguration: {rule}: {whole}"));
+        return Err(format!("error applying patch: invalid ApplyConfiguration: {rule}: {atomic_paths}"));
     }
     match object.at("metadata.managedFields") {
         Value::Null => copy(&mut changed, object, "metadata.managedFields"),
@@ -44,22 +45,22 @@ pub fn apply_configuration(kind: &dyn Strategy, object: &Value, change: &Value) 
     Ok(changed)
 }
 
-/// The lists and objects of a change that are owned as one, by the fields that it says something of.
-fn atomics(fields: &Value, change: &Value, path: String, found: &mut Vec<String>) {
+/// Collects the paths of atomic lists and objects in a change, given its managed field set.
+fn find_atomic_paths(fields: &Value, change: &Value, path: String, found: &mut Vec<String>) {
     let Some(fields) = fields.as_object() else { return };
     let leaf = fields.keys().all(|step| step == ".");
     match change {
         Value::Object(map) if !map.is_empty() && !leaf => {
             for (name, value) in map {
                 if let Some(fields) = fields.get(&format!("f:{name}")) {
-                    atomics(fields, value, format!("{path}.{name}"), found);
+                    find_atomic_paths(fields, value, format!("{path}.{name}"), found);
                 }
             }
         }
         Value::Array(items) if !items.is_empty() && !leaf => {
             for (at, item) in items.iter().enumerate().filter(|(_, item)| item.is_object()) {
-                if let Some((_, fields)) = fields.iter().find(|(step, _)| leads_to(step, item)) {
-                    atomics(fields, item, format!("{path}[{at}]"), found);
+                if let Some((_, fields)) = fields.iter().find(|(step, _)| key_matches(step, item)) {
+                    find_atomic_paths(fields, item, format!("{path}[{at}]"), found);
                 }
             }
         }
@@ -69,17 +70,15 @@ fn atomics(fields: &Value, change: &Value, path: String, found: &mut Vec<String>
     }
 }
 
-/// Whether a step such as `k:{"name":"a"}` is that of an item.
-fn leads_to(step: &str, item: &Value) -> bool {
+/// Whether a path element such as `k:{"name":"a"}` identifies this item.
+fn key_matches(step: &str, item: &Value) -> bool {
     let keys = step.strip_prefix("k:").and_then(|keys| serde_json::from_str::<Map<String, Value>>(keys).ok());
-    // A key that the item leaves out has its default in the step.
-    keys.is_some_and(|keys| keys.iter().all(|(name, value)| item.get(name).is_none_or(|own| own == value)))
+    // A key field that the item omits appears with its default in the path element.
+    keys.is_some_and(|keys| keys.iter().all(|(name, value)| item.get(name).is_none_or(|actual| actual == value)))
 }
 
-/// Applies the operations that `JSONPatch{…}` stand for. If one is a test and fails, the object stays as it is.
-///
-/// # Errors
-/// One of them does not apply.
+/// Applies `JSONPatch{…}` operations. A failed `test` operation leaves the object unchanged; any other failure is an
+/// error.
 pub fn apply_operations(object: &Value, operations: &Value) -> Result<Value, PatchError> {
     match patch::json(object, operations) {
         Err(error) if error.message.ends_with(&PatchErrorKind::TestFailed.to_string()) => Ok(object.clone()),
@@ -111,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_joined_part_by_part() {
+    fn merges_apply_configuration() {
         let containers = json!([{ "name": "b", "image": "new" }, { "name": "c", "image": "k" }]);
         let spec = json!({ "replicas": 5, "template": { "spec": { "containers": containers } } });
         let changed = apply(json!({ "metadata": { "labels": { "b": "2" } }, "spec": spec })).unwrap();
@@ -119,19 +118,19 @@ mod tests {
         assert_eq!(changed.at("metadata.managedFields"), &json!([{ "manager": "x" }]));
         assert_eq!(changed.int("spec.replicas"), Some(5));
         let images: Vec<&str> =
-            changed.list("spec.template.spec.containers").iter().map(|one| one.text("image")).collect();
+            changed.list("spec.template.spec.containers").iter().map(|container| container.text("image")).collect();
         assert_eq!(images, ["i", "new", "k"]);
     }
 
     #[test]
-    fn what_is_owned_as_one_is_refused() {
-        let wrong = apply(json!({ "spec": { "selector": { "matchLabels": { "b": "2" } } } })).unwrap_err();
-        assert!(wrong.ends_with("may not mutate atomic arrays, maps or structs: .spec.selector"), "{wrong}");
+    fn rejects_changes_to_atomic_fields() {
+        let error = apply(json!({ "spec": { "selector": { "matchLabels": { "b": "2" } } } })).unwrap_err();
+        assert!(error.ends_with("may not mutate atomic arrays, maps or structs: .spec.selector"), "{error}");
         let container = json!({ "name": "a", "args": ["x"] });
-        let wrong = apply(json!({ "spec": { "template": { "spec": { "containers": [container] } } } })).unwrap_err();
-        assert!(wrong.ends_with(": .spec.template.spec.containers[0].args"), "{wrong}");
-        let wrong = apply(json!({ "spec": { "replicas": {} } })).unwrap_err();
-        assert!(wrong.contains("failed to convert patch object to typed object"), "{wrong}");
+        let error = apply(json!({ "spec": { "template": { "spec": { "containers": [container] } } } })).unwrap_err();
+        assert!(error.ends_with(": .spec.template.spec.containers[0].args"), "{error}");
+        let error = apply(json!({ "spec": { "replicas": {} } })).unwrap_err();
+        assert!(error.contains("failed to convert patch object to typed object"), "{error}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A compiled expression as it is evaluated: names are resolved, macros are what they stand for.
+//! The compiled expression tree, with names resolved and macros expanded.
 
 use super::expression::Expression;
 use super::library::Function;
@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 pub(super) enum Node {
     Constant(Value<'static>),
-    /// A variable of the inputs.
+    /// An input variable.
     Input(Arc<str>),
-    /// A variable of a macro, counted from the outermost.
+    /// A macro variable, indexed from the outermost.
     Local(usize),
-    /// A variable that a policy defines by an expression.
-    Defined(Arc<Defined>),
+    /// `variables.NAME`
+    CompositeVariable(Arc<CompositeVariable>),
     /// `a.b`
     Select(Box<Node>, Text<'static>),
     /// `a.?b`
@@ -25,14 +25,14 @@ pub(super) enum Node {
     Or(Vec<Node>),
     /// `a ? b : c`
     If(Box<[Node; 3]>),
-    /// With whether an item is there only if it has a value: `[?a]`.
+    /// The flag marks optional items: `[?a]`.
     List(Vec<(Node, bool)>),
     Map(Vec<(Node, Node, bool)>),
-    /// An object of a named type.
+    /// An object literal.
     Construct(Text<'static>, Vec<(Text<'static>, Node, bool)>),
     Call(Call),
     /// `a.or(b)`, `a.orValue(b)`: the second is evaluated only if the first has no value.
-    Otherwise {
+    OptionalOr {
         optional: Box<Node>,
         other: Box<Node>,
         unwrap: bool,
@@ -45,17 +45,20 @@ pub(super) enum Node {
     },
     /// `cel.bind(x, a, b)`
     Bind(Box<[Node; 2]>),
-    Fold(Box<Fold>),
+    Comprehension(Box<Comprehension>),
 }
 
 impl Node {
-    /// This, or a part of it, is such a node. Variables of policies are not looked into.
-    pub fn any(&self, is: &impl Fn(&Self) -> bool) -> bool {
-        let within = |node: &Self| node.any(is);
-        is(self)
+    /// Whether this node or a descendant matches. Does not descend into composite variables.
+    pub fn any(&self, predicate: &impl Fn(&Self) -> bool) -> bool {
+        let within = |node: &Self| node.any(predicate);
+        predicate(self)
             || match self {
-                Self::Constant(_) | Self::Input(_) | Self::Local(_) | Self::Defined(_) => false,
-                Self::Select(of, _) | Self::SelectOptional(of, _) | Self::Has(of, _) | Self::Not(of) => within(of),
+                Self::Constant(_) | Self::Input(_) | Self::Local(_) | Self::CompositeVariable(_) => false,
+                Self::Select(operand, _)
+                | Self::SelectOptional(operand, _)
+                | Self::Has(operand, _)
+                | Self::Not(operand) => within(operand),
                 Self::And(all) | Self::Or(all) => all.iter().any(within),
                 Self::If(parts) => parts.iter().any(within),
                 Self::Bind(parts) => parts.iter().any(within),
@@ -63,56 +66,56 @@ impl Node {
                 Self::Map(entries) => entries.iter().any(|(key, value, _)| within(key) || within(value)),
                 Self::Construct(_, fields) => fields.iter().any(|(_, value, _)| within(value)),
                 Self::Call(call) => call.arguments.iter().any(within),
-                Self::Otherwise { optional, other: second, .. } | Self::OptionalMap { optional, body: second, .. } => {
+                Self::OptionalOr { optional, other: second, .. } | Self::OptionalMap { optional, body: second, .. } => {
                     within(optional) || within(second)
                 }
-                Self::Fold(fold) => {
-                    within(&fold.over) || within(&fold.body) || fold.filter.as_ref().is_some_and(within)
+                Self::Comprehension(fold) => {
+                    within(&fold.range) || within(&fold.body) || fold.filter.as_ref().is_some_and(within)
                 }
             }
     }
 }
 
-/// A call of a function, its receiver first.
+/// A function call. The receiver, if any, is the first argument.
 pub(super) struct Call {
     pub function: &'static Function,
-    pub member: bool,
+    pub is_member: bool,
     pub arguments: Vec<Node>,
 }
 
 /// A macro over the items of a list or the entries of a map.
-pub(super) struct Fold {
-    pub gather: Gather,
-    pub over: Node,
-    /// Index and item, or key and value; otherwise item or key.
-    pub pairs: bool,
+pub(super) struct Comprehension {
+    pub kind: ComprehensionKind,
+    pub range: Node,
+    /// Binds index and item, or key and value. Otherwise binds only the item or key.
+    pub two_variables: bool,
     pub filter: Option<Node>,
     pub body: Node,
 }
 
-/// What a macro makes of the results of its body.
+/// How a macro combines the results of its body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Gather {
+pub(super) enum ComprehensionKind {
     /// Whether all are true.
     All,
-    /// Whether one is true.
+    /// Whether any is true.
     Exists,
     /// Whether exactly one is true.
     ExistsOne,
     /// The items for which it is true.
     Filter,
-    /// The results.
+    /// A list of the results.
     List,
-    /// The results under the keys of what they were made of.
+    /// A map from the original keys to the results.
     Map,
-    /// The results, each a map, in one map.
+    /// The results, each a map, merged into one.
     Entries,
-    /// The items in the order of the results.
+    /// The items, sorted by the results.
     Sorted,
 }
 
-/// A variable of a policy.
-pub(super) struct Defined {
+/// A variable that a policy defines by an expression (`spec.variables`).
+pub(super) struct CompositeVariable {
     pub name: String,
     pub expression: Expression,
 }

@@ -1,8 +1,8 @@
-//! Numbers as Go writes them.
+//! Go-compatible number formatting.
 
-/// `%g`: the shortest text that reads back as the number, with an exponent from a million on and below a ten-thousandth.
-pub(super) fn general(number: f64) -> String {
-    if let Some(name) = special(number, ["NaN", "+Inf", "-Inf"]) {
+/// `%g`: the shortest text that round-trips, with an exponent for values from 1e6 and below 1e-4.
+pub(super) fn format_general(number: f64) -> String {
+    if let Some(name) = non_finite_name(number, ["NaN", "+Inf", "-Inf"]) {
         return name.to_owned();
     }
     let text = format!("{number:e}");
@@ -15,8 +15,8 @@ pub(super) fn general(number: f64) -> String {
     format!("{mantissa}e{sign}{:02}", exponent.abs())
 }
 
-/// The name of what is no finite number.
-pub(super) fn special(number: f64, [nan, plus, minus]: [&'static str; 3]) -> Option<&'static str> {
+/// The name of NaN or an infinity; `None` for finite numbers.
+pub(super) fn non_finite_name(number: f64, [nan, plus, minus]: [&'static str; 3]) -> Option<&'static str> {
     match number {
         _ if number.is_nan() => Some(nan),
         f64::INFINITY => Some(plus),
@@ -25,8 +25,8 @@ pub(super) fn special(number: f64, [nan, plus, minus]: [&'static str; 3]) -> Opt
     }
 }
 
-/// A number in thousands: `1,234.50`.
-pub(super) fn grouped(number: f64, precision: usize) -> String {
+/// With thousands separators: `1,234.50`.
+pub(super) fn format_grouped(number: f64, precision: usize) -> String {
     let text = format!("{number:.precision$}");
     let (sign, text) = text.strip_prefix('-').map_or(("", text.as_str()), |text| ("-", text));
     let (whole, fraction) = text.split_once('.').map_or((text, None), |(whole, fraction)| (whole, Some(fraction)));
@@ -44,16 +44,16 @@ pub(super) fn grouped(number: f64, precision: usize) -> String {
     out
 }
 
-/// `2.718280×10⁰⁰`. Upstream takes no other precision.
-pub(super) fn scientific(number: f64) -> String {
-    const RAISED: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
+/// `2.718280×10⁰⁰`. Upstream supports no other precision.
+pub(super) fn format_scientific(number: f64) -> String {
+    const SUPERSCRIPTS: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     let text = format!("{number:.6e}");
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
-    let raised = format!("{:02}", exponent.abs());
-    let raised = raised.bytes().filter_map(|digit| RAISED.get(usize::from(digit.wrapping_sub(b'0'))));
+    let digits = format!("{:02}", exponent.abs());
+    let digits = digits.bytes().filter_map(|digit| SUPERSCRIPTS.get(usize::from(digit.wrapping_sub(b'0'))));
     let sign = if exponent < 0 { "⁻" } else { "" };
-    format!("{mantissa}×10{sign}{}", raised.collect::<String>())
+    format!("{mantissa}×10{sign}{}", digits.collect::<String>())
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_go_writes_them() {
+    fn formatting_matches_go() {
         for (number, text) in [
             (1.0, "1"),
             (0.0, "0"),
@@ -76,10 +76,10 @@ mod tests {
             (f64::NAN, "NaN"),
             (f64::INFINITY, "+Inf"),
         ] {
-            assert_eq!(general(number), text);
+            assert_eq!(format_general(number), text);
         }
-        assert_eq!(grouped(1_234_567.5, 2), "1,234,567.50");
-        assert_eq!(grouped(-123.0, 0), "-123");
-        assert_eq!(scientific(2.5), "2.500000×10⁰⁰");
+        assert_eq!(format_grouped(1_234_567.5, 2), "1,234,567.50");
+        assert_eq!(format_grouped(-123.0, 0), "-123");
+        assert_eq!(format_scientific(2.5), "2.500000×10⁰⁰");
     }
 }

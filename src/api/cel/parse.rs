@@ -1,57 +1,58 @@
-//! From text to a syntax tree, by the parser of the `cel` crate.
+//! Parsing, using the `cel` crate's parser behind limits on length and depth.
 
 use super::issue::Issue;
 use cel::common::ast::{IdedExpr, SourceInfo};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Longest text, in characters. As upstream.
-const LENGTH_MOST: usize = 100_000;
-/// Most steps that may lie within one another.
-pub(super) const DEPTH_MOST: usize = 250;
+/// Upstream's limit.
+const MAX_EXPRESSION_CHARS: usize = 100_000;
+pub(super) const MAX_EXPRESSION_DEPTH: usize = 250;
 
-/// Reads a text, or says what is wrong with it.
 pub(super) fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), Vec<Issue>> {
-    let refused = |message: String| Err(vec![Issue::at(text, 0, message)]);
+    let reject = |message: String| Err(vec![Issue::at(text, 0, message)]);
     let length = text.chars().count();
-    if length > LENGTH_MOST {
-        return refused(format!("expression code point size exceeds limit: size: {length}, limit {LENGTH_MOST}"));
+    if length > MAX_EXPRESSION_CHARS {
+        return reject(format!(
+            "expression code point size exceeds limit: size: {length}, limit {MAX_EXPRESSION_CHARS}"
+        ));
     }
-    // The parser goes down into chains such as `a.b.c` step by step, without an end of its own.
-    if depth(text) > 2 * DEPTH_MOST {
-        return refused(too_deep(DEPTH_MOST));
+    // The parser recurses into chains such as `a.b.c` without a limit of its own.
+    if estimate_depth(text) > 2 * MAX_EXPRESSION_DEPTH {
+        return reject(too_deep_message(MAX_EXPRESSION_DEPTH));
     }
     let parser = cel::Env::default().parser();
-    // It has never been seen to panic. If it does, that is one expression and not the server.
+    // The parser is not known to panic. If it does, fail the expression, not the server.
     match catch_unwind(AssertUnwindSafe(|| parser.parse_with_source_info(text))) {
         Ok(Ok(parsed)) => Ok(parsed),
-        Ok(Err(wrong)) => Err(issues(&wrong)),
-        Err(_) => refused("Syntax error: the expression cannot be read".to_owned()),
+        Ok(Err(error)) => Err(issues(&error)),
+        Err(_) => reject("Syntax error: failed to parse the expression".to_owned()),
     }
 }
 
-pub(super) fn too_deep(most: usize) -> String {
-    format!("expression recursion limit exceeded: {most}")
+pub(super) fn too_deep_message(limit: usize) -> String {
+    format!("expression recursion limit exceeded: {limit}")
 }
 
-fn issues(wrong: &cel::ParseErrors) -> Vec<Issue> {
+fn issues(parse_errors: &cel::ParseErrors) -> Vec<Issue> {
     const SYNTAX: &str = "Syntax error: ";
-    // What it says besides comes of the places where the syntax ends.
-    let syntax = wrong.errors.iter().any(|error| error.msg.starts_with(SYNTAX));
-    let told = wrong.errors.iter().filter(|error| !syntax || error.msg.starts_with(SYNTAX));
-    told.map(|error| {
-        let place = |at: isize| usize::try_from(at).unwrap_or(0);
-        let message = match error.msg.split_once("Recursion limit of ") {
-            Some((_, rest)) => {
-                too_deep(rest.split(' ').next().and_then(|most| most.parse().ok()).unwrap_or(DEPTH_MOST))
-            }
-            None => error.msg.clone(),
-        };
-        Issue { line: place(error.pos.0).max(1), column: place(error.pos.1).saturating_sub(1), message }
-    })
-    .collect()
+    // If there are syntax errors, the other errors are only their consequences.
+    let has_syntax_error = parse_errors.errors.iter().any(|error| error.msg.starts_with(SYNTAX));
+    let reported = parse_errors.errors.iter().filter(|error| !has_syntax_error || error.msg.starts_with(SYNTAX));
+    reported
+        .map(|error| {
+            let position = |at: isize| usize::try_from(at).unwrap_or(0);
+            let message = match error.msg.split_once("Recursion limit of ") {
+                Some((_, rest)) => too_deep_message(
+                    rest.split(' ').next().and_then(|limit| limit.parse().ok()).unwrap_or(MAX_EXPRESSION_DEPTH),
+                ),
+                None => error.msg.clone(),
+            };
+            Issue { line: position(error.pos.0).max(1), column: position(error.pos.1).saturating_sub(1), message }
+        })
+        .collect()
 }
 
-/// The links of one chain that is open, and the deepest of what stands in it.
+/// One bracket level: the length of the current operator chain, and the depth of what is nested in it.
 #[derive(Default)]
 struct Level {
     links: usize,
@@ -60,21 +61,21 @@ struct Level {
 }
 
 impl Level {
-    fn end(&mut self) {
+    fn end_chain(&mut self) {
         self.deepest = self.deepest.max(self.links + self.inner);
         (self.links, self.inner) = (0, 0);
     }
 }
 
-/// No fewer than the steps that lie within one another in the syntax tree of a text.
-fn depth(text: &str) -> usize {
+/// An upper bound on the depth of the syntax tree, computed without parsing.
+fn estimate_depth(text: &str) -> usize {
     let mut levels = vec![Level::default()];
     let mut rest = text;
     while let Some(next) = rest.chars().next() {
         let after = &rest[next.len_utf8()..];
         rest = match next {
-            '\'' | '"' => behind_string(rest, false),
-            'r' | 'R' if after.starts_with(['\'', '"']) => behind_string(after, true),
+            '\'' | '"' => skip_string(rest, false),
+            'r' | 'R' if after.starts_with(['\'', '"']) => skip_string(after, true),
             '/' if after.starts_with('/') => after.split_once('\n').map_or("", |(_, rest)| rest),
             _ if next.is_ascii_alphanumeric() || next == '_' => {
                 let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
@@ -85,18 +86,18 @@ fn depth(text: &str) -> usize {
                     end
                 };
                 if &rest[..end] == "in" {
-                    link(&mut levels);
+                    add_link(&mut levels);
                 }
                 &rest[end.max(1)..]
             }
             '(' | '{' | '[' => {
-                link(&mut levels);
+                add_link(&mut levels);
                 levels.push(Level::default());
                 after
             }
             ')' | '}' | ']' => {
                 if let Some(mut inner) = levels.pop() {
-                    inner.end();
+                    inner.end_chain();
                     match levels.last_mut() {
                         Some(outer) => outer.inner = outer.inner.max(inner.deepest),
                         None => levels.push(inner),
@@ -105,11 +106,11 @@ fn depth(text: &str) -> usize {
                 after
             }
             ',' | '&' | '|' | '?' | ':' => {
-                levels.last_mut().into_iter().for_each(Level::end);
+                levels.last_mut().into_iter().for_each(Level::end_chain);
                 after
             }
             '.' | '+' | '-' | '*' | '/' | '%' | '<' | '>' | '=' | '!' => {
-                link(&mut levels);
+                add_link(&mut levels);
                 after
             }
             _ => after,
@@ -117,24 +118,24 @@ fn depth(text: &str) -> usize {
     }
     levels.iter_mut().rev().fold(0, |inner, level| {
         level.inner = level.inner.max(inner);
-        level.end();
+        level.end_chain();
         level.deepest
     })
 }
 
-fn link(levels: &mut [Level]) {
+fn add_link(levels: &mut [Level]) {
     if let Some(level) = levels.last_mut() {
         level.links += 1;
     }
 }
 
-/// What follows a string that begins here.
-fn behind_string(text: &str, raw: bool) -> &str {
+/// Returns the text after the string literal that `text` starts with.
+fn skip_string(text: &str, raw: bool) -> &str {
     let quote = if text.starts_with("'''") || text.starts_with("\"\"\"") { &text[..3] } else { &text[..1] };
     let mut rest = &text[quote.len()..];
     while let Some(next) = rest.chars().next() {
-        if let Some(behind) = rest.strip_prefix(quote) {
-            return behind;
+        if let Some(remainder) = rest.strip_prefix(quote) {
+            return remainder;
         }
         rest = &rest[next.len_utf8()..];
         if next == '\\' && !raw {
@@ -146,11 +147,11 @@ fn behind_string(text: &str, raw: bool) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::depth;
+    use super::estimate_depth;
 
     #[test]
-    fn chains_and_brackets_count_strings_do_not() {
-        for (text, found) in [
+    fn depth_counts_chains_and_brackets_but_not_strings() {
+        for (text, expected) in [
             ("a", 0),
             ("a.b.c", 2),
             ("a.b, a.b", 1),
@@ -165,7 +166,7 @@ mod tests {
             ("'", 0),
             ("'\\", 0),
         ] {
-            assert_eq!(depth(text), found, "{text}");
+            assert_eq!(estimate_depth(text), expected, "{text}");
         }
     }
 }

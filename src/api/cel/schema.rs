@@ -1,9 +1,9 @@
-//! What expressions need to know of a schema.
+//! The view of a schema that CEL needs.
 
-/// How the values of a schema read in expressions.
+/// The CEL type of a schema's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Anything: its type shows when it is evaluated. For `x-kubernetes-int-or-string`.
+    /// Determined at run time. Used for `x-kubernetes-int-or-string`.
     Any,
     /// `type: boolean`.
     Bool,
@@ -29,26 +29,25 @@ pub enum Kind {
     Object,
 }
 
-/// What the order of a list's items means (`x-kubernetes-list-type`).
+/// `x-kubernetes-list-type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Items<'a> {
-    /// `atomic`: lists are equal if their items are, one by one.
+pub enum ListType<'a> {
+    /// `atomic`: lists are compared item by item.
     #[default]
     Atomic,
-    /// `set`: the order says nothing, and `+` is a union.
+    /// `set`: order is ignored, and `+` is a union.
     Set,
-    /// `map`: items are told apart by these fields, the order says nothing, and `+` merges.
+    /// `map`: these fields identify an item, order is ignored, and `+` merges.
     Map(&'a [String]),
 }
 
-/// A node of a schema, as expressions see it.
+/// A schema node, as expressions see it.
 ///
-/// What has no type that expressions can tell is not there for them: [`Schema::field`] answers `None` for a property with
-/// `x-kubernetes-preserve-unknown-fields` and no type, and an expression that names it does not compile. At the root of an
-/// object and of `x-kubernetes-embedded-resource`, `apiVersion`, `kind`, `metadata.name` and `metadata.generateName` are
-/// fields even if no property says so.
+/// Untyped properties are invisible: [`Schema::field`] returns `None` for a property with
+/// `x-kubernetes-preserve-unknown-fields` and no type, and an expression that names it does not compile. At the root of
+/// an object or an `x-kubernetes-embedded-resource`, `apiVersion`, `kind`, `metadata.name` and `metadata.generateName`
+/// are fields even if they are not declared.
 pub trait Schema: Send + Sync {
-    /// How a value here reads.
     fn kind(&self) -> Kind;
 
     /// The property of an object, by its name in JSON.
@@ -57,16 +56,14 @@ pub trait Schema: Send + Sync {
     /// The items of a list, or the values of a map.
     fn element(&self) -> Option<&dyn Schema>;
 
-    /// What the order of a list's items means.
-    fn items(&self) -> Items<'_> {
-        Items::Atomic
+    fn list_type(&self) -> ListType<'_> {
+        ListType::Atomic
     }
 
-    /// Most bytes of a text, items of a list or entries of a map that a request can bring; 0 if that is not known.
-    fn size_most(&self) -> u64 {
+    /// Maximum number of string bytes, list items or map entries that a request can hold; 0 if unknown.
+    fn max_size(&self) -> u64 {
         0
     }
 }
 
-/// A schema, where there is one.
-pub(super) type Known<'a> = Option<&'a dyn Schema>;
+pub(super) type OptionalSchema<'a> = Option<&'a dyn Schema>;

@@ -1,12 +1,12 @@
-//! Values with a schema: types, formats, and lists whose order says nothing.
+//! Tests for values with a schema: types, formats and order-independent lists.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-use super::{Budget, Environment, Inputs, Items, Kind, Schema, Type};
+use super::{Budget, Environment, Inputs, Kind, ListType, Schema, Type};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
-/// A schema as custom kinds write it.
+/// A minimal CRD schema.
 struct Node {
     kind: Kind,
     fields: BTreeMap<String, Node>,
@@ -16,7 +16,7 @@ struct Node {
 }
 
 impl Node {
-    fn read(json: &Json) -> Self {
+    fn from_json(json: &Json) -> Self {
         let text = |name: &str| json[name].as_str().unwrap_or("").to_owned();
         let kind = match (text("type").as_str(), text("format").as_str()) {
             ("boolean", _) => Kind::Bool,
@@ -37,8 +37,8 @@ impl Node {
         let keys = json["x-kubernetes-list-map-keys"].as_array().into_iter().flatten();
         Self {
             kind,
-            fields: fields.map(|(name, schema)| (name.clone(), Self::read(schema))).collect(),
-            element: element.map(|schema| Box::new(Self::read(schema))),
+            fields: fields.map(|(name, schema)| (name.clone(), Self::from_json(schema))).collect(),
+            element: element.map(|schema| Box::new(Self::from_json(schema))),
             list: text("x-kubernetes-list-type"),
             keys: keys.filter_map(|key| Some(key.as_str()?.to_owned())).collect(),
         }
@@ -58,11 +58,11 @@ impl Schema for Node {
         self.element.as_deref().map(|node| node as &dyn Schema)
     }
 
-    fn items(&self) -> Items<'_> {
+    fn list_type(&self) -> ListType<'_> {
         match self.list.as_str() {
-            "set" => Items::Set,
-            "map" => Items::Map(&self.keys),
-            _ => Items::Atomic,
+            "set" => ListType::Set,
+            "map" => ListType::Map(&self.keys),
+            _ => ListType::Atomic,
         }
     }
 }
@@ -70,7 +70,7 @@ impl Schema for Node {
 fn schema() -> Node {
     let port =
         json!({ "type": "object", "properties": { "name": { "type": "string" }, "port": { "type": "integer" } } });
-    Node::read(&json!({ "type": "object", "properties": {
+    Node::from_json(&json!({ "type": "object", "properties": {
         "count": { "type": "integer" },
         "ratio": { "type": "number" },
         "either": { "x-kubernetes-int-or-string": true },
@@ -99,12 +99,12 @@ fn run(text: &str) -> Result<Json, String> {
             "set": ["b", "a"], "ports": [{ "name": "b", "port": 2 }, { "name": "a", "port": 1 }], "list": [2, 1],
         }),
     );
-    let kind = Type::of(&schema);
-    let environment = Environment::new().with("self", kind.clone()).with("oldSelf", kind.clone());
-    let expression = environment.with("before", Type::optional(kind)).compile(text)?;
+    let kind = Type::from_schema(&schema);
+    let environment = Environment::new().with_variable("self", kind.clone()).with_variable("oldSelf", kind.clone());
+    let expression = environment.with_variable("before", Type::optional(kind)).compile(text)?;
     let inputs = Inputs::new().with_schema("self", &new, &schema).with_schema("oldSelf", &old, &schema);
     let inputs = inputs.with_optional("before", Some(&old), Some(&schema));
-    expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|fault| fault.to_string())
+    expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn values_have_the_types_of_their_schema() {
     ] {
         assert_eq!(run(text), Ok(Json::Bool(true)), "{text}");
     }
-    for (text, complaint) in [
+    for (text, message) in [
         ("self.nothing == 1", "1:5: undefined field 'nothing'"),
         ("has(self.nothing)", "undefined field 'nothing'"),
         ("self.count == 'a'", "found no matching overload for '_==_' applied to '(int, string)'"),
@@ -133,6 +133,6 @@ fn values_have_the_types_of_their_schema() {
         ("oldSelf.count == 1", "no such key: count"),
     ] {
         let found = run(text).expect_err(text);
-        assert!(found.contains(complaint), "{text}: {found}");
+        assert!(found.contains(message), "{text}: {found}");
     }
 }

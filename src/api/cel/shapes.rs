@@ -1,4 +1,4 @@
-//! Built-in types as expressions see them when a policy's types are checked.
+//! [`Schema`] for built-in types, used to type-check admission policies.
 
 use super::schema::{Kind, Schema};
 use crate::schema::{Definitions, Shape};
@@ -21,12 +21,12 @@ impl Schema for Shape {
 
     fn field(&self, name: &str) -> Option<&dyn Schema> {
         let Self::Struct(index) = self else { return None };
-        Some(&Definitions::known().get(*index)?.fields.get(name)?.shape)
+        Some(&Definitions::global().get(*index)?.fields.get(name)?.shape)
     }
 
     fn element(&self) -> Option<&dyn Schema> {
         match self {
-            Self::Map(of) | Self::List(of) => Some(&**of),
+            Self::Map(element) | Self::List(element) => Some(&**element),
             _ => None,
         }
     }

@@ -1,4 +1,4 @@
-//! Text that is borrowed from the inputs where it can be, and cheap to copy where not.
+//! A string that is either borrowed from the inputs or reference-counted.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Durations and timestamps as Go reads and writes them.
+//! Go-compatible parsing and formatting of durations and timestamps.
 
 use jiff::civil::{Date, DateTime, date as day};
 use jiff::tz::{Offset, TimeZone};
@@ -7,9 +7,9 @@ use std::cmp::Ordering;
 use std::fmt;
 
 const EPOCH: DateTime = day(1970, 1, 1).at(0, 0, 0, 0);
-const FIRST: DateTime = day(1, 1, 1).at(0, 0, 0, 0);
+const MIN_TIME: DateTime = day(1, 1, 1).at(0, 0, 0, 0);
 const SECOND: i128 = 1_000_000_000;
-/// What Go's `time.ParseDuration` knows, in nanoseconds.
+/// The units of Go's `time.ParseDuration`, in nanoseconds.
 const UNITS: &[(&str, i128)] = &[
     ("ns", 1),
     ("us", 1_000),
@@ -20,8 +20,8 @@ const UNITS: &[(&str, i128)] = &[
     ("m", 60 * SECOND),
     ("h", 3600 * SECOND),
 ];
-/// What the format `duration` of schemas knows besides.
-const WORDS: &[(&str, i128)] = &[
+/// Additional units of the schema format `duration`.
+const EXTENDED_UNITS: &[(&str, i128)] = &[
     ("nano", 1),
     ("micro", 1_000),
     ("milli", 1_000_000),
@@ -36,8 +36,8 @@ const WORDS: &[(&str, i128)] = &[
     ("w", 7 * 24 * 3600 * SECOND),
 ];
 
-/// Nanoseconds of a duration such as `1h30m` or `-1.5s`.
-pub(super) fn duration(text: &str) -> Option<i64> {
+/// Parses a duration such as `1h30m` or `-1.5s` into nanoseconds.
+pub(super) fn parse_duration(text: &str) -> Option<i64> {
     let (negative, mut rest) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
@@ -48,13 +48,13 @@ pub(super) fn duration(text: &str) -> Option<i64> {
     let mut total: i128 = 0;
     loop {
         let (number, after) = split(rest, |c| !c.is_ascii_digit() && c != '.');
-        let (unit, behind) = split(after, |c| c.is_ascii_digit() || c == '.');
+        let (unit, remainder) = split(after, |c| c.is_ascii_digit() || c == '.');
         let (_, unit) = UNITS.iter().find(|(name, _)| *name == unit)?;
-        total = total.checked_add(amount(number, *unit)?)?;
-        if behind.is_empty() {
+        total = total.checked_add(to_nanos(number, *unit)?)?;
+        if remainder.is_empty() {
             break;
         }
-        rest = behind;
+        rest = remainder;
     }
     i64::try_from(if negative { -total } else { total }).ok()
 }
@@ -63,60 +63,61 @@ fn split(text: &str, end: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(end).unwrap_or(text.len()))
 }
 
-fn amount(number: &str, unit: i128) -> Option<i128> {
+fn to_nanos(number: &str, unit: i128) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') || whole.len() > 19 {
         return None;
     }
     let digits = fraction.get(..fraction.len().min(18))?;
-    let read = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<i128>().ok() };
+    let parse = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<i128>().ok() };
     let tens = 10_i128.checked_pow(u32::try_from(digits.len()).ok()?)?;
-    (read(whole)? * unit).checked_add(read(digits)? * unit / tens)
+    (parse(whole)? * unit).checked_add(parse(digits)? * unit / tens)
 }
 
-/// Nanoseconds of a value with the format `duration`: also `3 days`.
-pub(super) fn loose_duration(text: &str) -> Option<i64> {
-    if let Some(found) = duration(text) {
+/// Parses the schema format `duration`, which also allows `3 days`, into nanoseconds.
+pub(super) fn parse_schema_duration(text: &str) -> Option<i64> {
+    if let Some(found) = parse_duration(text) {
         return Some(found);
     }
     let (mut total, mut rest) = (0_i128, text.trim());
     while !rest.is_empty() {
         let (number, after) = split(rest, |c| !c.is_ascii_digit());
-        let (unit, behind) = split(after.trim_start(), |c| !c.is_alphabetic());
-        let known = |unit: &str| UNITS.iter().chain(WORDS).find(|(name, _)| *name == unit).map(|(_, unit)| *unit);
-        let unit = known(unit).or_else(|| known(unit.strip_suffix('s')?))?;
-        total = total.checked_add(amount(number, unit)?)?;
-        rest = behind.trim_start();
+        let (unit, remainder) = split(after.trim_start(), |c| !c.is_alphabetic());
+        let lookup =
+            |unit: &str| UNITS.iter().chain(EXTENDED_UNITS).find(|(name, _)| *name == unit).map(|(_, unit)| *unit);
+        let unit = lookup(unit).or_else(|| lookup(unit.strip_suffix('s')?))?;
+        total = total.checked_add(to_nanos(number, unit)?)?;
+        rest = remainder.trim_start();
     }
     i64::try_from(total).ok()
 }
 
-/// `5400.5s`, as precise as a fraction is.
-pub(super) fn show_duration(nanos: i64) -> String {
+/// `5400.5s`, with the precision of a double.
+pub(super) fn format_duration(nanos: i64) -> String {
     let seconds = (nanos / 1_000_000_000) as f64 + (nanos % 1_000_000_000) as f64 / 1e9;
     format!("{seconds}s")
 }
 
-/// A point in time between the years 1 and 9999, with the offset that it was written with.
+/// A timestamp between the years 1 and 9999, with its original UTC offset.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Moment {
+pub(super) struct OffsetTime {
     utc: DateTime,
     offset: Offset,
 }
 
-impl Moment {
+impl OffsetTime {
     fn new(utc: DateTime, offset: Offset) -> Option<Self> {
-        (utc >= FIRST).then_some(Self { utc, offset })
+        (utc >= MIN_TIME).then_some(Self { utc, offset })
     }
 
-    /// Reads RFC 3339, to the letter.
-    pub fn read(text: &str) -> Option<Self> {
+    /// Parses strict RFC 3339.
+    pub fn parse(text: &str) -> Option<Self> {
         let (local, offset) = match text.strip_suffix('Z') {
             Some(local) => (local, Offset::UTC),
             None => {
                 let (local, zone) = text.split_at_checked(text.len().checked_sub(6)?)?;
                 let (hours, minutes) = zone.get(1..)?.split_once(':')?;
-                let seconds = number(hours)?.checked_mul(60)?.checked_add(number(minutes)?)?.checked_mul(60)?;
+                let seconds = two_digits(hours)?.checked_mul(60)?.checked_add(two_digits(minutes)?)?.checked_mul(60)?;
                 let sign = match zone.get(..1)? {
                     "+" => 1,
                     "-" => -1,
@@ -126,12 +127,12 @@ impl Moment {
             }
         };
         let (whole, fraction) = local.split_at_checked(19)?;
-        let shaped = whole.bytes().zip(*b"0000-00-00T00:00:00").all(|(byte, shape)| match shape {
+        let well_formed = whole.bytes().zip(*b"0000-00-00T00:00:00").all(|(byte, shape)| match shape {
             b'0' => byte.is_ascii_digit(),
             _ => byte == shape,
         });
-        // The calendar would take these for the next minute and the next day.
-        if !shaped || whole.ends_with(":60") || whole.get(11..13) == Some("24") {
+        // Reject second 60 and hour 24, which the date parser might accept.
+        if !well_formed || whole.ends_with(":60") || whole.get(11..13) == Some("24") {
             return None;
         }
         let fraction = match fraction.strip_prefix(['.', ',']) {
@@ -145,36 +146,32 @@ impl Moment {
         Self::new(utc, offset)
     }
 
-    /// The start of a day such as `2026-01-31`.
-    pub fn of_day(text: &str) -> Option<Self> {
+    /// Parses a date such as `2026-01-31` as midnight UTC.
+    pub fn parse_date(text: &str) -> Option<Self> {
         let date: Date = text.parse().ok().filter(|_| text.len() == 10)?;
         Self::new(date.at(0, 0, 0, 0), Offset::UTC)
     }
 
-    /// So many seconds after 1970.
-    pub fn of_seconds(seconds: i64) -> Option<Self> {
+    pub fn from_unix_seconds(seconds: i64) -> Option<Self> {
         Self::new(EPOCH.checked_add(SignedDuration::from_secs(seconds)).ok()?, Offset::UTC)
     }
 
-    /// Whole seconds since 1970.
-    pub fn seconds(self) -> i64 {
+    pub fn unix_seconds(self) -> i64 {
         let nanos = self.utc.duration_since(EPOCH).as_nanos();
         i64::try_from(nanos.div_euclid(SECOND)).unwrap_or(i64::MAX)
     }
 
-    /// So many nanoseconds later.
-    pub fn after(self, nanos: i64) -> Option<Self> {
+    pub fn checked_add_nanos(self, nanos: i64) -> Option<Self> {
         Self::new(self.utc.checked_add(SignedDuration::from_nanos(nanos)).ok()?, self.offset)
     }
 
-    /// Nanoseconds since another one.
-    pub fn since(self, other: Self) -> Option<i64> {
+    pub fn nanos_since(self, other: Self) -> Option<i64> {
         i64::try_from(self.utc.duration_since(other.utc).as_nanos()).ok()
     }
 
-    /// What clocks and calendars of a zone show.
-    pub fn local(self, zone: &TimeZone) -> Option<DateTime> {
-        let at = Timestamp::from_second(self.seconds()).unwrap_or(Timestamp::MAX);
+    /// The civil date and time in a time zone.
+    pub fn in_zone(self, zone: &TimeZone) -> Option<DateTime> {
+        let at = Timestamp::from_second(self.unix_seconds()).unwrap_or(Timestamp::MAX);
         self.shifted(zone.to_offset(at))
     }
 
@@ -183,31 +180,31 @@ impl Moment {
     }
 }
 
-fn number(digits: &str) -> Option<i32> {
+fn two_digits(digits: &str) -> Option<i32> {
     digits.parse().ok().filter(|_| digits.len() == 2 && digits.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-impl PartialEq for Moment {
+impl PartialEq for OffsetTime {
     fn eq(&self, other: &Self) -> bool {
         self.utc == other.utc
     }
 }
 
-impl Eq for Moment {}
+impl Eq for OffsetTime {}
 
-impl PartialOrd for Moment {
+impl PartialOrd for OffsetTime {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Moment {
+impl Ord for OffsetTime {
     fn cmp(&self, other: &Self) -> Ordering {
         self.utc.cmp(&other.utc)
     }
 }
 
-impl fmt::Display for Moment {
+impl fmt::Display for OffsetTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let minutes = self.offset.seconds() / 60;
         match self.shifted(self.offset) {
@@ -225,8 +222,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_as_go_has_them() {
-        for (text, nanos, shown) in [
+    fn durations_match_go() {
+        for (text, nanos, expected) in [
             ("1h30m", Some(5_400_000_000_000), "5400s"),
             ("-1.5s", Some(-1_500_000_000), "-1.5s"),
             ("1ms", Some(1_000_000), "0.001s"),
@@ -242,28 +239,28 @@ mod tests {
             ("99999999999h", None, ""),
             ("999999999999999999999h", None, ""),
         ] {
-            assert_eq!(duration(text), nanos, "{text}");
+            assert_eq!(parse_duration(text), nanos, "{text}");
             if let Some(nanos) = nanos {
-                assert_eq!(show_duration(nanos), shown);
+                assert_eq!(format_duration(nanos), expected);
             }
         }
-        assert_eq!(loose_duration("3 days"), Some(3 * 86_400_000_000_000));
-        assert_eq!(loose_duration("1w2d"), Some(9 * 86_400_000_000_000));
-        assert_eq!(loose_duration("3 moons"), None);
+        assert_eq!(parse_schema_duration("3 days"), Some(3 * 86_400_000_000_000));
+        assert_eq!(parse_schema_duration("1w2d"), Some(9 * 86_400_000_000_000));
+        assert_eq!(parse_schema_duration("3 moons"), None);
     }
 
     #[test]
     fn times_are_rfc_3339() {
-        for (text, shown) in [
+        for (text, expected) in [
             ("2023-01-01T00:00:00Z", "2023-01-01T00:00:00Z"),
             ("2023-01-01T00:00:00.500+01:00", "2023-01-01T00:00:00.5+01:00"),
             ("2023-01-01T00:00:00-05:30", "2023-01-01T00:00:00-05:30"),
             ("9999-12-31T23:59:59.999999999Z", "9999-12-31T23:59:59.999999999Z"),
             ("0001-01-01T00:00:00Z", "0001-01-01T00:00:00Z"),
         ] {
-            assert_eq!(Moment::read(text).map(|at| at.to_string()).as_deref(), Some(shown));
+            assert_eq!(OffsetTime::parse(text).map(|at| at.to_string()).as_deref(), Some(expected));
         }
-        for wrong in [
+        for invalid in [
             "2023-01-01",
             "2023-01-01 00:00:00Z",
             "2023-01-01T00:00Z",
@@ -278,9 +275,9 @@ mod tests {
             "ä",
             "",
         ] {
-            assert!(Moment::read(wrong).is_none(), "{wrong}");
+            assert!(OffsetTime::parse(invalid).is_none(), "{invalid}");
         }
-        assert!(Moment::of_day("2023-01-01").is_some() && Moment::of_day("2023-1-1").is_none());
-        assert_eq!(Moment::of_seconds(-5).map(Moment::seconds), Some(-5));
+        assert!(OffsetTime::parse_date("2023-01-01").is_some() && OffsetTime::parse_date("2023-1-1").is_none());
+        assert_eq!(OffsetTime::from_unix_seconds(-5).map(OffsetTime::unix_seconds), Some(-5));
     }
 }

@@ -1,82 +1,67 @@
-//! The types of expressions, as far as they are known before an evaluation.
+//! Static types of CEL expressions.
 
 use super::schema::{Kind, Schema};
 use std::fmt;
 use std::sync::Arc;
 
-/// Most parts of which a type is made.
-const PARTS_MOST: usize = 100;
+/// Maximum number of nodes in a type.
+const MAX_TYPE_NODES: usize = 100;
 
-/// A type. What is known of it lets a mistake be told when an expression is written, not when a request fails on it.
+/// A static type. Type checking reports mistakes when an expression is written, not when a request fails on it.
 #[derive(Clone)]
 pub enum Type<'s> {
-    /// Anything: it shows when it is evaluated.
+    /// Any type; determined at run time.
     Dyn,
-    /// Not said yet: the items of `[]`, the value of `optional.none()`.
-    Open,
-    /// `null`
+    /// Not inferred yet: the items of `[]`, the value of `optional.none()`.
+    Unresolved,
     Null,
-    /// `true`, `false`
     Bool,
-    /// 64 bits with a sign.
     Int,
-    /// 64 bits without a sign.
     Uint,
-    /// A fraction.
     Double,
-    /// A string.
+    /// `string`
     Text,
-    /// Bytes.
     Bytes,
-    /// A point in time.
     Timestamp,
-    /// A length of time.
     Duration,
     /// The type of types.
     Type,
-    /// A list of such items.
     List(Arc<Type<'s>>),
-    /// A map from such keys to such values.
+    /// Key type and value type.
     Map(Arc<Type<'s>>, Arc<Type<'s>>),
-    /// Such a value or none.
     Optional(Arc<Type<'s>>),
-    /// One that has a name only: of a library, or made by an expression.
+    /// An opaque type: from a library, or an object literal.
     Named(Arc<str>),
-    /// An object with these fields and no others.
+    /// An object with a fixed set of fields.
     Record(Arc<Record<'s>>),
-    /// An object of a schema.
+    /// An object described by a schema.
     Schema(&'s dyn Schema),
-    /// In signatures: whatever stands there, the same in each place.
+    /// A type parameter in a function signature.
     Parameter(u8),
 }
 
-/// The fields of an object.
 pub struct Record<'s> {
-    /// How the type is called in complaints.
+    /// The type's name in error messages.
     pub name: &'static str,
-    /// Name and type of each.
     pub fields: Vec<(&'static str, Type<'s>)>,
 }
 
 impl<'s> Type<'s> {
-    /// A list of such items.
-    pub fn list(of: Type<'s>) -> Self {
-        Self::List(Arc::new(of))
+    pub fn list(inner: Type<'s>) -> Self {
+        Self::List(Arc::new(inner))
     }
 
-    /// A map from texts to such values.
-    pub fn map(of: Type<'s>) -> Self {
-        Self::Map(Arc::new(Self::Text), Arc::new(of))
+    /// A map with string keys.
+    pub fn map(inner: Type<'s>) -> Self {
+        Self::Map(Arc::new(Self::Text), Arc::new(inner))
     }
 
-    /// Such a value or none.
-    pub fn optional(of: Type<'s>) -> Self {
-        Self::Optional(Arc::new(of))
+    pub fn optional(inner: Type<'s>) -> Self {
+        Self::Optional(Arc::new(inner))
     }
 
-    /// The type of the values of a schema.
-    pub fn of(schema: &'s dyn Schema) -> Self {
-        let element = || schema.element().map_or(Self::Dyn, Self::of);
+    pub fn from_schema(schema: &'s dyn Schema) -> Self {
+        let element = || schema.element().map_or(Self::Dyn, Self::from_schema);
         match schema.kind() {
             Kind::Any => Self::Dyn,
             Kind::Bool => Self::Bool,
@@ -92,15 +77,15 @@ impl<'s> Type<'s> {
         }
     }
 
-    /// The type without what is borrowed: an object of a schema is one of which nothing is known.
-    pub(super) fn detached(&self) -> Type<'static> {
+    /// Drops borrowed data: schema objects become `dyn`.
+    pub(super) fn to_static(&self) -> Type<'static> {
         match self {
             Self::Schema(_) | Self::Dyn => Type::Dyn,
             Self::Record(record) => {
-                let fields = record.fields.iter().map(|(name, kind)| (*name, kind.detached())).collect();
+                let fields = record.fields.iter().map(|(name, kind)| (*name, kind.to_static())).collect();
                 Type::Record(Arc::new(Record { name: record.name, fields }))
             }
-            Self::Open => Type::Open,
+            Self::Unresolved => Type::Unresolved,
             Self::Null => Type::Null,
             Self::Bool => Type::Bool,
             Self::Int => Type::Int,
@@ -111,25 +96,25 @@ impl<'s> Type<'s> {
             Self::Timestamp => Type::Timestamp,
             Self::Duration => Type::Duration,
             Self::Type => Type::Type,
-            Self::List(of) => Type::list(of.detached()),
-            Self::Map(key, of) => Type::Map(Arc::new(key.detached()), Arc::new(of.detached())),
-            Self::Optional(of) => Type::optional(of.detached()),
+            Self::List(inner) => Type::list(inner.to_static()),
+            Self::Map(key, inner) => Type::Map(Arc::new(key.to_static()), Arc::new(inner.to_static())),
+            Self::Optional(inner) => Type::optional(inner.to_static()),
             Self::Named(name) => Type::Named(Arc::clone(name)),
             Self::Parameter(at) => Type::Parameter(*at),
         }
     }
 
-    /// The type, or nothing known if it has very many parts: `{x: x}` within itself doubles them each time.
+    /// Replaces an oversized type with `dyn`. Each nesting of `{x: x}` doubles a type's size.
     pub(super) fn bounded(self) -> Self {
-        if self.fits(&mut { PARTS_MOST }) { self } else { Self::Dyn }
+        if self.fits_within(&mut { MAX_TYPE_NODES }) { self } else { Self::Dyn }
     }
 
-    fn fits(&self, left: &mut usize) -> bool {
-        let Some(rest) = left.checked_sub(1) else { return false };
-        *left = rest;
+    fn fits_within(&self, remaining: &mut usize) -> bool {
+        let Some(rest) = remaining.checked_sub(1) else { return false };
+        *remaining = rest;
         match self {
-            Self::List(of) | Self::Optional(of) => of.fits(left),
-            Self::Map(key, of) => key.fits(left) && of.fits(left),
+            Self::List(inner) | Self::Optional(inner) => inner.fits_within(remaining),
+            Self::Map(key, inner) => key.fits_within(remaining) && inner.fits_within(remaining),
             _ => true,
         }
     }
@@ -138,65 +123,69 @@ impl<'s> Type<'s> {
         matches!(self, Self::Schema(_) | Self::Record(_) | Self::Map(..))
     }
 
-    /// Whether `null` may stand for such a value.
+    /// Whether `null` is assignable to this type.
     fn is_nullable(&self) -> bool {
         use Type::{Duration, Named, Null, Optional, Record, Schema, Timestamp};
         matches!(self, Null | Timestamp | Duration | Named(_) | Optional(_) | Record(_) | Schema(_))
     }
 
-    /// The type that holds both, if they go together.
+    /// The common type of both, if they are compatible.
     pub(super) fn join(&self, other: &Self) -> Option<Self> {
-        let both = |one: &Self, two: &Self| one.join(two).map(Arc::new);
+        let join_inner = |left: &Self, right: &Self| left.join(right).map(Arc::new);
         Some(match (self, other) {
-            (Self::Open, known) | (known, Self::Open) => known.clone(),
+            (Self::Unresolved, concrete) | (concrete, Self::Unresolved) => concrete.clone(),
             (Self::Dyn, _) | (_, Self::Dyn) => Self::Dyn,
-            (Self::Null, known) | (known, Self::Null) if known.is_nullable() => known.clone(),
-            (Self::List(one), Self::List(two)) => Self::List(both(one, two)?),
-            (Self::Map(key, one), Self::Map(other, two)) => Self::Map(both(key, other)?, both(one, two)?),
-            (Self::Optional(one), Self::Optional(two)) => Self::Optional(both(one, two)?),
-            (Self::Named(one), Self::Named(two)) => (one == two).then(|| self.clone())?,
-            // Whether two objects fit shows in their fields.
+            (Self::Null, concrete) | (concrete, Self::Null) if concrete.is_nullable() => concrete.clone(),
+            (Self::List(left), Self::List(right)) => Self::List(join_inner(left, right)?),
+            (Self::Map(key, left), Self::Map(other, right)) => {
+                Self::Map(join_inner(key, other)?, join_inner(left, right)?)
+            }
+            (Self::Optional(left), Self::Optional(right)) => Self::Optional(join_inner(left, right)?),
+            (Self::Named(left), Self::Named(right)) => (left == right).then(|| self.clone())?,
+            // Object compatibility is checked when fields are accessed.
             _ if self.is_object() && other.is_object() => self.clone(),
             _ => (std::mem::discriminant(self) == std::mem::discriminant(other)).then(|| self.clone())?,
         })
     }
 
-    /// Whether a value of a type may stand where a signature says this. What its parameters stand for is noted in `bound`.
-    pub(super) fn accepts(&self, given: &Self, bound: &mut [Option<Self>; 2]) -> bool {
-        match (self, given) {
+    /// Whether an argument of type `actual` matches this signature type. Records type parameter bindings in `bound`.
+    pub(super) fn accepts(&self, actual: &Self, bound: &mut [Option<Self>; 2]) -> bool {
+        match (self, actual) {
             (Self::Parameter(at), _) => {
                 let Some(slot) = bound.get_mut(usize::from(*at)) else { return false };
-                let joined = slot.as_ref().map_or_else(|| Some(given.clone()), |known| known.join(given));
-                let fits = joined.is_some();
+                let joined = slot.as_ref().map_or_else(|| Some(actual.clone()), |concrete| concrete.join(actual));
+                let compatible = joined.is_some();
                 *slot = joined.or(slot.take());
-                fits
+                compatible
             }
-            (Self::Dyn, _) | (_, Self::Dyn | Self::Open) => true,
-            (Self::List(of), Self::List(given)) | (Self::Optional(of), Self::Optional(given)) => {
-                of.accepts(given, bound)
+            (Self::Dyn, _) | (_, Self::Dyn | Self::Unresolved) => true,
+            (Self::List(inner), Self::List(actual)) | (Self::Optional(inner), Self::Optional(actual)) => {
+                inner.accepts(actual, bound)
             }
-            (Self::Map(key, of), Self::Map(given, value)) => key.accepts(given, bound) && of.accepts(value, bound),
-            (Self::Named(name), Self::Named(given)) => name == given,
+            (Self::Map(key, inner), Self::Map(actual, value)) => {
+                key.accepts(actual, bound) && inner.accepts(value, bound)
+            }
+            (Self::Named(name), Self::Named(actual)) => name == actual,
             (_, Self::Null) if self.is_nullable() => true,
-            _ => std::mem::discriminant(self) == std::mem::discriminant(given),
+            _ => std::mem::discriminant(self) == std::mem::discriminant(actual),
         }
     }
 
-    /// The type that a signature says, its parameters replaced.
-    pub(super) fn filled(&self, bound: &[Option<Self>; 2]) -> Self {
+    /// Replaces type parameters with their bindings.
+    pub(super) fn substitute(&self, bound: &[Option<Self>; 2]) -> Self {
         match self {
-            Self::Parameter(at) => bound.get(usize::from(*at)).cloned().flatten().unwrap_or(Self::Open),
-            Self::List(of) => Self::list(of.filled(bound)),
-            Self::Map(key, of) => Self::Map(Arc::new(key.filled(bound)), Arc::new(of.filled(bound))),
-            Self::Optional(of) => Self::optional(of.filled(bound)),
+            Self::Parameter(at) => bound.get(usize::from(*at)).cloned().flatten().unwrap_or(Self::Unresolved),
+            Self::List(inner) => Self::list(inner.substitute(bound)),
+            Self::Map(key, inner) => Self::Map(Arc::new(key.substitute(bound)), Arc::new(inner.substitute(bound))),
+            Self::Optional(inner) => Self::optional(inner.substitute(bound)),
             _ => self.clone(),
         }
     }
 
-    /// The type itself, or that of the value if it is optional.
+    /// The inner type of an optional; otherwise the type itself.
     pub(super) fn unwrapped(&self) -> &Self {
         match self {
-            Self::Optional(of) => of,
+            Self::Optional(inner) => inner,
             _ => self,
         }
     }
@@ -205,7 +194,7 @@ impl<'s> Type<'s> {
 impl fmt::Display for Type<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = match self {
-            Self::Dyn | Self::Open => "dyn",
+            Self::Dyn | Self::Unresolved => "dyn",
             Self::Null => "null",
             Self::Bool => "bool",
             Self::Int => "int",
@@ -221,9 +210,9 @@ impl fmt::Display for Type<'_> {
             Self::Named(name) => name,
             Self::Parameter(0) => "A",
             Self::Parameter(_) => "B",
-            Self::List(of) => return write!(f, "list({of})"),
-            Self::Map(key, of) => return write!(f, "map({key}, {of})"),
-            Self::Optional(of) => return write!(f, "optional_type({of})"),
+            Self::List(inner) => return write!(f, "list({inner})"),
+            Self::Map(key, inner) => return write!(f, "map({key}, {inner})"),
+            Self::Optional(inner) => return write!(f, "optional_type({inner})"),
         };
         f.write_str(name)
     }

@@ -1,11 +1,11 @@
-//! The values that expressions work with. Those of the inputs stay where they are, in JSON, until somebody looks at them.
+//! Runtime values. Inputs stay in their JSON form until they are accessed.
 
 use super::constructed::Constructed;
 use super::escape::unescape;
-use super::library::Foreign;
-use super::schema::{Items, Kind, Known};
+use super::library::Opaque;
+use super::schema::{Kind, ListType, OptionalSchema};
 use super::text::Text;
-use super::time::{self, Moment};
+use super::time::{self, OffsetTime};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Number, Value as Json};
@@ -22,7 +22,7 @@ pub(super) enum Value<'a> {
     Double(f64),
     Text(Text<'a>),
     Bytes(Arc<[u8]>),
-    Timestamp(Moment),
+    Timestamp(OffsetTime),
     /// Nanoseconds.
     Duration(i64),
     List(List<'a>),
@@ -30,15 +30,14 @@ pub(super) enum Value<'a> {
     Optional(Option<Arc<Value<'a>>>),
     /// The name of a type.
     Type(Text<'a>),
-    /// Of Kubernetes' own libraries.
-    Foreign(Foreign<'a>),
-    /// Made by an expression with `Object{…}` or `JSONPatch{…}`.
+    /// A value of a Kubernetes CEL library type.
+    Opaque(Opaque<'a>),
+    /// An `Object{…}` or `JSONPatch{…}` literal.
     Constructed(Arc<Constructed<'a>>),
 }
 
 impl<'a> Value<'a> {
-    /// A value of an input.
-    pub fn read(json: &'a Json, schema: Known<'a>) -> Self {
+    pub fn from_json(json: &'a Json, schema: OptionalSchema<'a>) -> Self {
         let kind = schema.map_or(Kind::Any, |schema| schema.kind());
         match json {
             Json::Null => Self::Null,
@@ -55,18 +54,18 @@ impl<'a> Value<'a> {
         match (kind, number.as_i64()) {
             (Kind::Double, _) => Self::Double(double),
             (_, Some(int)) => Self::Int(int),
-            // Some clients write whole numbers with a fraction.
+            // Some clients write integers with a decimal point.
             (Kind::Int, _) if double.fract() == 0.0 && double.abs() < 9e18 => Self::Int(double as i64),
             _ => Self::Double(double),
         }
     }
 
-    /// A text that does not have its format stays a text: the schema has complained of it.
+    /// A string that violates its format stays a string: schema validation has already reported it.
     fn string(text: &'a str, kind: Kind) -> Self {
         let found = match kind {
-            Kind::Timestamp => Moment::read(text).map(Self::Timestamp),
-            Kind::Date => Moment::of_day(text).map(Self::Timestamp),
-            Kind::Duration => time::loose_duration(text).map(Self::Duration),
+            Kind::Timestamp => OffsetTime::parse(text).map(Self::Timestamp),
+            Kind::Date => OffsetTime::parse_date(text).map(Self::Timestamp),
+            Kind::Duration => time::parse_schema_duration(text).map(Self::Duration),
             Kind::Bytes => STANDARD.decode(text).ok().map(|bytes| Self::Bytes(bytes.into())),
             _ => None,
         };
@@ -85,7 +84,6 @@ impl<'a> Value<'a> {
         Self::Optional(Some(Arc::new(value)))
     }
 
-    /// The name of its type.
     pub fn type_name(&self) -> &str {
         match self {
             Self::Null => "null_type",
@@ -101,12 +99,12 @@ impl<'a> Value<'a> {
             Self::Map(_) => "map",
             Self::Optional(_) => "optional_type",
             Self::Type(_) => "type",
-            Self::Foreign(foreign) => foreign.type_name(),
+            Self::Opaque(opaque) => opaque.type_name(),
             Self::Constructed(constructed) => &constructed.name,
         }
     }
 
-    /// Whether nothing is in it: what `optional.ofNonZeroValue` takes for no value.
+    /// Whether this is a zero value, as defined by `optional.ofNonZeroValue`.
     pub fn is_zero(&self) -> bool {
         match self {
             Self::Null => true,
@@ -120,11 +118,11 @@ impl<'a> Value<'a> {
             Self::Map(map) => map.len() == 0,
             Self::Optional(value) => value.is_none(),
             Self::Constructed(constructed) => constructed.fields.is_empty(),
-            Self::Timestamp(_) | Self::Type(_) | Self::Foreign(_) => false,
+            Self::Timestamp(_) | Self::Type(_) | Self::Opaque(_) => false,
         }
     }
 
-    /// Upstream's measure for what is proportional to a value: characters, items, entries.
+    /// The size that costs are proportional to: string length, items or entries.
     pub fn size(&self) -> usize {
         match self {
             Self::Text(text) => text.len(),
@@ -140,7 +138,7 @@ impl<'a> Value<'a> {
 #[derive(Clone)]
 pub(super) enum List<'a> {
     /// With the schema of the list.
-    Json(&'a [Json], Known<'a>),
+    Json(&'a [Json], OptionalSchema<'a>),
     Built(Arc<Vec<Value<'a>>>),
 }
 
@@ -155,7 +153,7 @@ impl<'a> List<'a> {
     pub fn get(&self, at: usize) -> Option<Value<'a>> {
         match self {
             Self::Json(items, schema) => {
-                items.get(at).map(|item| Value::read(item, schema.and_then(|schema| schema.element())))
+                items.get(at).map(|item| Value::from_json(item, schema.and_then(|schema| schema.element())))
             }
             Self::Built(items) => items.get(at).cloned(),
         }
@@ -165,11 +163,10 @@ impl<'a> List<'a> {
         (0..self.len()).filter_map(|at| self.get(at))
     }
 
-    /// What the order of the items means.
-    pub fn items(&self) -> Items<'a> {
+    pub fn list_type(&self) -> ListType<'a> {
         match self {
-            Self::Json(_, Some(schema)) => schema.items(),
-            _ => Items::Atomic,
+            Self::Json(_, Some(schema)) => schema.list_type(),
+            _ => ListType::Atomic,
         }
     }
 }
@@ -177,9 +174,9 @@ impl<'a> List<'a> {
 #[derive(Clone)]
 pub(super) enum Map<'a> {
     /// With the schema of the object.
-    Json(&'a serde_json::Map<String, Json>, Known<'a>),
+    Json(&'a serde_json::Map<String, Json>, OptionalSchema<'a>),
     Built(Arc<BTreeMap<Key<'a>, Value<'a>>>),
-    /// Attributes of a device by their domains: one that it has none of reads as an empty map.
+    /// Device attributes by domain. A missing domain reads as an empty map.
     Domains(Arc<BTreeMap<Key<'a>, Value<'a>>>),
 }
 
@@ -199,7 +196,7 @@ impl<'a> Map<'a> {
                     Kind::Map => schema.element(),
                     _ => schema.field(name),
                 });
-                Some(Value::read(json, schema))
+                Some(Value::from_json(json, schema))
             }
             (Self::Json(..), _) => None,
             (Self::Built(map), key) => map.get(key).cloned(),
@@ -216,7 +213,7 @@ impl<'a> Map<'a> {
         }
     }
 
-    /// The field that an expression means by a name, which may be escaped.
+    /// Looks up a field by a possibly escaped name.
     pub fn field(&self, name: &Text<'a>) -> Option<Value<'a>> {
         self.get(&Key::Text(name.clone())).or_else(|| match self {
             Self::Json(..) if name.contains("__") => self.get(&Key::Text(unescape(name)?.into())),
@@ -224,7 +221,7 @@ impl<'a> Map<'a> {
         })
     }
 
-    /// Whether there is such a field, without a look at its value.
+    /// Whether the field exists, without converting its value.
     pub fn has_field(&self, name: &Text<'a>) -> bool {
         match self {
             Self::Json(map, _) => {
@@ -242,7 +239,7 @@ impl<'a> Map<'a> {
     }
 }
 
-/// What can be a key of a map. Whole numbers are the same key whatever their type.
+/// A map key. Equal integers are the same key regardless of their type.
 #[derive(Clone)]
 pub(super) enum Key<'a> {
     Bool(bool),
@@ -252,7 +249,7 @@ pub(super) enum Key<'a> {
 }
 
 impl<'a> Key<'a> {
-    pub fn of(value: &Value<'a>) -> Option<Self> {
+    pub fn from_value(value: &Value<'a>) -> Option<Self> {
         match value {
             Value::Bool(flag) => Some(Self::Bool(*flag)),
             Value::Int(int) => Some(Self::Int(*int)),
@@ -272,8 +269,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// As a key in JSON.
-    pub fn show(&self) -> String {
+    pub fn to_json_key(&self) -> String {
         match self {
             Self::Bool(flag) => flag.to_string(),
             Self::Int(int) => int.to_string(),
@@ -294,8 +290,8 @@ impl<'a> Key<'a> {
 impl Ord for Key<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
-            (Self::Bool(one), Self::Bool(two)) => one.cmp(two),
-            (Self::Text(one), Self::Text(two)) => one.cmp(two),
+            (Self::Bool(left), Self::Bool(right)) => left.cmp(right),
+            (Self::Text(left), Self::Text(right)) => left.cmp(right),
             (Self::Bool(_), _) | (_, Self::Text(_)) => Ordering::Less,
             (_, Self::Bool(_)) | (Self::Text(_), _) => Ordering::Greater,
             _ => self.number().cmp(&other.number()),

@@ -1,74 +1,74 @@
-//! The audit log of a master, in the words of upstream's flags `--audit-*`.
+//! API audit configuration, modelled on kube-apiserver's `--audit-*` flags.
 
-use crate::config::Every;
+use crate::config::Interval;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Who asked what, as far as a policy wants to know.
+/// `audit`: which requests are recorded, and where events go.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AuditConfig {
-    /// A file with an `audit.k8s.io/v1 Policy`: what is recorded of which requests.
+    /// Path of an `audit.k8s.io/v1` Policy.
     pub policy_file: PathBuf,
-    /// A file that gets a line of JSON for each event.
+    /// Writes each event to a file as one line of JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<AuditLogConfig>,
-    /// A server that gets them in batches.
+    /// Sends events to a server in batches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook: Option<AuditWebhookConfig>,
 }
 
-/// The file, and the older ones beside it.
+/// `audit.log`: the log file and its rotation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AuditLogConfig {
-    /// Where it is; its directory is made if absent.
+    /// Path of the log file. Its directory is created if missing.
     pub path: PathBuf,
-    /// Larger than so many megabytes it is put aside, and another is begun. 0: never.
-    #[serde(default = "hundred")]
+    /// Size in megabytes above which the file is rotated. 0 disables rotation.
+    #[serde(default = "default_log_limit")]
     pub max_size: u32,
-    /// Files that were put aside longer than so many days ago are removed. 0: none for its age.
-    #[serde(default = "year")]
+    /// Days to keep rotated files. 0 means no age limit.
+    #[serde(default = "default_max_age")]
     pub max_age: u32,
-    /// Most files that were put aside. 0: any number.
-    #[serde(default = "hundred")]
+    /// Maximum number of rotated files. 0 means no limit.
+    #[serde(default = "default_log_limit")]
     pub max_backups: u32,
 }
 
-/// The server.
+/// `audit.webhook`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AuditWebhookConfig {
-    /// A kubeconfig that says where it is, who vouches for it, and as whom it is asked.
+    /// A kubeconfig with the server's address, its CA and the client credentials.
     pub config_file: PathBuf,
-    /// Most events that are sent at once.
-    #[serde(default = "batch")]
+    /// Maximum number of events per batch.
+    #[serde(default = "default_batch_max_size")]
     pub batch_max_size: u32,
-    /// The first of them waits no longer for others.
-    #[serde(default = "wait")]
-    pub batch_max_wait: Every,
+    /// Maximum time that an event waits for its batch to fill.
+    #[serde(default = "default_batch_max_wait")]
+    pub batch_max_wait: Interval,
 }
 
-fn hundred() -> u32 {
+fn default_log_limit() -> u32 {
     100
 }
 
-fn year() -> u32 {
+fn default_max_age() -> u32 {
     366
 }
 
-fn batch() -> u32 {
+fn default_batch_max_size() -> u32 {
     400
 }
 
-fn wait() -> Every {
-    Every(Duration::from_secs(30))
+fn default_batch_max_wait() -> Interval {
+    Interval(Duration::from_secs(30))
 }
 
 impl AuditConfig {
-    /// What contradicts itself, each with the field it is about.
-    pub fn problems(&self) -> Vec<String> {
+    /// Returns validation errors, each prefixed with its field.
+    pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let paths = [
             ("policyFile", Some(&self.policy_file)),
@@ -77,14 +77,14 @@ impl AuditConfig {
         ];
         for (name, path) in paths.into_iter().filter_map(|(name, path)| Some((name, path?))) {
             if !path.is_absolute() {
-                problems.push(format!("audit.{name}: {} must begin with /", path.display()));
+                problems.push(format!("audit.{name}: {} must be an absolute path", path.display()));
             }
         }
         if self.log.is_none() && self.webhook.is_none() {
-            problems.push("audit: say where events go, by log or webhook".to_owned());
+            problems.push("audit: log or webhook is required".to_owned());
         }
         if self.webhook.as_ref().is_some_and(|webhook| !(1..=10_000).contains(&webhook.batch_max_size)) {
-            problems.push("audit.webhook.batchMaxSize: lies outside of 1 to 10000".to_owned());
+            problems.push("audit.webhook.batchMaxSize: must be between 1 and 10000".to_owned());
         }
         problems
     }
@@ -96,15 +96,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_said_is_as_upstream_has_it() {
-        let read = |text: &str| serde_yaml::from_str::<AuditConfig>(text).unwrap();
-        let config = read("{ policyFile: /p, log: { path: /l }, webhook: { configFile: /w } }");
-        assert_eq!(config.problems(), Vec::<String>::new());
+    fn defaults_match_upstream() {
+        let parse = |text: &str| serde_yaml::from_str::<AuditConfig>(text).unwrap();
+        let config = parse("{ policyFile: /p, log: { path: /l }, webhook: { configFile: /w } }");
+        assert_eq!(config.validate(), Vec::<String>::new());
         let log = config.log.clone().unwrap();
         assert_eq!((log.max_size, log.max_age, log.max_backups), (100, 366, 100));
-        assert_eq!(read(&serde_yaml::to_string(&config).unwrap()), config);
-        assert_eq!(read("{ policyFile: p }").problems().len(), 2);
-        let config = read("{ policyFile: /p, webhook: { configFile: w, batchMaxSize: 0, batchMaxWait: 1m } }");
-        assert_eq!(config.problems().len(), 2, "{:?}", config.problems());
+        assert_eq!(parse(&serde_yaml::to_string(&config).unwrap()), config);
+        assert_eq!(parse("{ policyFile: p }").validate().len(), 2);
+        let config = parse("{ policyFile: /p, webhook: { configFile: w, batchMaxSize: 0, batchMaxWait: 1m } }");
+        assert_eq!(config.validate().len(), 2, "{:?}", config.validate());
     }
 }

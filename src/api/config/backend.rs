@@ -1,4 +1,4 @@
-//! How nodes reach each other's pods.
+//! Pod network backend settings.
 
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
@@ -8,25 +8,24 @@ use std::str::FromStr;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BackendName {
-    /// By routes over the nodes' own link.
+    /// Direct routes over the nodes' shared link.
     #[default]
     HostGw,
-    /// By the kernel's VXLAN: nodes need to reach each other's addresses only.
+    /// Kernel VXLAN. Nodes only need IP connectivity to each other.
     Vxlan,
-    /// Sealed by the kernel's WireGuard.
+    /// Encrypted with kernel WireGuard.
     Wireguard,
-    /// Sealed by the agent, as WireGuard does it: needs nothing of the kernel but TUN devices.
+    /// Encrypted by the agent with the WireGuard protocol. Needs only TUN devices from the kernel.
     Tunnel,
-    /// By the cloud's own network, whose routes the leading master keeps.
+    /// The cloud's native network, whose routes the leader maintains.
     Cloud,
 }
 
 impl BackendName {
-    /// All of them.
     pub const ALL: [Self; 5] = [Self::HostGw, Self::Vxlan, Self::Wireguard, Self::Tunnel, Self::Cloud];
 
-    /// As files say it.
-    pub fn word(&self) -> &'static str {
+    /// The name used in configuration files.
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::HostGw => "host-gw",
             Self::Vxlan => "vxlan",
@@ -39,7 +38,7 @@ impl BackendName {
 
 impl Display for BackendName {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 
@@ -47,14 +46,14 @@ impl FromStr for BackendName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|name| name.word() == text).ok_or_else(|| {
-            let all: Vec<&str> = Self::ALL.iter().map(Self::word).collect();
-            format!("{text:?} is none of {}", all.join(", "))
+        Self::ALL.into_iter().find(|name| name.as_str() == text).ok_or_else(|| {
+            let all: Vec<&str> = Self::ALL.iter().map(Self::as_str).collect();
+            format!("{text:?} is not one of {}", all.join(", "))
         })
     }
 }
 
-/// `network.overlay`: what nodes agree on where packets are wrapped up.
+/// `network.overlay`: encapsulation parameters that all nodes share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct OverlayConfig {
@@ -75,19 +74,20 @@ impl Default for OverlayConfig {
 }
 
 impl OverlayConfig {
-    /// It says nothing.
-    pub fn is_usual(&self) -> bool {
+    pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    pub(super) fn problems(&self) -> Vec<String> {
+    pub(super) fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.vni == 0 || self.vni >= 1 << 24 {
-            problems.push(format!("network.overlay.vni: {} lies outside of 1 to 16777215", self.vni));
+            problems.push(format!("network.overlay.vni: {} must be between 1 and 16777215", self.vni));
         }
         let ports = [self.vxlan_port, self.wireguard_port, self.tunnel_port];
         if ports.contains(&0) || ports[0] == ports[1] || ports[1] == ports[2] || ports[0] == ports[2] {
-            problems.push("network.overlay: vxlanPort, wireguardPort and tunnelPort must be three ports".to_owned());
+            problems.push(
+                "network.overlay: vxlanPort, wireguardPort and tunnelPort must be distinct and non-zero".to_owned(),
+            );
         }
         problems
     }

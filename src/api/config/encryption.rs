@@ -1,15 +1,15 @@
-//! What masters encrypt on their disks.
+//! Encryption at rest on masters.
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// Objects that whoever has a copy of a master's disk cannot read without that master's key.
+/// `encryption`: objects that cannot be read from a copy of a master's disk without that master's key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct EncryptionConfig {
-    /// Of these resources, such as `secrets` or `widgets.example.com`.
+    /// Resources to encrypt, such as `secrets` or `widgets.example.com`.
     pub resources: Vec<String>,
-    /// Where this master keeps the keys of its disk; `disk.key` beside its other keys when absent.
+    /// This master's key file. Defaults to `disk.key` next to its other keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
 }
@@ -21,31 +21,32 @@ impl Default for EncryptionConfig {
 }
 
 impl EncryptionConfig {
-    /// It says what is so without it.
-    pub fn is_usual(&self) -> bool {
+    pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
     /// Group and plural name of each resource.
-    pub fn names(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn group_resources(&self) -> impl Iterator<Item = (&str, &str)> {
         self.resources.iter().map(|name| match name.split_once('.') {
             Some((plural, group)) => (group, plural),
             None => ("", name.as_str()),
         })
     }
 
-    /// What contradicts itself, each with the field it is about.
-    pub fn problems(&self) -> Vec<String> {
+    /// Returns validation errors, each prefixed with its field.
+    pub fn validate(&self) -> Vec<String> {
         let is_label = |label: &str| {
-            let known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-            !label.is_empty() && label.bytes().all(known)
+            let is_label_char = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+            !label.is_empty() && label.bytes().all(is_label_char)
         };
-        let wrong = self.resources.iter().filter(|name| !name.split('.').all(is_label));
-        let mut problems: Vec<String> = wrong
-            .map(|name| format!("encryption.resources: {name:?} is no resource such as secrets or widgets.example.com"))
+        let invalid = self.resources.iter().filter(|name| !name.split('.').all(is_label));
+        let mut problems: Vec<String> = invalid
+            .map(|name| {
+                format!("encryption.resources: {name:?} is not a resource such as secrets or widgets.example.com")
+            })
             .collect();
         if let Some(path) = self.key_file.as_ref().filter(|path| !path.is_absolute()) {
-            problems.push(format!("encryption.keyFile: {} must begin with /", path.display()));
+            problems.push(format!("encryption.keyFile: {} must be an absolute path", path.display()));
         }
         problems
     }

@@ -1,4 +1,4 @@
-//! Settings of which there is one, or one for each family of IP.
+//! Dual-stack settings: one value, or one per IP family.
 
 use ipnet::IpNet;
 use serde::de::{Error, SeqAccess, Visitor};
@@ -8,15 +8,15 @@ use std::marker::PhantomData;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// One value, or one for each family of IP; the first is of the family that the cluster prefers.
+/// One value, or one per IP family. The first belongs to the cluster's primary family.
 ///
-/// It is read as one value, as a list, or as one text with a comma (`10.244.0.0/16,fd00:10:244::/56`), and written as one value or
-/// as a list.
+/// Deserializes from a single value, a list, or a comma-separated string (`10.244.0.0/16,fd00:10:244::/56`). Serializes
+/// as a single value or a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PerFamily<T> {
-    /// The first, or the only one.
+    /// The primary family's value.
     pub first: T,
-    /// The other family's.
+    /// The secondary family's value.
     pub second: Option<T>,
 }
 
@@ -27,25 +27,22 @@ impl<T> From<T> for PerFamily<T> {
 }
 
 impl<T> PerFamily<T> {
-    /// The first, then the other.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         std::iter::once(&self.first).chain(&self.second)
     }
 
-    /// There is one for each family.
     pub fn is_dual(&self) -> bool {
         self.second.is_some()
     }
 }
 
 impl PerFamily<IpNet> {
-    /// One of the ranges has this address.
     pub fn contains(&self, ip: &IpAddr) -> bool {
         self.iter().any(|range| range.contains(ip))
     }
 
-    /// The range of an address's family.
-    pub fn like(&self, ip: IpAddr) -> Option<IpNet> {
+    /// The CIDR of the same family as `ip`.
+    pub fn for_family_of(&self, ip: IpAddr) -> Option<IpNet> {
         self.iter().copied().find(|range| range.addr().is_ipv4() == ip.is_ipv4())
     }
 }
@@ -70,59 +67,59 @@ impl<T: Serialize> Serialize for PerFamily<T> {
 
 impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for PerFamily<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Written(PhantomData))
+        deserializer.deserialize_any(PerFamilyVisitor(PhantomData))
     }
 }
 
-struct Written<T>(PhantomData<T>);
+struct PerFamilyVisitor<T>(PhantomData<T>);
 
-impl<T: FromStr<Err: Display>> Written<T> {
-    fn of<'a, E: Error>(words: impl IntoIterator<Item = &'a str>) -> Result<PerFamily<T>, E> {
-        let mut all = words.into_iter().map(|word| {
-            let word = word.trim();
-            word.parse::<T>().map_err(|error| E::custom(format!("{word:?}: {error}")))
+impl<T: FromStr<Err: Display>> PerFamilyVisitor<T> {
+    fn parse<'a, E: Error>(items: impl IntoIterator<Item = &'a str>) -> Result<PerFamily<T>, E> {
+        let mut all = items.into_iter().map(|item| {
+            let item = item.trim();
+            item.parse::<T>().map_err(|error| E::custom(format!("{item:?}: {error}")))
         });
-        let first = all.next().ok_or_else(|| E::custom("give one, or one for each family"))??;
+        let first = all.next().ok_or_else(|| E::custom("expected one value, or one per IP family"))??;
         let second = all.next().transpose()?;
         if all.next().is_some() {
-            return Err(E::custom("give at most two: one of IPv4 and one of IPv6"));
+            return Err(E::custom("expected at most two values: one for IPv4 and one for IPv6"));
         }
         Ok(PerFamily { first, second })
     }
 }
 
-impl<'de, T: FromStr<Err: Display>> Visitor<'de> for Written<T> {
+impl<'de, T: FromStr<Err: Display>> Visitor<'de> for PerFamilyVisitor<T> {
     type Value = PerFamily<T>;
 
     fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str("one value, or one for each family of IP")
+        f.write_str("one value, or one per IP family")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-        Self::of(text.split(','))
+        Self::parse(text.split(','))
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<Self::Value, E> {
-        Self::of([number.to_string().as_str()])
+        Self::parse([number.to_string().as_str()])
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<Self::Value, E> {
-        Self::of([number.to_string().as_str()])
+        Self::parse([number.to_string().as_str()])
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
-        let mut words = Vec::new();
-        while let Some(word) = list.next_element::<Word>()? {
-            words.push(word.0);
+        let mut items = Vec::new();
+        while let Some(item) = list.next_element::<ListItem>()? {
+            items.push(item.0);
         }
-        Self::of(words.iter().map(String::as_str))
+        Self::parse(items.iter().map(String::as_str))
     }
 }
 
-/// An entry of a list: a text or a number.
-struct Word(String);
+/// A list item, given as a string or a number.
+struct ListItem(String);
 
-impl<'de> Deserialize<'de> for Word {
+impl<'de> Deserialize<'de> for ListItem {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged)]

@@ -1,4 +1,4 @@
-//! What a host that joins asks, and what it is told.
+//! Requests and responses of the join protocol.
 
 use crate::config::{
     AuditConfig, AuthenticationConfig, BackupConfig, EncryptionConfig, HostConfig, MasterAddress, NetworkConfig, Ports,
@@ -13,36 +13,34 @@ use std::net::IpAddr;
 pub struct JoinRequest {
     /// The host's name.
     pub name: String,
-    /// Its address, reached by all others.
+    /// The host's address. All other hosts must be able to reach it.
     pub address: IpAddr,
-    /// Its address of the other family. Masters that are older than this field refuse it.
+    /// The host's address in the other IP family. Masters that predate this field reject it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_address: Option<IpAddr>,
-    /// What it is to be.
     pub role: Role,
-    /// A master that only learns, until somebody promotes it.
+    /// Join as a learner and stay one until promoted.
     #[serde(default)]
     pub learner: bool,
-    /// Its request for a certificate (PKCS#10), PEM.
+    /// Certificate signing request (PKCS#10), PEM.
     pub request: String,
-    /// Its clock, in seconds since 1970: certificates and tokens lean on clocks that agree.
+    /// The host's clock in Unix seconds. Certificates and tokens require synchronized clocks.
     pub time: i64,
 }
 
 impl JoinRequest {
-    /// The addresses that its certificate is to name.
+    /// The addresses to include in the host's certificate.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
         std::iter::once(self.address).chain(self.second_address)
     }
 }
 
-/// The answer.
+/// Response to a [`JoinRequest`]: the host's certificate and the cluster-wide settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Joined {
+pub struct JoinResponse {
     /// The cluster's name.
     pub cluster: String,
-    /// Its id.
     pub cluster_id: String,
     /// The host's certificate, PEM.
     pub certificate: String,
@@ -51,35 +49,32 @@ pub struct Joined {
     /// The control plane's virtual address.
     #[serde(default)]
     pub vip: Option<IpAddr>,
-    /// Settings that all hosts share.
     pub ports: Ports,
-    /// Settings that all hosts share.
     pub network: NetworkConfig,
-    /// Settings that all hosts share.
     pub timing: Timing,
-    /// Who may sign in; files that it names are for the administrator to bring.
+    /// The administrator must copy any files that it references to the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<AuthenticationConfig>,
-    /// What masters record of requests; the same goes for its files.
+    /// The administrator must copy any files that it references to the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<AuditConfig>,
-    /// How masters schedule pods; a file is for the administrator to bring.
+    /// If it references a file, the administrator must copy it to the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduler: Option<SchedulerConfig>,
-    /// What masters do as leaders; paths are the same on all of them.
+    /// Its paths are the same on all masters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupConfig>,
-    /// What masters encrypt on their disks; a path is the same on all of them.
-    #[serde(default, skip_serializing_if = "EncryptionConfig::is_usual")]
+    /// Its key file path is the same on all masters.
+    #[serde(default, skip_serializing_if = "EncryptionConfig::is_default")]
     pub encryption: EncryptionConfig,
     /// The masters' configured limit on the size of all objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_quota: Option<super::StoreQuota>,
 }
 
-impl Joined {
-    /// What a host shares with all others, of its own configuration.
-    pub fn of(config: &HostConfig, certificate: String, masters: Vec<MasterAddress>) -> Self {
+impl JoinResponse {
+    /// Copies the cluster-wide settings from a host's configuration.
+    pub fn from_config(config: &HostConfig, certificate: String, masters: Vec<MasterAddress>) -> Self {
         Self {
             cluster: config.cluster.clone(),
             cluster_id: config.cluster_id.clone(),
@@ -99,9 +94,9 @@ impl Joined {
     }
 }
 
-/// `GET /raftsman/v1/ca`, for everybody: the authority, which a host compares with its token's pin.
+/// Response to the unauthenticated `GET /raftsman/v1/ca`. A joining host checks the CA against the pin in its token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuthorityAnswer {
-    /// The authority's certificate, PEM.
+pub struct CaResponse {
+    /// The CA certificate, PEM.
     pub certificate: String,
 }

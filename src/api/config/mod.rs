@@ -1,4 +1,4 @@
-//! The configuration file of one host (`raftsman serve --config FILE`) and of the cluster it belongs to.
+//! The host configuration file (`raftsman serve --config FILE`), including cluster-wide settings.
 
 mod audit;
 mod authentication;
@@ -11,9 +11,9 @@ mod families;
 mod host;
 mod join;
 mod kubelet;
+mod lease_page;
 mod load_balancer;
 mod network;
-mod promises;
 mod registries;
 mod scheduler;
 mod store_quota;
@@ -25,17 +25,17 @@ pub use authentication::{
     JwtAuthenticator, PrefixedClaim, TokenIssuer, UserRule,
 };
 pub use backend::{BackendName, OverlayConfig};
-pub use backup::{BackupConfig, Every};
+pub use backup::{BackupConfig, Interval};
 pub use cloud::{AwsConfig, CloudConfig};
 pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, NameServer};
 pub use encryption::EncryptionConfig;
 pub use families::PerFamily;
-pub use host::{CERTIFICATE_END_ANNOTATION, HostConfig, MasterAddress, Pki, Ports, Role};
-pub use join::{AuthorityAnswer, JoinRequest, Joined};
-pub use kubelet::{ImageCollection, KubeletConfig, SIGNALS, Threshold};
+pub use host::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, MasterAddress, Pki, Ports, Role};
+pub use join::{CaResponse, JoinRequest, JoinResponse};
+pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, Threshold};
+pub use lease_page::lease_page_path;
 pub use load_balancer::{AddressPool, AddressRange, LoadBalancerConfig};
 pub use network::NetworkConfig;
-pub use promises::promise_page;
 pub use registries::{CredentialProviders, Mirror, Registries, RegistryAuth, RegistryConfig, RegistryTls};
 pub use scheduler::{SchedulerConfig, SchedulerSource};
 pub use store_quota::StoreQuota;

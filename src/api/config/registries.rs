@@ -1,5 +1,5 @@
-//! Where a node gets images from: mirrors and settings of registries as k3s has them in its `registries.yaml`, and files and programs
-//! with credentials.
+//! Image registry configuration: mirrors and per-registry settings in the format of k3s' `registries.yaml`, plus
+//! credential files and providers.
 
 use regex::Regex;
 use serde::{Deserialize, Serialize};
@@ -7,59 +7,55 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// A node's registries.
+/// `registries`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Registries {
-    /// Who is asked before a registry, by its name in images (`docker.io`); `*`: before all that are not named.
+    /// Mirrors by registry name as written in image references (`docker.io`). `*` applies to all unlisted registries.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub mirrors: BTreeMap<String, Mirror>,
-    /// Credentials and certificates by host, with its port where that is not the usual one; `*`: for all that are not named.
+    /// Credentials and TLS settings by host, with the port if it is not the default. `*` applies to all unlisted hosts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub configs: BTreeMap<String, RegistryConfig>,
-    /// A docker configuration (`config.json`) with credentials for all pods of the node, read at each pull. Absent:
-    /// `/var/lib/kubelet/config.json`, or what `docker login` has left for root.
+    /// A Docker `config.json` with credentials for all pods on the node, read at each pull. Defaults to
+    /// `/var/lib/kubelet/config.json`, or root's `docker login` credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials_file: Option<PathBuf>,
-    /// Programs that know credentials, as the kubelet runs them.
+    /// Kubelet credential provider plugins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credential_providers: Option<CredentialProviders>,
 }
 
-/// Who stands in for a registry.
+/// The mirrors of one registry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Mirror {
-    /// Addresses, asked in this order and before the registry itself; `http://` for plain http.
+    /// URLs, tried in order before the registry itself. Use `http://` for plain HTTP.
     pub endpoint: Vec<String>,
-    /// How repositories are called there: regular expressions and what takes their place (`$1`).
+    /// Repository name rewrites for the mirrors: regular expression to replacement (`$1`).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rewrite: BTreeMap<String, String>,
 }
 
-/// How one host is spoken to.
+/// Connection settings for one registry host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RegistryConfig {
     /// Credentials for all pods of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth: Option<RegistryAuth>,
-    /// Certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<RegistryTls>,
 }
 
-/// Credentials.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RegistryAuth {
-    /// Name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub username: String,
-    /// Password.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub password: String,
-    /// Instead of a password.
+    /// Used instead of a password.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub identity_token: String,
 }
@@ -70,20 +66,19 @@ impl fmt::Debug for RegistryAuth {
     }
 }
 
-/// Certificates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RegistryTls {
-    /// The authority that signed the host's certificate (PEM).
+    /// CA of the registry's certificate (PEM).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// The node's own certificate for it (PEM).
+    /// Client certificate (PEM).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cert_file: Option<PathBuf>,
-    /// And its key.
+    /// Client key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
-    /// Take any certificate.
+    /// Do not verify the registry's certificate.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub insecure_skip_verify: bool,
 }
@@ -94,46 +89,46 @@ pub struct RegistryTls {
 pub struct CredentialProviders {
     /// A `CredentialProviderConfig`.
     pub config: PathBuf,
-    /// Where its programs are.
+    /// Directory of the provider binaries.
     pub bin_dir: PathBuf,
 }
 
 impl Registries {
-    /// Nothing is said.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// What cannot be meant, with the field that it is about.
-    pub fn problems(&self) -> Vec<String> {
+    /// Returns validation errors, each prefixed with its field.
+    pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
         for (registry, mirror) in &self.mirrors {
-            let at = format!("registries.mirrors.{registry}");
+            let prefix = format!("registries.mirrors.{registry}");
             for address in &mirror.endpoint {
-                let known = match address.split_once("://") {
+                let valid = match address.split_once("://") {
                     Some((scheme, host)) => matches!(scheme, "http" | "https") && !host.is_empty(),
                     None => !address.is_empty(),
                 };
-                if !known {
-                    problems
-                        .push(format!("{at}.endpoint: {address:?} is no address such as https://mirror.example.com"));
+                if !valid {
+                    problems.push(format!(
+                        "{prefix}.endpoint: {address:?} is not a URL such as https://mirror.example.com"
+                    ));
                 }
             }
             for pattern in mirror.rewrite.keys() {
                 if let Err(error) = Regex::new(pattern) {
-                    problems.push(format!("{at}.rewrite: {pattern:?} is no regular expression: {error}"));
+                    problems.push(format!("{prefix}.rewrite: {pattern:?} is not a valid regular expression: {error}"));
                 }
             }
         }
         for (host, config) in &self.configs {
-            let at = format!("registries.configs.{host}");
+            let prefix = format!("registries.configs.{host}");
             let tls = config.tls.clone().unwrap_or_default();
             if tls.cert_file.is_some() != tls.key_file.is_some() {
-                problems.push(format!("{at}.tls: cert_file and key_file belong together"));
+                problems.push(format!("{prefix}.tls: cert_file and key_file must be set together"));
             }
             let files = [("ca_file", tls.ca_file), ("cert_file", tls.cert_file), ("key_file", tls.key_file)];
             for (field, file) in files.into_iter().filter_map(|(field, file)| Some((field, file?))) {
-                problems.extend(relative(&format!("{at}.tls.{field}"), &file));
+                problems.extend(require_absolute(&format!("{prefix}.tls.{field}"), &file));
             }
         }
         let providers = self.credential_providers.as_ref();
@@ -142,14 +137,14 @@ impl Registries {
             ("credentialProviders.config", providers.map(|providers| &providers.config)),
             ("credentialProviders.binDir", providers.map(|providers| &providers.bin_dir)),
         ] {
-            problems.extend(path.and_then(|path| relative(&format!("registries.{field}"), path)));
+            problems.extend(path.and_then(|path| require_absolute(&format!("registries.{field}"), path)));
         }
         problems
     }
 }
 
-fn relative(field: &str, path: &Path) -> Option<String> {
-    (!path.is_absolute()).then(|| format!("{field}: {} must begin with /", path.display()))
+fn require_absolute(field: &str, path: &Path) -> Option<String> {
+    (!path.is_absolute()).then(|| format!("{field}: {} must be an absolute path", path.display()))
 }
 
 #[cfg(test)]
@@ -158,7 +153,7 @@ mod tests {
     use super::*;
 
     /// As in the documentation of k3s.
-    const FILE: &str = r#"
+    const K3S_EXAMPLE: &str = r#"
 mirrors:
   docker.io:
     endpoint:
@@ -180,21 +175,21 @@ configs:
 "#;
 
     #[test]
-    fn a_registries_file_of_k3s_is_understood() {
-        let registries: Registries = serde_yaml::from_str(FILE).unwrap();
-        assert_eq!(registries.problems(), Vec::<String>::new());
+    fn parses_k3s_registries_file() {
+        let registries: Registries = serde_yaml::from_str(K3S_EXAMPLE).unwrap();
+        assert_eq!(registries.validate(), Vec::<String>::new());
         assert_eq!(registries.mirrors["*"].endpoint, ["http://10.0.0.9:5000"]);
-        let written = serde_yaml::to_string(&registries).unwrap();
-        assert_eq!(serde_yaml::from_str::<Registries>(&written).unwrap(), registries);
+        let serialized = serde_yaml::to_string(&registries).unwrap();
+        assert_eq!(serde_yaml::from_str::<Registries>(&serialized).unwrap(), registries);
         assert!(!format!("{registries:?}").contains("secret"));
         assert!(Registries::default().is_empty());
     }
 
     #[test]
-    fn what_cannot_be_meant_is_named() {
+    fn validation_errors_name_their_field() {
         let bad = "{mirrors: {a: {endpoint: ['ftp://x', 'https://'], rewrite: {'(': ''}}}, credentialsFile: c.json,
             configs: {b: {tls: {cert_file: /c}}, c: {tls: {ca_file: ca.crt}}}}";
-        let problems = serde_yaml::from_str::<Registries>(bad).unwrap().problems();
+        let problems = serde_yaml::from_str::<Registries>(bad).unwrap().validate();
         let fields = [
             "mirrors.a.endpoint: \"ftp",
             "mirrors.a.endpoint: \"https",

@@ -1,4 +1,4 @@
-//! How the leading master schedules pods, in the words of upstream's scheduler.
+//! Scheduler configuration, in kube-scheduler's format.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,25 +12,24 @@ pub struct SchedulerConfig {
     pub config: SchedulerSource,
 }
 
-/// Where it is.
+/// A `KubeSchedulerConfiguration`, by path or inline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum SchedulerSource {
-    /// In a file on every master.
+    /// A file that exists on every master.
     File(PathBuf),
-    /// In place.
     Inline(Value),
 }
 
 impl SchedulerConfig {
-    /// What contradicts itself, each with the field it is about.
-    pub fn problems(&self) -> Vec<String> {
+    /// Returns validation errors, each prefixed with its field.
+    pub fn validate(&self) -> Vec<String> {
         match &self.config {
             SchedulerSource::File(path) if !path.is_absolute() => {
-                vec![format!("scheduler.config: {} must begin with /", path.display())]
+                vec![format!("scheduler.config: {} must be an absolute path", path.display())]
             }
             SchedulerSource::Inline(value) if !value.is_object() => {
-                vec!["scheduler.config: must be a file's path or a KubeSchedulerConfiguration".to_owned()]
+                vec!["scheduler.config: must be a file path or a KubeSchedulerConfiguration".to_owned()]
             }
             _ => Vec::new(),
         }
@@ -43,13 +42,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_or_the_thing_itself() {
-        let read = |text: &str| serde_yaml::from_str::<SchedulerConfig>(text).unwrap();
-        let file = read("config: /etc/raftsman/scheduler.yaml");
+    fn accepts_path_or_inline_config() {
+        let parse = |text: &str| serde_yaml::from_str::<SchedulerConfig>(text).unwrap();
+        let file = parse("config: /etc/raftsman/scheduler.yaml");
         assert_eq!(file.config, SchedulerSource::File("/etc/raftsman/scheduler.yaml".into()));
-        let inline = read("config: { kind: KubeSchedulerConfiguration, percentageOfNodesToScore: 5 }");
-        assert_eq!(read(&serde_yaml::to_string(&inline).unwrap()), inline);
-        assert_eq!([file, inline].map(|config| config.problems().len()), [0, 0]);
-        assert_eq!([read("config: scheduler.yaml"), read("config: 5")].map(|config| config.problems().len()), [1, 1]);
+        let inline = parse("config: { kind: KubeSchedulerConfiguration, percentageOfNodesToScore: 5 }");
+        assert_eq!(parse(&serde_yaml::to_string(&inline).unwrap()), inline);
+        assert_eq!([file, inline].map(|config| config.validate().len()), [0, 0]);
+        assert_eq!([parse("config: scheduler.yaml"), parse("config: 5")].map(|config| config.validate().len()), [1, 1]);
     }
 }

@@ -24,7 +24,7 @@ impl TryFrom<serde_json::Value> for StoreQuota {
 
 impl From<StoreQuota> for String {
     fn from(quota: StoreQuota) -> Self {
-        Quantity::bytes(i64::try_from(quota.0).unwrap_or(i64::MAX)).to_string()
+        Quantity::from_bytes(i64::try_from(quota.0).unwrap_or(i64::MAX)).to_string()
     }
 }
 
@@ -34,13 +34,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_quota_is_a_quantity_of_a_useful_size() {
+    fn parses_quota_and_enforces_minimum() {
         let read = serde_yaml::from_str::<StoreQuota>;
         assert_eq!(read("2Gi").unwrap(), StoreQuota(2 << 30));
         assert_eq!(read("100000000").unwrap(), StoreQuota(100_000_000));
         assert_eq!(serde_yaml::to_string(&StoreQuota(2 << 30)).unwrap(), "2Gi\n");
-        for wrong in ["2GB", "512m", "0", "-1Gi", "true"] {
-            assert!(read(wrong).unwrap_err().to_string().contains("at least 16Mi"), "{wrong}");
+        for invalid in ["2GB", "512m", "0", "-1Gi", "true"] {
+            assert!(read(invalid).unwrap_err().to_string().contains("at least 16Mi"), "{invalid}");
         }
     }
 }

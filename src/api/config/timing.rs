@@ -1,8 +1,8 @@
-//! How quickly a cluster believes that something is lost.
+//! Failure detection timing: Raft timeouts, node grace period and fencing.
 
 use serde::{Deserialize, Serialize};
 
-/// Heartbeats and elections of the masters.
+/// Raft heartbeat and election timing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RaftProfile {
@@ -13,38 +13,38 @@ pub enum RaftProfile {
     Wan,
 }
 
-/// The same on all hosts of a cluster.
+/// `timing`: the same on all hosts of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Timing {
-    /// Heartbeats and elections.
     pub raft: RaftProfile,
-    /// The leader answers linearizable reads without a round to the other masters while it holds its lease. That assumes that
-    /// masters' clocks differ in speed by less than a quarter and go on while a master does not run. Switch it off where masters
-    /// are virtual machines that may be suspended, migrated or resumed from a saved state without their clocks showing it;
-    /// every read costs a round then.
+    /// While it holds its lease, the leader serves linearizable reads without a round trip to the other masters. This
+    /// assumes that masters' clock rates differ by less than 25% and that clocks keep running while a master is paused.
+    /// Disable it if masters are virtual machines that may be suspended, migrated or restored without their clocks
+    /// showing it; every read then costs a round trip.
     pub lease_reads: bool,
-    /// A node without a heartbeat for so many seconds is not ready.
+    /// Seconds without a heartbeat after which a node is not ready.
     pub node_grace_seconds: u32,
     /// `tolerationSeconds` of the tolerations for not-ready and unreachable nodes that admission gives to pods which have
     /// none of their own (upstream: 300).
     pub default_toleration_seconds: i64,
-    /// Which pods are frozen on a node that cannot reach a leader, and given away later. To change it, change masters first.
+    /// Which pods are frozen on a node that cannot reach a leader, and later released. When changing it, change masters
+    /// first.
     pub fencing: FencingMode,
-    /// A fenced pod is frozen so many seconds after its node sent the last renewal that a leader answered.
+    /// A fenced pod is frozen this many seconds after its node sent the last renewal that a leader acknowledged.
     pub fencing_deadline_seconds: u32,
 }
 
-/// What becomes of pods with an identity (of a StatefulSet, or with an attached volume) on a lost node.
+/// What happens to pods with an identity (in a StatefulSet, or with an attached volume) on a lost node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FencingMode {
     /// [`FencingMode::Freeze`] with more than one master, else [`FencingMode::Kubernetes`].
     #[default]
     Auto,
-    /// Frozen at the deadline, and given away after it.
+    /// Frozen at the deadline and released afterwards.
     Freeze,
-    /// Never frozen and never given away: such a pod waits for its node.
+    /// Never frozen or released: the pod waits for its node.
     Kubernetes,
 }
 

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// What the agent reports while no leader answers. The file is absent when there is nothing to report.
+/// The agent's report while no leader responds. The file is absent when there is nothing to report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrozenReport {
     /// Frozen pods, as `namespace/name`.
     pub pods: Vec<String>,
-    /// `raftsman thaw` has suspended fencing until a leader answers.
+    /// `raftsman thaw` has suspended fencing until a leader responds.
     pub thawed: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Witness sets: the nodes that extend a node's promise while no leader answers, and that the leader asks before it gives
-//! one of that node's pods away. `docs/fencing.md` has the safety argument.
+//! Witness sets: the nodes that extend a node's fencing lease while no leader responds, and that the leader queries
+//! before it releases one of that node's pods. `docs/fencing.md` has the safety argument.
 
 use k8s_openapi::api::core::v1::Node;
 use serde::{Deserialize, Serialize};
@@ -11,31 +11,31 @@ pub const WITNESSES_ANNOTATION: &str = "raftsman.io/fencing-witnesses";
 /// On a Node, written by its agent: the id of the set that it uses, or 0. An older agent does not write it.
 pub const WITNESSES_IN_USE_ANNOTATION: &str = "raftsman.io/fencing-witnesses-in-use";
 
-/// One node, at the address where both the vouched node and the leader reach it.
+/// A witness node, with the address at which both the vouched-for node and the leader reach it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Witness {
-    /// The Node's name.
     pub name: String,
-    /// Where its agent listens.
+    /// The address of its agent.
     pub address: SocketAddr,
 }
 
-/// The witnesses of one node. A set never changes; another one replaces it.
+/// The witnesses of one node. Sets are immutable and are replaced as a whole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessSet {
-    /// Grows from one set of a node to the next; never 0.
+    /// Increases with each new set of a node; never 0.
     pub id: u64,
     /// Sorted, without the node itself.
     pub members: Vec<Witness>,
 }
 
 impl WitnessSet {
-    /// Vouches that extend a promise: with the node itself they are a majority. A cluster's only node needs none.
+    /// Number of vouches that extend a lease: together with the node itself they form a majority. A cluster's only node
+    /// needs none.
     pub fn vouches_needed(&self) -> usize {
         self.members.len().div_ceil(2)
     }
 
-    /// Whether so many members confirm that one of them is in every quorum of vouches. Never true of an empty set.
+    /// Whether the confirming members intersect every quorum of vouches. Always false for an empty set.
     pub fn is_confirmed(&self, confirms: impl Fn(&Witness) -> bool) -> bool {
         let confirming = self.members.iter().filter(|member| confirms(member)).count();
         confirming + self.vouches_needed() > self.members.len()
@@ -54,27 +54,28 @@ pub fn witness_sets(node: &Node) -> Vec<WitnessSet> {
     text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-/// The id of the set that this node's agent reports; `None` if the agent does not know witnesses.
+/// The ID of the set that this node's agent reports. `None` if the agent does not support witnesses.
 pub fn witnesses_in_use(node: &Node) -> Option<u64> {
     node.metadata.annotations.as_ref()?.get(WITNESSES_IN_USE_ANNOTATION)?.parse().ok()
 }
 
-/// The sets that a Node lists next. An older set is dropped only after the agent has reported a newer one, and one change
-/// is in progress at a time. `wanted` is `None` to add no set; `revision` is the store's, and makes the new id.
+/// The next list of sets for a Node. An older set is dropped only after the agent has reported a newer one, and only
+/// one change is in progress at a time. If `desired` is `None`, no set is added. The new ID derives from the store's
+/// `revision`.
 pub fn next_witness_sets(
     listed: &[WitnessSet],
     in_use: u64,
-    wanted: Option<&[Witness]>,
+    desired: Option<&[Witness]>,
     revision: u64,
 ) -> Vec<WitnessSet> {
     let retired = listed.iter().position(|set| set.id == in_use).unwrap_or(0);
     let mut sets: Vec<WitnessSet> = listed.iter().skip(retired).cloned().collect();
-    if let Some(wanted) = wanted
+    if let Some(desired) = desired
         && sets.len() < 2
-        && sets.last().is_none_or(|newest| newest.members != wanted)
+        && sets.last().is_none_or(|newest| newest.members != desired)
     {
         let id = revision.max(sets.last().map_or(0, |newest| newest.id).saturating_add(1));
-        sets.push(WitnessSet { id, members: wanted.to_vec() });
+        sets.push(WitnessSet { id, members: desired.to_vec() });
     }
     sets
 }

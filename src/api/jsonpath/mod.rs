@@ -1,12 +1,12 @@
-//! JSONPath as Kubernetes reads it (`-o jsonpath=…`, `--sort-by`, columns of custom kinds): text, `{.a.b[0]['c']}`, `[*]`, `[1:3]`, `[0,2]`, `..a`,
-//! `[?(@.a=="b")]`, `{range …}…{end}` and `{"\n"}`.
+//! Kubernetes' JSONPath dialect (`-o jsonpath=…`, `--sort-by`, CRD printer columns): text, `{.a.b[0]['c']}`, `[*]`,
+//! `[1:3]`, `[0,2]`, `..a`, `[?(@.a=="b")]`, `{range …}…{end}` and `{"\n"}`.
 
 use serde_json::Value;
 
-/// Most values that a step yields. Each union or `..` in a path can multiply their number.
+/// Maximum number of values that a step yields. Each union or `..` in a path can multiply their number.
 const MAX_MATCHES: usize = 1 << 20;
 
-/// A template, ready to be filled in.
+/// A parsed JSONPath template.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template(Vec<Piece>);
 
@@ -21,108 +21,98 @@ enum Piece {
 enum Step {
     Field(String),
     Index(i64),
-    Each,
-    /// The items from one place to before another, each from the end if negative.
+    Wildcard,
+    /// `[from:to]`, excluding `to`. Negative bounds count from the end.
     Slice(Option<i64>, Option<i64>),
-    /// What each of these finds.
+    /// `[a,b]`: the matches of each step.
     Union(Vec<Step>),
-    /// The value, and all within it.
-    Deep,
-    /// Items whose value at the path compares so with this text.
-    Where(Vec<Step>, Operator, String),
+    /// `..`: the value and all its descendants.
+    RecursiveDescent,
+    /// `[?(@.path OP text)]`
+    Filter(Vec<Step>, Operator, String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Operator {
     Equal,
-    Unequal,
-    AtMost,
-    AtLeast,
-    Below,
-    Above,
+    NotEqual,
+    LessOrEqual,
+    GreaterOrEqual,
+    Less,
+    Greater,
     Exists,
 }
 
-/// The longer ones first: `<=` begins as `<` does.
+/// Longer operators first: `<` is a prefix of `<=`.
 const OPERATORS: [(&str, Operator); 6] = [
     ("==", Operator::Equal),
-    ("!=", Operator::Unequal),
-    ("<=", Operator::AtMost),
-    (">=", Operator::AtLeast),
-    ("<", Operator::Below),
-    (">", Operator::Above),
+    ("!=", Operator::NotEqual),
+    ("<=", Operator::LessOrEqual),
+    (">=", Operator::GreaterOrEqual),
+    ("<", Operator::Less),
+    (">", Operator::Greater),
 ];
 
 impl Operator {
-    fn holds(self, found: &Value, wanted: &str) -> bool {
-        let text = shown(found);
-        let order = match (text.parse::<f64>(), wanted.parse::<f64>()) {
-            (Ok(found), Ok(wanted)) => found.total_cmp(&wanted),
-            _ => text.as_str().cmp(wanted),
+    fn matches(self, found: &Value, expected: &str) -> bool {
+        let text = display_value(found);
+        let order = match (text.parse::<f64>(), expected.parse::<f64>()) {
+            (Ok(found), Ok(expected)) => found.total_cmp(&expected),
+            _ => text.as_str().cmp(expected),
         };
         match self {
-            Self::Equal => text == wanted,
-            Self::Unequal => text != wanted,
-            Self::AtMost => order.is_le(),
-            Self::AtLeast => order.is_ge(),
-            Self::Below => order.is_lt(),
-            Self::Above => order.is_gt(),
+            Self::Equal => text == expected,
+            Self::NotEqual => text != expected,
+            Self::LessOrEqual => order.is_le(),
+            Self::GreaterOrEqual => order.is_ge(),
+            Self::Less => order.is_lt(),
+            Self::Greater => order.is_gt(),
             Self::Exists => true,
         }
     }
 }
 
-/// What is wrong with a template.
+/// An invalid template, or a missing field.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("jsonpath: {0}")]
-pub struct Wrong(String);
+pub struct JsonPathError(String);
 
-fn wrong<T>(why: impl Into<String>) -> Result<T, Wrong> {
-    Err(Wrong(why.into()))
+fn fail<T>(message: impl Into<String>) -> Result<T, JsonPathError> {
+    Err(JsonPathError(message.into()))
 }
 
 impl Template {
-    /// Reads a template.
-    ///
-    /// # Errors
-    /// What is not understood, and where.
-    pub fn parse(text: &str) -> Result<Self, Wrong> {
+    pub fn parse(text: &str) -> Result<Self, JsonPathError> {
         let mut rest = text;
-        let pieces = pieces(&mut rest, false)?;
+        let pieces = parse_pieces(&mut rest, false)?;
         Ok(Self(pieces))
     }
 
-    /// Reads one path, with or without braces and the first dot, as `--sort-by` takes it.
-    ///
-    /// # Errors
-    /// It is no single path.
-    pub fn parse_path(text: &str) -> Result<Self, Wrong> {
+    /// Parses a single path as `--sort-by` accepts it: braces and the leading dot are optional.
+    pub fn parse_path(text: &str) -> Result<Self, JsonPathError> {
         let bare = text.trim().trim_start_matches('{').trim_end_matches('}').trim();
         let dotted = if bare.starts_with(['.', '[', '$']) { bare.to_owned() } else { format!(".{bare}") };
-        Ok(Self(vec![Piece::Path(steps(&dotted)?)]))
+        Ok(Self(vec![Piece::Path(parse_steps(&dotted)?)]))
     }
 
-    /// The text for an object; what is absent is empty.
-    pub fn fill(&self, value: &Value) -> String {
+    /// Renders the template. Missing values render as empty.
+    pub fn render(&self, value: &Value) -> String {
         let mut out = String::new();
-        fill(&self.0, value, &mut out);
+        render(&self.0, value, &mut out);
         out
     }
 
-    /// Everything that the template asks for is there.
-    ///
-    /// # Errors
-    /// What is not.
-    pub fn require(&self, value: &Value) -> Result<(), Wrong> {
+    /// Fails if a field or index that the template names is missing.
+    pub fn require(&self, value: &Value) -> Result<(), JsonPathError> {
         require(&self.0, value)
     }
 
-    /// The first value that the template's path finds.
+    /// The first match of the template's path.
     pub fn first<'a>(&self, value: &'a Value) -> Option<&'a Value> {
         self.all(value).into_iter().next()
     }
 
-    /// All values that the template's path finds.
+    /// All matches of the template's path.
     pub fn all<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         match self.0.first() {
             Some(Piece::Path(steps)) => find(steps, value),
@@ -131,12 +121,12 @@ impl Template {
     }
 }
 
-fn pieces(rest: &mut &str, within: bool) -> Result<Vec<Piece>, Wrong> {
+fn parse_pieces(rest: &mut &str, in_range: bool) -> Result<Vec<Piece>, JsonPathError> {
     let mut found = Vec::new();
     loop {
         let Some((text, action)) = rest.split_once('{') else {
-            if within {
-                return wrong("{range …} without {end}");
+            if in_range {
+                return fail("{range …} without {end}");
             }
             if !rest.is_empty() {
                 found.push(Piece::Text((*rest).to_owned()));
@@ -146,32 +136,32 @@ fn pieces(rest: &mut &str, within: bool) -> Result<Vec<Piece>, Wrong> {
         if !text.is_empty() {
             found.push(Piece::Text(text.to_owned()));
         }
-        let end = closing(action).ok_or_else(|| Wrong(format!("{{{action}: unclosed action")))?;
+        let end = find_closing_brace(action).ok_or_else(|| JsonPathError(format!("{{{action}: unclosed action")))?;
         let inner = action.get(..end).unwrap_or_default().trim();
         *rest = action.get(end + 1..).unwrap_or_default();
         if inner == "end" {
-            return if within { Ok(found) } else { wrong("{end} without {range …}") };
+            return if in_range { Ok(found) } else { fail("{end} without {range …}") };
         }
         if let Some(path) = inner.strip_prefix("range ") {
-            let path = steps(path.trim())?;
-            found.push(Piece::Range(path, pieces(rest, true)?));
+            let path = parse_steps(path.trim())?;
+            found.push(Piece::Range(path, parse_pieces(rest, true)?));
         } else if inner.starts_with(['"', '\'']) {
-            found.push(Piece::Text(unquoted(inner)?));
+            found.push(Piece::Text(unquote(inner)?));
         } else {
-            found.push(Piece::Path(steps(inner)?));
+            found.push(Piece::Path(parse_steps(inner)?));
         }
     }
 }
 
-/// Where the action ends: the brace that is in no quotes.
-fn closing(action: &str) -> Option<usize> {
+/// The offset of the first `}` outside of quotes.
+fn find_closing_brace(action: &str) -> Option<usize> {
     let (mut quote, mut escaped) = (None, false);
-    for (at, letter) in action.char_indices() {
-        match (quote, letter) {
+    for (at, ch) in action.char_indices() {
+        match (quote, ch) {
             _ if escaped => escaped = false,
             (Some(_), '\\') => escaped = true,
-            (Some(open), letter) if letter == open => quote = None,
-            (None, '"' | '\'') => quote = Some(letter),
+            (Some(open), ch) if ch == open => quote = None,
+            (None, '"' | '\'') => quote = Some(ch),
             (None, '}') => return Some(at),
             _ => {}
         }
@@ -179,15 +169,15 @@ fn closing(action: &str) -> Option<usize> {
     None
 }
 
-fn unquoted(text: &str) -> Result<String, Wrong> {
+fn unquote(text: &str) -> Result<String, JsonPathError> {
     let inner = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let inner = inner.or_else(|| text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')));
-    let Some(inner) = inner else { return wrong(format!("{text}: not one quoted text")) };
+    let Some(inner) = inner else { return fail(format!("{text}: invalid quoted string")) };
     let mut out = String::new();
-    let mut letters = inner.chars();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\\' => match letters.next() {
+    let mut chars = inner.chars();
+    while let Some(ch) = chars.next() {
+        match ch {
+            '\\' => match chars.next() {
                 Some('n') => out.push('\n'),
                 Some('t') => out.push('\t'),
                 Some('r') => out.push('\r'),
@@ -200,46 +190,46 @@ fn unquoted(text: &str) -> Result<String, Wrong> {
     Ok(out)
 }
 
-fn steps(text: &str) -> Result<Vec<Step>, Wrong> {
+fn parse_steps(text: &str) -> Result<Vec<Step>, JsonPathError> {
     let mut found = Vec::new();
     let mut rest = text.strip_prefix(['$', '@']).unwrap_or(text);
     if !rest.is_empty() && !rest.starts_with(['.', '[']) {
-        return wrong(format!("{text}: a path begins with a dot"));
+        return fail(format!("{text}: a path must begin with a dot"));
     }
     while !rest.is_empty() {
         if let Some(after) = rest.strip_prefix("..") {
             if after.is_empty() {
-                return wrong(format!("{text}: a name is expected after `..`"));
+                return fail(format!("{text}: a name is expected after `..`"));
             }
-            found.push(Step::Deep);
-            // The name's own dot.
+            found.push(Step::RecursiveDescent);
+            // Keep the second dot as the start of the field step.
             rest = if after.starts_with('[') { after } else { &rest[1..] };
             continue;
         }
         if let Some(inner) = rest.strip_prefix('[') {
             // A filter may have brackets of its own.
             let end = if inner.starts_with('?') { inner.find(")]").map(|at| at + 1) } else { inner.find(']') };
-            let Some(end) = end else { return wrong(format!("{text}: unclosed [")) };
-            found.push(bracket(inner.get(..end).unwrap_or_default())?);
+            let Some(end) = end else { return fail(format!("{text}: unclosed [")) };
+            found.push(parse_bracket(inner.get(..end).unwrap_or_default())?);
             rest = inner.get(end + 1..).unwrap_or_default();
             continue;
         }
         let field = rest.strip_prefix('.').unwrap_or(rest);
         let (mut name, mut length, mut escaped) = (String::new(), 0, false);
-        for letter in field.chars() {
-            if !escaped && matches!(letter, '.' | '[') {
+        for ch in field.chars() {
+            if !escaped && matches!(ch, '.' | '[') {
                 break;
             }
-            length += letter.len_utf8();
+            length += ch.len_utf8();
             // A dot within a name is written `\.`.
-            escaped = !escaped && letter == '\\';
+            escaped = !escaped && ch == '\\';
             if !escaped {
-                name.push(letter);
+                name.push(ch);
             }
         }
         match name.as_str() {
             "" => {}
-            "*" => found.push(Step::Each),
+            "*" => found.push(Step::Wildcard),
             _ => found.push(Step::Field(name)),
         }
         rest = field.get(length..).unwrap_or_default();
@@ -247,28 +237,28 @@ fn steps(text: &str) -> Result<Vec<Step>, Wrong> {
     Ok(found)
 }
 
-fn bracket(inner: &str) -> Result<Step, Wrong> {
+fn parse_bracket(inner: &str) -> Result<Step, JsonPathError> {
     if inner == "*" {
-        return Ok(Step::Each);
+        return Ok(Step::Wildcard);
     }
     if let Ok(index) = inner.parse() {
         return Ok(Step::Index(index));
     }
     if let Some(test) = inner.strip_prefix("?(").and_then(|test| test.strip_suffix(')')) {
         for (text, operator) in OPERATORS {
-            if let Some((path, wanted)) = test.split_once(text) {
-                let wanted = wanted.trim();
-                let wanted = if wanted.starts_with(['\'', '"']) { unquoted(wanted)? } else { wanted.to_owned() };
-                return Ok(Step::Where(steps(path.trim())?, operator, wanted));
+            if let Some((path, expected)) = test.split_once(text) {
+                let expected = expected.trim();
+                let expected = if expected.starts_with(['\'', '"']) { unquote(expected)? } else { expected.to_owned() };
+                return Ok(Step::Filter(parse_steps(path.trim())?, operator, expected));
             }
         }
-        return Ok(Step::Where(steps(test.trim())?, Operator::Exists, String::new()));
+        return Ok(Step::Filter(parse_steps(test.trim())?, Operator::Exists, String::new()));
     }
     if inner.contains(',') {
-        return inner.split(',').map(|part| bracket(part.trim())).collect::<Result<_, _>>().map(Step::Union);
+        return inner.split(',').map(|item| parse_bracket(item.trim())).collect::<Result<_, _>>().map(Step::Union);
     }
     if inner.starts_with(['\'', '"']) {
-        return Ok(Step::Field(unquoted(inner)?));
+        return Ok(Step::Field(unquote(inner)?));
     }
     let bound = |text: &str| if text.is_empty() { Ok(None) } else { text.trim().parse().map(Some) };
     if let Some((from, to)) = inner.split_once(':')
@@ -276,22 +266,22 @@ fn bracket(inner: &str) -> Result<Step, Wrong> {
     {
         return Ok(Step::Slice(from, to));
     }
-    wrong(format!("[{inner}] is not understood: use [*], [N], [N:M], ['NAME'] or [?(@.FIELD==\"VALUE\")]"))
+    fail(format!("invalid subscript [{inner}]: use [*], [N], [N:M], ['NAME'] or [?(@.FIELD==\"VALUE\")]"))
 }
 
 fn find<'a>(steps: &[Step], value: &'a Value) -> Vec<&'a Value> {
     let mut found = vec![value];
     for step in steps {
-        found = found.into_iter().flat_map(|value| take(step, value)).take(MAX_MATCHES).collect();
+        found = found.into_iter().flat_map(|value| apply_step(step, value)).take(MAX_MATCHES).collect();
     }
     found
 }
 
-fn take<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
+fn apply_step<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
     let items = || value.as_array().map(Vec::as_slice).unwrap_or_default();
     match step {
         Step::Field(name) => value.get(name).into_iter().collect(),
-        Step::Each => match value {
+        Step::Wildcard => match value {
             Value::Object(fields) => fields.values().collect(),
             _ => items().iter().collect(),
         },
@@ -302,43 +292,44 @@ fn take<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
         }
         Step::Slice(from, to) => {
             let length = items().len();
-            let place = |bound: i64| {
-                let far = usize::try_from(bound.unsigned_abs()).unwrap_or(usize::MAX);
-                if bound < 0 { length.saturating_sub(far) } else { far.min(length) }
+            let resolve = |bound: i64| {
+                let offset = usize::try_from(bound.unsigned_abs()).unwrap_or(usize::MAX);
+                if bound < 0 { length.saturating_sub(offset) } else { offset.min(length) }
             };
-            items().get(from.map_or(0, place)..to.map_or(length, place)).into_iter().flatten().collect()
+            items().get(from.map_or(0, resolve)..to.map_or(length, resolve)).into_iter().flatten().collect()
         }
-        Step::Union(steps) => steps.iter().flat_map(|step| take(step, value)).take(MAX_MATCHES).collect(),
-        Step::Deep => {
+        Step::Union(steps) => steps.iter().flat_map(|step| apply_step(step, value)).take(MAX_MATCHES).collect(),
+        Step::RecursiveDescent => {
             let mut all = vec![value];
             let inner: Vec<&Value> = match value {
                 Value::Object(fields) => fields.values().collect(),
                 _ => items().iter().collect(),
             };
-            all.extend(inner.into_iter().flat_map(|value| take(step, value)));
+            all.extend(inner.into_iter().flat_map(|value| apply_step(step, value)));
             all
         }
-        Step::Where(path, operator, wanted) => {
-            let is = |item: &&Value| find(path, item).first().is_some_and(|value| operator.holds(value, wanted));
-            items().iter().filter(is).collect()
+        Step::Filter(path, operator, expected) => {
+            let matches_filter =
+                |item: &&Value| find(path, item).first().is_some_and(|value| operator.matches(value, expected));
+            items().iter().filter(matches_filter).collect()
         }
     }
 }
 
-fn fill(pieces: &[Piece], value: &Value, out: &mut String) {
+fn render(pieces: &[Piece], value: &Value, out: &mut String) {
     for piece in pieces {
         match piece {
             Piece::Text(text) => out.push_str(text),
             Piece::Path(steps) => {
-                let all: Vec<String> = find(steps, value).into_iter().map(shown).collect();
+                let all: Vec<String> = find(steps, value).into_iter().map(display_value).collect();
                 out.push_str(&all.join(" "));
             }
-            Piece::Range(steps, body) => find(steps, value).into_iter().for_each(|item| fill(body, item, out)),
+            Piece::Range(steps, body) => find(steps, value).into_iter().for_each(|item| render(body, item, out)),
         }
     }
 }
 
-fn require(pieces: &[Piece], value: &Value) -> Result<(), Wrong> {
+fn require(pieces: &[Piece], value: &Value) -> Result<(), JsonPathError> {
     for piece in pieces {
         let (steps, body) = match piece {
             Piece::Text(_) => continue,
@@ -347,13 +338,13 @@ fn require(pieces: &[Piece], value: &Value) -> Result<(), Wrong> {
         };
         let mut found = vec![value];
         for step in steps {
-            let next: Vec<&Value> = found.iter().flat_map(|value| take(step, value)).collect();
+            let next: Vec<&Value> = found.iter().flat_map(|value| apply_step(step, value)).collect();
             match step {
                 Step::Field(name) if next.is_empty() && !found.is_empty() => {
-                    return wrong(format!("{name} is not found"));
+                    return fail(format!("{name} is not found"));
                 }
                 Step::Index(index) if next.is_empty() && !found.is_empty() => {
-                    return wrong(format!("[{index}] is not found"));
+                    return fail(format!("[{index}] is not found"));
                 }
                 _ => found = next,
             }
@@ -365,8 +356,8 @@ fn require(pieces: &[Piece], value: &Value) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Texts as they are, all else as JSON.
-fn shown(value: &Value) -> String {
+/// Strings unquoted, null as empty, everything else as JSON.
+fn display_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Null => String::new(),

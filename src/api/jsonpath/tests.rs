@@ -11,7 +11,7 @@ fn list() -> Value {
 }
 
 #[test]
-fn templates_are_filled_as_kubectl_fills_them() {
+fn rendering_matches_kubectl() {
     for (template, expected) in [
         ("{.items[*].metadata.name}", "a b"),
         ("{range .items[*]}{.metadata.name}{\"\\t\"}{.spec.n}{\"\\n\"}{end}", "a\t3\nb\t10\n"),
@@ -27,19 +27,19 @@ fn templates_are_filled_as_kubectl_fills_them() {
         ("{.items[?(@.spec.n>9)].metadata.name}{.items[?(@.spec.n<=3)].metadata.name}", "ba"),
         ("{.items[?(@.metadata.labels)].metadata.name}", "a"),
     ] {
-        assert_eq!(Template::parse(template).unwrap().fill(&list()), expected, "{template}");
+        assert_eq!(Template::parse(template).unwrap().render(&list()), expected, "{template}");
     }
 }
 
 #[test]
-fn what_is_not_understood_is_refused() {
+fn rejects_invalid_templates() {
     for bad in ["{.a", "{range .a}x", "{end}", "{.a[1:x]}", "{..}", "{a}", "{.a[b]}", "{.a[0,b]}"] {
         assert!(Template::parse(bad).is_err(), "{bad}");
     }
 }
 
 #[test]
-fn a_path_to_sort_by_needs_neither_braces_nor_a_dot() {
+fn single_path_needs_no_braces_or_leading_dot() {
     let item = json!({ "metadata": { "name": "a" } });
     for path in [".metadata.name", "{.metadata.name}", "metadata.name"] {
         assert_eq!(Template::parse_path(path).unwrap().first(&item), Some(&json!("a")));
@@ -47,24 +47,23 @@ fn a_path_to_sort_by_needs_neither_braces_nor_a_dot() {
 }
 
 #[test]
-fn what_must_be_there_is_missed_by_its_name() {
-    let missed =
-        |template: &str| Template::parse(template).unwrap().require(&list()).map_err(|error| error.to_string());
+fn require_names_the_missing_field() {
+    let check = |template: &str| Template::parse(template).unwrap().require(&list()).map_err(|error| error.to_string());
     for template in [
         "{.items[*].metadata.name}",
-        // One of them has it.
+        // It suffices that one item has the field.
         "{.items[*].metadata.labels}",
         "{range .items[*]}{.metadata.name}{end}",
         "{.items[?(@.spec.n>99)].spec.n}",
     ] {
-        assert_eq!(missed(template), Ok(()), "{template}");
+        assert_eq!(check(template), Ok(()), "{template}");
     }
     for (template, name) in [
         ("{.nope.deeper}", "nope"),
         ("{.items[7].spec}", "[7]"),
         ("n={range .items[*]}{.metadata.labels}{end}", "labels"),
     ] {
-        assert_eq!(missed(template), Err(format!("jsonpath: {name} is not found")), "{template}");
+        assert_eq!(check(template), Err(format!("jsonpath: {name} is not found")), "{template}");
     }
 }
 

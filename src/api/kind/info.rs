@@ -1,9 +1,9 @@
-//! What a kind is called and which parts it has.
+//! Names, scope, subresources and printer columns of a kind.
 
 use crate::schema::{TypeFacts, facts};
 use serde_json::{Value, json};
 
-/// A part of an object with a path of its own (`/status`, `/scale`, …).
+/// A subresource (`/status`, `/scale`, …).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Subresource {
     /// `status`: get, update, patch.
@@ -74,7 +74,7 @@ pub struct Column {
 }
 
 impl Column {
-    /// As clients read it.
+    /// The column as a JSON `TableColumnDefinition`.
     pub fn definition(&self) -> Value {
         json!({
             "name": self.name, "type": self.kind, "format": self.format, "priority": self.priority,
@@ -100,16 +100,14 @@ pub struct KindInfo {
     pub short_names: &'static [&'static str],
     /// `all`.
     pub categories: &'static [&'static str],
-    /// Lives in a namespace.
     pub namespaced: bool,
-    /// Parts with paths of their own.
     pub subresources: &'static [Subresource],
     /// `metadata.generation` counts changes, mostly those of the spec.
     pub counts_generations: bool,
 }
 
 impl KindInfo {
-    /// The kind that discovery and OpenAPI name for its part `proxy`.
+    /// The options kind that discovery and OpenAPI list for the `proxy` subresource.
     pub fn proxy_options(&self) -> &'static str {
         match self.plural {
             "pods" => "PodProxyOptions",
@@ -123,28 +121,27 @@ impl KindInfo {
         if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    /// The key's form of group and resource: `apps/deployments`, or `pods` for core.
+    /// Group and resource as in storage keys: `apps/deployments`, or `pods` for core.
     pub fn resource(&self) -> String {
         if self.group.is_empty() { self.plural.to_owned() } else { format!("{}/{}", self.group, self.plural) }
     }
 
-    /// `deployments.apps`, or `pods` for core: as messages name it.
-    pub fn qualified(&self) -> String {
+    /// Group and resource as in messages: `deployments.apps`, or `pods` for core.
+    pub fn qualified_resource(&self) -> String {
         if self.group.is_empty() { self.plural.to_owned() } else { format!("{}.{}", self.plural, self.group) }
     }
 
-    /// The name of the kind's schema: `io.k8s.api.apps.v1.Deployment`; of custom kinds `com.example.v1.CronTab`.
-    pub fn definition(&self) -> String {
-        let place = facts::place_of_kind(self.group, self.version, self.kind);
-        let known = place.and_then(|place| facts::all().get(place)).map(TypeFacts::definition);
-        known.unwrap_or_else(|| {
+    /// The OpenAPI definition name: `io.k8s.api.apps.v1.Deployment`, or `com.example.v1.CronTab` for a custom resource.
+    pub fn schema_name(&self) -> String {
+        let index = facts::index_of_kind(self.group, self.version, self.kind);
+        let built_in = index.and_then(|index| facts::all().get(index)).map(TypeFacts::definition);
+        built_in.unwrap_or_else(|| {
             let group: Vec<&str> = self.group.rsplit('.').collect();
             format!("{}.{}.{}", group.join("."), self.version, self.kind)
         })
     }
 
-    /// It has this part.
-    pub fn has(&self, part: Subresource) -> bool {
-        self.subresources.contains(&part)
+    pub fn has_subresource(&self, subresource: Subresource) -> bool {
+        self.subresources.contains(&subresource)
     }
 }

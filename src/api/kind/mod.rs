@@ -1,15 +1,15 @@
-//! Kinds: what they are called, and the one trait that each implements.
+//! Kinds: their names and scope, and the [`Strategy`] trait that each implements.
 
-mod alike;
 mod info;
-mod names;
+mod intern;
+mod skip_managed_fields;
 mod strategy;
 mod typed;
-mod unaccounted;
+mod validation_cache;
 
-pub(crate) use alike::{Deciding, judged};
 pub use info::{Column, KindInfo, Subresource};
-pub use names::{kept, kept_all};
-pub use strategy::{Decoded, DeletionGrace, Moment, Schema, Strategy};
+pub use intern::{intern, intern_all};
+pub use skip_managed_fields::decoded;
+pub use strategy::{Decoded, DeletionGrace, RequestTime, Schema, Strategy};
 pub use typed::{Kind, Typed, typed};
-pub use unaccounted::read;
+pub(crate) use validation_cache::{CacheKey, validate_cached};

@@ -1,51 +1,49 @@
-//! The seam at which a kind is added: one implementation and one line in the registry.
+//! [`Strategy`]: the per-kind behavior of the API server. A new kind needs one implementation and one line in the
+//! registry.
 
-use crate::custom::Structural;
+use crate::crd::Structural;
 use crate::kind::{KindInfo, Subresource};
-use crate::schema::{Shape, Unknown};
+use crate::schema::{Shape, UnknownField};
 use crate::status::Cause;
 use serde_json::Value;
 
-/// What a strategy may know of the moment of a request.
 #[derive(Debug, Clone)]
-pub struct Moment {
-    /// The time of the request, RFC 3339 with seconds, UTC: what `creationTimestamp` gets.
+pub struct RequestTime {
+    /// RFC 3339 in UTC with second precision, as used for `creationTimestamp`.
     pub now: String,
 }
 
 /// An object decoded under a kind's schema.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decoded {
-    /// The object as the kind's type writes it: unknown fields dropped, quantities and times canonical.
+    /// The normalized object: unknown fields dropped, quantities and times in canonical form.
     pub object: Value,
-    /// The fields that the kind does not have.
-    pub unknown: Vec<Unknown>,
+    /// The unknown fields that were dropped.
+    pub unknown: Vec<UnknownField>,
 }
 
-/// How a kind answers a delete without an explicit grace period.
+/// How a delete without an explicit grace period is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeletionGrace {
-    /// Gone at once (unless finalizers hold it), whatever period the delete asks for.
+    /// Removed immediately (unless it has finalizers), whatever grace period is requested.
     Immediate,
-    /// Marked, and removed by the node agent after so many seconds (pods).
+    /// Marked for deletion, and removed by the node agent after this many seconds (pods).
     Seconds(i64),
 }
 
-/// What the objects of a kind are made of.
+/// The schema of a kind's objects.
 #[derive(Debug, Clone, Copy)]
 pub enum Schema<'a> {
-    /// A type that this program knows.
+    /// Compiled into the binary.
     BuiltIn(&'static Shape),
-    /// What a definition in the cluster says.
+    /// From a CRD.
     Custom(&'a Structural),
 }
 
-/// The rules of one kind in one version. Everything is synchronous and pure.
+/// The behavior of one kind in one version. All methods are synchronous and pure.
 pub trait Strategy: Send + Sync + 'static {
-    /// Names and scope.
     fn info(&self) -> &KindInfo;
 
-    /// What its objects are made of.
     fn schema(&self) -> Schema<'_>;
 
     /// The `kind` of a list of its objects.
@@ -53,96 +51,102 @@ pub trait Strategy: Send + Sync + 'static {
         format!("{}List", self.info().kind)
     }
 
-    /// The kind whose objects are stored for those of this one; `None`: they are stored as they are.
+    /// The storage version. `None` if it is this one.
     fn stored_as(&self) -> Option<&dyn Strategy> {
         None
     }
 
-    /// Objects are stored as they are: there is no [`Strategy::stored_as`].
+    /// Whether this is the storage version.
     fn is_stored(&self) -> bool {
         self.stored_as().is_none()
     }
 
-    /// An object of this kind as it is stored.
+    /// Converts an object to the storage version.
     fn to_stored(&self, object: Value) -> Value {
         object
     }
 
-    /// The JSON of a stored object as this kind shows it; `None` if it is shown as it stands. `revision` is that of its last change.
-    fn shown(&self, _json: &[u8], _revision: u64) -> Option<Value> {
+    /// Converts stored JSON to this version. `None` if the stored bytes can be served unchanged. `revision` is that of
+    /// the object's last change.
+    fn convert_stored(&self, _json: &[u8], _revision: u64) -> Option<Value> {
         None
     }
 
-    /// Decodes client JSON. Wrong types are causes with field paths; unknown fields are reported, not refused.
+    /// Decodes client JSON. Unknown fields are reported, not rejected.
     ///
     /// # Errors
-    /// The causes, each with its field path, what was found and what was expected.
+    ///
+    /// Type mismatches, each with its field path and the actual and expected type.
     fn decode(&self, json: Value) -> Result<Decoded, Vec<Cause>>;
 
-    /// Fills in what the client left out, as Kubernetes defaults do. Idempotent.
+    /// Applies Kubernetes' defaults. Idempotent.
     fn default(&self, object: &mut Value);
 
-    /// Clears what a client may not set at creation (status, …) and sets what the server sets.
-    fn prepare_create(&self, object: &mut Value, moment: &Moment);
+    /// Clears fields that a client may not set on create (status, …) and sets server-managed ones.
+    fn prepare_create(&self, object: &mut Value, time: &RequestTime);
 
-    /// The paths that a write to the object, or to a part of it, leaves as they are, whatever it says of them.
-    fn keeps(&self, part: Option<Subresource>) -> &'static [&'static str];
+    /// The paths that a write to the object or to this subresource leaves unchanged.
+    fn preserved_paths(&self, subresource: Option<Subresource>) -> &'static [&'static str];
 
-    /// Takes from `old` what this request may not change: the status on the main resource, the spec on `/status`. Counts
-    /// the generation.
-    fn prepare_update(&self, object: &mut Value, old: &Value, part: Option<Subresource>);
+    /// Restores from `old` what this request may not change (the status on the main resource, the spec on `/status`)
+    /// and updates the generation.
+    fn prepare_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>);
 
-    /// What is wrong with a new object. Metadata is validated by the caller.
+    /// Validates a new object. The caller validates the metadata.
     fn validate(&self, object: &Value) -> Vec<Cause>;
 
-    /// What is wrong with this change (immutable fields and the like); `object` passed [`Strategy::validate`] too.
-    fn validate_update(&self, object: &Value, old: &Value, part: Option<Subresource>) -> Vec<Cause>;
+    /// Validates an update (immutable fields and the like). `object` has also passed [`Strategy::validate`].
+    fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause>;
 
-    /// [`Strategy::validate`] and [`Strategy::validate_update`] in one: both read the object.
-    fn validate_change(&self, object: &Value, old: &Value, part: Option<Subresource>) -> (Vec<Cause>, Vec<Cause>) {
-        (self.validate(object), self.validate_update(object, old, part))
+    /// Runs [`Strategy::validate`] and [`Strategy::validate_update`] together, so that the object is decoded only once.
+    fn validate_change(
+        &self,
+        object: &Value,
+        old: &Value,
+        subresource: Option<Subresource>,
+    ) -> (Vec<Cause>, Vec<Cause>) {
+        (self.validate(object), self.validate_update(object, old, subresource))
     }
 
-    /// Causes for which a change of `old` is not refused: it was taken before the rules became stricter.
-    fn tolerated(&self, old: &Value) -> Vec<Cause> {
+    /// Causes that do not block an update of `old`, because it was accepted before validation became stricter.
+    fn tolerated_causes(&self, old: &Value) -> Vec<Cause> {
         self.validate(old)
     }
 
-    /// What is valid and yet not what the user may expect: told with the answer to a write.
+    /// Warnings for valid but surprising content, returned with the response to a write.
     fn warnings(&self, object: &Value) -> Vec<String>;
 
-    /// What everybody is told who asks for this version of the kind, if it is on its way out.
-    fn deprecation(&self) -> Option<&str>;
+    /// The warning for every request to this version, if it is deprecated.
+    fn deprecation_warning(&self) -> Option<&str>;
 
-    /// Who turns objects of another version into this one, where it takes more than another `apiVersion`
-    /// (`spec.conversion.webhook` of a definition).
-    fn converter(&self) -> Option<&Value> {
+    /// A CRD's `spec.conversion.webhook`, if converting between versions takes more than changing `apiVersion`.
+    fn conversion_webhook(&self) -> Option<&Value> {
         None
     }
 
-    /// What the kind as which objects are stored calls a selectable field.
+    /// The name of a selectable field in the storage version.
     fn stored_field<'a>(&self, path: &'a str) -> &'a str {
         path
     }
 
-    /// Where the objects have what `/scale` shows: the replicas that are wanted, those that are there, and the selector.
+    /// The paths behind `/scale`: desired replicas, current replicas and selector.
     fn scale_paths(&self) -> [&str; 3] {
         ["spec.replicas", "status.replicas", "spec.selector"]
     }
 
-    /// Says in an object that is about to be deleted what must be known of that.
-    fn prepare_delete(&self, _object: &mut Value, _moment: &Moment) {}
+    /// Updates an object that is about to be deleted.
+    fn prepare_delete(&self, _object: &mut Value, _time: &RequestTime) {}
 
-    /// Dependents stay when a delete says nothing of them.
+    /// Whether dependents are orphaned if a delete specifies no propagation policy.
     fn orphans_by_default(&self) -> bool;
 
-    /// The answer to a delete is the object itself, not a Status.
+    /// Whether a delete returns the object instead of a Status.
     fn returns_deleted(&self) -> bool;
 
-    /// A replacement without a resourceVersion takes whatever is there; otherwise it is refused.
+    /// Whether an update without a resourceVersion is allowed.
     fn unconditional_update(&self) -> bool;
 
-    /// A replacement of what is not there creates it.
+    /// Whether an update of a missing object creates it.
     fn creates_on_update(&self) -> bool;
 
     /// Fields that field selectors may name, besides `metadata.name` and `metadata.namespace`.

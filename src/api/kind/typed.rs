@@ -1,8 +1,10 @@
-//! A built-in kind: what is special about it, and the rules that all built-in kinds share.
+//! Built-in kinds: the [`Kind`] trait for what is specific to each, and the [`Strategy`] that they all share.
 
-use crate::kind::unaccounted::Unaccounted;
-use crate::kind::{Column, Deciding, Decoded, DeletionGrace, KindInfo, Moment, Schema, Strategy, Subresource, judged};
-use crate::metadata;
+use crate::kind::skip_managed_fields::SkipManagedFields;
+use crate::kind::{
+    CacheKey, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, validate_cached,
+};
+use crate::meta_validation;
 use crate::registry;
 use crate::schema::{self, Field, Shape};
 use crate::status::Cause;
@@ -13,99 +15,94 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::marker::PhantomData;
 
-/// What one built-in kind has of its own. Each is one file and one line in [`crate::registry`].
+/// The behavior specific to one built-in kind. Each kind has one file and one line in [`crate::registry`].
 pub trait Kind: Send + Sync + 'static {
-    /// Its type.
     type Object: DeserializeOwned + JsonSchema + ListableResource + 'static;
-    /// Names and scope.
     const INFO: KindInfo;
     /// Columns of `kubectl get`.
     const COLUMNS: &'static [Column];
     /// Dotted paths that field selectors may name.
     const SELECTABLE: &'static [&'static str] = &[];
-    /// What a write to `/status` leaves as it is, besides the metadata that only the server writes.
-    const STATUS_KEEPS: &'static [&'static str] = &["spec"];
+    /// Paths that a write to `/status` leaves unchanged, besides server-managed metadata.
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = &["spec"];
 
     /// A create may carry a status (nodes that register themselves).
     const CREATES_STATUS: bool = false;
 
-    /// Dependents stay when a delete says nothing of them: kinds older than the garbage collector.
+    /// Whether dependents are orphaned by default, as for kinds that predate the garbage collector.
     const ORPHANS_BY_DEFAULT: bool = false;
 
-    /// The answer to a delete is the object itself, not a Status (upstream `ReturnDeletedObject`).
+    /// Whether a delete returns the object instead of a Status (upstream `ReturnDeletedObject`).
     const RETURNS_DELETED: bool = false;
 
-    /// A replacement without a resourceVersion takes whatever is there (upstream `AllowUnconditionalUpdate`).
+    /// Whether an update without a resourceVersion is allowed (upstream `AllowUnconditionalUpdate`).
     const UNCONDITIONAL_UPDATE: bool = true;
 
-    /// A replacement of what is not there creates it (upstream `AllowCreateOnUpdate`).
+    /// Whether an update of a missing object creates it (upstream `AllowCreateOnUpdate`).
     const CREATES_ON_UPDATE: bool = false;
 
-    /// See [`Strategy::deprecation`].
+    /// See [`Strategy::deprecation_warning`].
     const DEPRECATION: Option<&'static str> = None;
 
-    /// Group, version and plural of the kind as which its objects are stored, if it is another version of the same.
+    /// Group, version and plural of the storage version, unless it is this one.
     const STORED_AS: Option<[&'static str; 3]> = None;
 
-    /// An object as that kind has it.
+    /// Converts an object to the storage version.
     fn to_stored(object: Value) -> Value {
         object
     }
 
-    /// An object of that kind as this one has it.
+    /// Converts an object from the storage version.
     fn from_stored(object: Value) -> Value {
         object
     }
 
-    /// What that kind calls a selectable field.
+    /// The name of a selectable field in the storage version.
     fn stored_field(path: &str) -> &str {
         path
     }
 
-    /// Fills in defaults.
     fn default(_object: &mut Value) {}
 
-    /// What the server sets or clears at creation, beyond status and generation.
+    /// Sets or clears fields on create, other than status and generation.
     fn prepare_create(_object: &mut Value) {}
 
-    /// What an update takes from the old object, beyond the split of status and generation.
-    fn prepare_update(_object: &mut Value, _old: &Value, _part: Option<Subresource>) {}
+    /// Restores fields from the old object on update, other than status and generation.
+    fn prepare_update(_object: &mut Value, _old: &Value, _subresource: Option<Subresource>) {}
 
-    /// An update of the object changes what its generation counts.
-    fn moves_generation(object: &Value, old: &Value) -> bool {
+    /// Whether this update increments `metadata.generation`.
+    fn increments_generation(object: &Value, old: &Value) -> bool {
         object.at("spec") != old.at("spec")
     }
 
-    /// What an object that is about to be deleted says of that.
-    fn prepare_delete(_object: &mut Value, _moment: &Moment) {}
+    /// Updates an object that is about to be deleted.
+    fn prepare_delete(_object: &mut Value, _time: &RequestTime) {}
 
-    /// What is wrong with an object.
     fn validate(object: &Self::Object) -> Vec<Cause>;
 
-    /// All that decides on whether an object is right, for kinds whose objects are made alike by the hundred: what was right in one
-    /// is not looked at in the next. `None`: each is judged by itself.
-    fn deciding(_object: &Value) -> Option<Deciding<'_>> {
+    /// Everything that determines validity, for kinds that are created in bulk from templates. `None` disables the
+    /// validation cache.
+    fn validation_cache_key(_object: &Value) -> Option<CacheKey<'_>> {
         None
     }
 
-    /// [`Kind::validate_update`] has nothing to look at in a change.
-    fn keeps_all(_object: &Value, _old: &Value, _part: Option<Subresource>) -> bool {
+    /// Whether [`Kind::validate_update`] has nothing to check in this update.
+    fn skip_update_validation(_object: &Value, _old: &Value, _subresource: Option<Subresource>) -> bool {
         false
     }
 
-    /// What is wrong with a change.
-    fn validate_update(_object: &Self::Object, _old: &Self::Object, _part: Option<Subresource>) -> Vec<Cause> {
+    fn validate_update(_object: &Self::Object, _old: &Self::Object, _subresource: Option<Subresource>) -> Vec<Cause> {
         Vec::new()
     }
 
-    /// What is valid and yet not what the user may expect.
+    /// Warnings for valid but surprising content.
     fn warnings(_object: &Value) -> Vec<String> {
         Vec::new()
     }
 
     /// The value of a selectable field.
     fn field(object: &Value, path: &'static str) -> String {
-        shown(object.at(path))
+        field_to_string(object.at(path))
     }
 
     /// Entries of the reverse index.
@@ -122,7 +119,7 @@ pub trait Kind: Send + Sync + 'static {
     }
 }
 
-fn shown(value: &Value) -> String {
+fn field_to_string(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
@@ -130,15 +127,12 @@ fn shown(value: &Value) -> String {
     }
 }
 
-/// The object in its type.
-///
-/// # Errors
-/// The field that does not fit, with its path.
+/// Deserializes a JSON object into its Rust type. The error names the field that does not match.
 pub fn typed<T: DeserializeOwned>(object: &Value) -> Result<T, Vec<Cause>> {
-    if let Ok(read) = T::deserialize(Unaccounted::new(object)) {
-        return Ok(read);
+    if let Ok(decoded) = T::deserialize(SkipManagedFields::new(object)) {
+        return Ok(decoded);
     }
-    // Once more, to learn which field does not fit: to keep the path on the way costs as much as all the rest.
+    // Deserialize again to find the field: path tracking doubles the cost, so the first pass omits it.
     let mut track = serde_path_to_error::Track::new();
     let tracked = serde_path_to_error::Deserializer::new(object, &mut track);
     T::deserialize(tracked).map_err(|error| {
@@ -147,21 +141,21 @@ pub fn typed<T: DeserializeOwned>(object: &Value) -> Result<T, Vec<Cause>> {
     })
 }
 
-/// Go's time that nobody has set; its clients send `null` for it.
-const NO_TIME: &str = "0001-01-01T00:00:00Z";
+/// Go's zero time, for which Go clients send `null`.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// Gives conditions whose type always has a time one: without it nobody could read the object.
-fn timed_conditions(info: &KindInfo, object: &mut Value) {
+/// Fills in `lastTransitionTime` where the condition type requires it. Otherwise the object could not be deserialized.
+fn default_transition_times(info: &KindInfo, object: &mut Value) {
     let conditions = object.list("status.conditions");
-    if conditions.iter().all(|condition| condition.has("lastTransitionTime")) || !has_timed_conditions(info) {
+    if conditions.iter().all(|condition| condition.has("lastTransitionTime")) || !requires_transition_time(info) {
         return;
     }
     for condition in list_mut(object, "status.conditions").iter_mut().filter(|condition| condition.is_object()) {
-        set_default(condition, "lastTransitionTime", NO_TIME);
+        set_default(condition, "lastTransitionTime", ZERO_TIME);
     }
 }
 
-fn has_timed_conditions(info: &KindInfo) -> bool {
+fn requires_transition_time(info: &KindInfo) -> bool {
     fn field(shape: &Shape, name: &str) -> Option<&'static Field> {
         let Shape::Struct(index) = shape else { return None };
         registry::definitions().get(*index)?.fields.get(name)
@@ -175,15 +169,14 @@ fn has_timed_conditions(info: &KindInfo) -> bool {
 pub struct Typed<K>(PhantomData<fn() -> K>);
 
 impl<K> Typed<K> {
-    /// The one value of this type.
     pub const NEW: Self = Self(PhantomData);
 }
 
 /// Metadata that only the server writes.
 const SERVER_METADATA: &[&str] = &["creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
 
-/// `metadata.FIELD`, kept from the old object.
-fn keep(object: &mut Value, old: &Value, fields: &[&str]) {
+/// Copies `metadata.FIELD` from the old object.
+fn copy_metadata(object: &mut Value, old: &Value, fields: &[&str]) {
     for field in fields {
         copy(object, old, &format!("metadata.{field}"));
     }
@@ -203,7 +196,7 @@ impl<K: Kind> Strategy for Typed<K> {
         registry::by_resource(group, version, plural).map(|kind| &**kind)
     }
 
-    /// Asked while the kinds are put together: the other one is not to be looked for.
+    /// Called while the registry is being built, so it must not look up the storage version.
     fn is_stored(&self) -> bool {
         K::STORED_AS.is_none()
     }
@@ -212,7 +205,7 @@ impl<K: Kind> Strategy for Typed<K> {
         K::to_stored(object)
     }
 
-    fn shown(&self, json: &[u8], _: u64) -> Option<Value> {
+    fn convert_stored(&self, json: &[u8], _: u64) -> Option<Value> {
         let mut object = K::STORED_AS.and_then(|_| serde_json::from_slice(json).ok()).map(K::from_stored)?;
         schema::add_unset_fields(self.schema(), &mut object);
         Some(object)
@@ -225,12 +218,12 @@ impl<K: Kind> Strategy for Typed<K> {
     fn decode(&self, json: Value) -> Result<Decoded, Vec<Cause>> {
         let mut decoded = schema::decode(registry::definitions(), registry::shape(&K::INFO), json)?;
         let mut causes = Vec::new();
-        for (field, own) in [("apiVersion", K::Object::API_VERSION), ("kind", K::Object::KIND)] {
+        for (field, expected) in [("apiVersion", K::Object::API_VERSION), ("kind", K::Object::KIND)] {
             let found = decoded.object.text(field);
-            if !found.is_empty() && found != own {
-                causes.push(Cause::invalid(field, found, format!("must be {own}")));
+            if !found.is_empty() && found != expected {
+                causes.push(Cause::invalid(field, found, format!("must be {expected}")));
             }
-            set_default(&mut decoded.object, field, own);
+            set_default(&mut decoded.object, field, expected);
         }
         if !causes.is_empty() {
             return Err(causes);
@@ -241,16 +234,16 @@ impl<K: Kind> Strategy for Typed<K> {
 
     fn default(&self, object: &mut Value) {
         K::default(object);
-        timed_conditions(&K::INFO, object);
+        default_transition_times(&K::INFO, object);
     }
 
-    fn prepare_create(&self, object: &mut Value, moment: &Moment) {
+    fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
         for field in SERVER_METADATA {
             remove(object, &format!("metadata.{field}"));
         }
         remove(object, "metadata.generation");
-        set(object, "metadata.creationTimestamp", moment.now.as_str());
-        if K::INFO.has(Subresource::Status) && !K::CREATES_STATUS {
+        set(object, "metadata.creationTimestamp", time.now.as_str());
+        if K::INFO.has_subresource(Subresource::Status) && !K::CREATES_STATUS {
             remove(object, "status");
         }
         if K::INFO.counts_generations {
@@ -259,80 +252,85 @@ impl<K: Kind> Strategy for Typed<K> {
         K::prepare_create(object);
     }
 
-    fn keeps(&self, part: Option<Subresource>) -> &'static [&'static str] {
-        match part {
-            Some(Subresource::Status) => K::STATUS_KEEPS,
+    fn preserved_paths(&self, subresource: Option<Subresource>) -> &'static [&'static str] {
+        match subresource {
+            Some(Subresource::Status) => K::STATUS_PRESERVED_PATHS,
             Some(Subresource::Approval) => &["spec", "status.certificate"],
             None
             | Some(
                 Subresource::Scale | Subresource::Finalize | Subresource::EphemeralContainers | Subresource::Resize,
-            ) if K::INFO.has(Subresource::Status) => &["status"],
-            // A binding sets the node and the condition that says so.
+            ) if K::INFO.has_subresource(Subresource::Status) => &["status"],
+            // A binding sets both the node and the scheduled condition.
             _ => &[],
         }
     }
 
-    fn prepare_update(&self, object: &mut Value, old: &Value, part: Option<Subresource>) {
-        if part == Some(Subresource::EphemeralContainers) {
+    fn prepare_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource == Some(Subresource::EphemeralContainers) {
             let new = std::mem::replace(object, old.clone());
             for path in ["metadata.managedFields", "metadata.resourceVersion", "spec.ephemeralContainers"] {
                 copy(object, &new, path);
             }
         }
-        for path in self.keeps(part) {
+        for path in self.preserved_paths(subresource) {
             copy(object, old, path);
         }
-        keep(object, old, SERVER_METADATA);
-        keep(object, old, &["generation", "generateName"]);
+        copy_metadata(object, old, SERVER_METADATA);
+        copy_metadata(object, old, &["generation", "generateName"]);
         if !object.has("metadata.uid") {
-            keep(object, old, &["uid"]);
+            copy_metadata(object, old, &["uid"]);
         }
-        K::prepare_update(object, old, part);
-        let counted = matches!(part, None | Some(Subresource::EphemeralContainers | Subresource::Resize));
-        if K::INFO.counts_generations && counted && K::moves_generation(object, old) {
+        K::prepare_update(object, old, subresource);
+        let may_increment = matches!(subresource, None | Some(Subresource::EphemeralContainers | Subresource::Resize));
+        if K::INFO.counts_generations && may_increment && K::increments_generation(object, old) {
             let generation = old.int("metadata.generation").unwrap_or(0);
             set(object, "metadata.generation", generation.saturating_add(1));
         }
     }
 
     fn validate(&self, object: &Value) -> Vec<Cause> {
-        let judge = || typed(object).map_or_else(|causes| causes, |object| K::validate(&object));
-        match K::deciding(object) {
-            Some(deciding) => judged(&deciding, judge),
-            None => judge(),
+        let validate = || typed(object).map_or_else(|causes| causes, |object| K::validate(&object));
+        match K::validation_cache_key(object) {
+            Some(key) => validate_cached(&key, validate),
+            None => validate(),
         }
     }
 
-    fn validate_update(&self, object: &Value, old: &Value, part: Option<Subresource>) -> Vec<Cause> {
-        self.validate_change(object, old, part).1
+    fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        self.validate_change(object, old, subresource).1
     }
 
-    fn validate_change(&self, object: &Value, old: &Value, part: Option<Subresource>) -> (Vec<Cause>, Vec<Cause>) {
-        let mut changed = metadata::validate_update(object, old);
-        if part == Some(Subresource::Status) {
-            changed.extend(negative_counts(object.at("status"), old.at("status")));
+    fn validate_change(
+        &self,
+        object: &Value,
+        old: &Value,
+        subresource: Option<Subresource>,
+    ) -> (Vec<Cause>, Vec<Cause>) {
+        let mut update_causes = meta_validation::validate_update(object, old);
+        if subresource == Some(Subresource::Status) {
+            update_causes.extend(negative_counts(object.at("status"), old.at("status")));
         }
-        if K::keeps_all(object, old, part) && self.validate(object).is_empty() {
-            return (Vec::new(), changed);
+        if K::skip_update_validation(object, old, subresource) && self.validate(object).is_empty() {
+            return (Vec::new(), update_causes);
         }
         match (typed::<K::Object>(object), typed::<K::Object>(old)) {
             (Ok(object), Ok(old)) => {
-                changed.extend(K::validate_update(&object, &old, part));
-                (K::validate(&object), changed)
+                update_causes.extend(K::validate_update(&object, &old, subresource));
+                (K::validate(&object), update_causes)
             }
-            (Ok(object), Err(wrong)) => {
-                changed.extend(wrong);
-                (K::validate(&object), changed)
+            (Ok(object), Err(causes)) => {
+                update_causes.extend(causes);
+                (K::validate(&object), update_causes)
             }
-            (Err(wrong), _) => {
-                changed.extend(wrong.iter().cloned());
-                (wrong, changed)
+            (Err(causes), _) => {
+                update_causes.extend(causes.iter().cloned());
+                (causes, update_causes)
             }
         }
     }
 
-    fn prepare_delete(&self, object: &mut Value, moment: &Moment) {
-        K::prepare_delete(object, moment);
+    fn prepare_delete(&self, object: &mut Value, time: &RequestTime) {
+        K::prepare_delete(object, time);
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {
@@ -343,7 +341,7 @@ impl<K: Kind> Strategy for Typed<K> {
         K::ORPHANS_BY_DEFAULT
     }
 
-    fn deprecation(&self) -> Option<&str> {
+    fn deprecation_warning(&self) -> Option<&str> {
         K::DEPRECATION
     }
 
@@ -384,7 +382,7 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 }
 
-/// The numbers at the top of a built-in status are counts and generations.
+/// Top-level numbers in a built-in status are counts and generations, and must not be negative.
 fn negative_counts<'a>(status: &'a Value, old: &'a Value) -> impl Iterator<Item = Cause> + 'a {
     let fields = status.as_object().into_iter().flatten();
     let negative =

@@ -3,7 +3,7 @@
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::check::{ALL_BUT_STATUS, service, text as text_of};
+use crate::kinds::check::{ALL_BUT_STATUS, service_reference, text as text_of};
 use crate::kinds::columns::{self, AGE, NAME, text};
 use crate::meta;
 use crate::status::Cause;
@@ -11,11 +11,11 @@ use crate::value::{At, set, set_default};
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1 as registration;
 use serde_json::{Value, json};
 
-/// API services: versions of groups, and who serves them.
+/// Registers an API group version and the server that provides it (aggregation layer).
 pub struct ApiService;
 
-const GROUP_PRIORITY_MOST: i32 = 20000;
-const VERSION_PRIORITY_MOST: i32 = 1000;
+const MAX_GROUP_PRIORITY: i32 = 20000;
+const MAX_VERSION_PRIORITY: i32 = 1000;
 
 impl Kind for ApiService {
     type Object = registration::APIService;
@@ -34,7 +34,7 @@ impl Kind for ApiService {
     };
 
     const UNCONDITIONAL_UPDATE: bool = false;
-    const STATUS_KEEPS: &'static [&'static str] = ALL_BUT_STATUS;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = ALL_BUT_STATUS;
 
     const COLUMNS: &'static [Column] = &[
         NAME,
@@ -78,40 +78,51 @@ impl Kind for ApiService {
             causes.push(Cause::required("spec.group", detail));
         }
         causes.extend(invalid_each("spec.version", version, format::dns_1035_label(version)));
-        for (field, priority, most) in [
-            ("groupPriorityMinimum", spec.group_priority_minimum, GROUP_PRIORITY_MOST),
-            ("versionPriority", spec.version_priority, VERSION_PRIORITY_MOST),
+        for (field, priority, limit) in [
+            ("groupPriorityMinimum", spec.group_priority_minimum, MAX_GROUP_PRIORITY),
+            ("versionPriority", spec.version_priority, MAX_VERSION_PRIORITY),
         ] {
-            if !(1..=most).contains(&priority) {
-                let detail = format!("must be positive and less than {most}");
+            if !(1..=limit).contains(&priority) {
+                let detail = format!("must be positive and less than {limit}");
                 causes.push(Cause::invalid(format!("spec.{field}"), priority, detail));
             }
         }
-        let trusts = spec.ca_bundle.as_ref().map_or(0, |bundle| bundle.0.len());
-        let skips = spec.insecure_skip_tls_verify == Some(true);
+        let ca_bundle_len = spec.ca_bundle.as_ref().map_or(0, |bundle| bundle.0.len());
+        let skips_verify = spec.insecure_skip_tls_verify == Some(true);
         match &spec.service {
             None => {
-                if trusts > 0 {
+                if ca_bundle_len > 0 {
                     let detail = "local APIServices may not have a caBundle";
-                    causes.push(Cause::invalid("spec.caBundle", format!("{trusts} bytes"), detail));
+                    causes.push(Cause::invalid("spec.caBundle", format!("{ca_bundle_len} bytes"), detail));
                 }
-                if skips {
+                if skips_verify {
                     let detail = "local APIServices may not have insecureSkipTLSVerify";
                     causes.push(Cause::invalid("spec.insecureSkipTLSVerify", true, detail));
                 }
             }
             Some(found) => {
-                causes.extend(service("spec.service", text_of(&found.namespace), text_of(&found.name), found.port));
-                if skips && trusts > 0 {
+                causes.extend(service_reference(
+                    "spec.service",
+                    text_of(&found.namespace),
+                    text_of(&found.name),
+                    found.port,
+                ));
+                if skips_verify && ca_bundle_len > 0 {
                     let detail = "may not be true if caBundle is present";
                     causes.push(Cause::invalid("spec.insecureSkipTLSVerify", true, detail));
                 }
             }
         }
         let conditions = object.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        let known = ["False", "True", "Unknown"];
-        for (index, condition) in conditions.enumerate().filter(|(_, found)| !known.contains(&found.status.as_str())) {
-            causes.push(Cause::not_supported(format!("status.conditions[{index}].status"), &condition.status, &known));
+        let valid_statuses = ["False", "True", "Unknown"];
+        for (index, condition) in
+            conditions.enumerate().filter(|(_, found)| !valid_statuses.contains(&found.status.as_str()))
+        {
+            causes.push(Cause::not_supported(
+                format!("status.conditions[{index}].status"),
+                &condition.status,
+                &valid_statuses,
+            ));
         }
         causes
     }

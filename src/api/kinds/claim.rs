@@ -3,8 +3,8 @@
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::amounts::{self, amount};
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
+use crate::kinds::resource_list::{self, parse_quantity};
 use crate::kinds::template::label_selector;
 use crate::kinds::volume;
 use crate::meta;
@@ -14,29 +14,30 @@ use crate::value::{At, remove, set, set_default};
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
-/// Persistent volume claims.
 pub struct PersistentVolumeClaim;
 
-/// The only finalizer that the server itself sets on claims: one in use is not removed under its pods.
-pub const PROTECTION: &str = "kubernetes.io/pvc-protection";
+/// Finalizer that keeps a claim from being removed while pods use it. The only one that the API server itself sets on
+/// claims.
+pub const PROTECTION_FINALIZER: &str = "kubernetes.io/pvc-protection";
 
-/// Annotation: the class, before the field for it was there.
-const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+/// Deprecated annotation that predates `spec.storageClassName`.
+const BETA_STORAGE_CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
-/// Defaults of a claim and of a claim template.
+/// Applies defaults to a claim or a claim template.
 pub fn default_claim(claim: &mut Value) {
     set_default(claim, "spec.volumeMode", "Filesystem");
     for path in ["spec.resources.requests", "spec.resources.limits"] {
-        amounts::round(claim, path);
+        resource_list::round_up_to_millis(claim, path);
     }
 }
 
-/// The older and the newer name of what a claim's volume begins with.
-const SOURCES: [&str; 2] = ["spec.dataSource", "spec.dataSourceRef"];
+/// The older and the newer field for a volume's data source.
+const DATA_SOURCE_FIELDS: [&str; 2] = ["spec.dataSource", "spec.dataSourceRef"];
 
-/// Says a source by both its names. The older knows only claims and snapshots: anything else in it alone is dropped, as upstream does.
-fn complete_source(claim: &mut Value) {
-    let [older, newer] = SOURCES;
+/// Mirrors `dataSource` and `dataSourceRef` into each other. `dataSource` supports only claims and snapshots: any other
+/// kind set only there is dropped, as upstream does.
+fn normalize_data_sources(claim: &mut Value) {
+    let [older, newer] = DATA_SOURCE_FIELDS;
     match (claim.at(older).clone(), claim.at(newer).clone()) {
         (source @ Value::Object(_), Value::Null) => match (source.text("apiGroup"), source.text("kind")) {
             ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot") => set(claim, newer, source),
@@ -50,25 +51,25 @@ fn complete_source(claim: &mut Value) {
     }
 }
 
-/// What is wrong with a claim's spec that stands at `path`.
+/// Validates the claim spec at `path`.
 pub fn validate_spec(spec: Option<&core::PersistentVolumeClaimSpec>, path: &str) -> Vec<Cause> {
     let Some(spec) = spec else {
         return vec![Cause::required(format!("{path}.accessModes"), "at least 1 access mode is required")];
     };
-    let mut causes = volume::access_modes(spec.access_modes.as_deref(), &format!("{path}.accessModes"));
+    let mut causes = volume::check_access_modes(spec.access_modes.as_deref(), &format!("{path}.accessModes"));
     if let Some(selector) = &spec.selector {
         causes.extend(label_selector(selector, &format!("{path}.selector")));
     }
     let at = format!("{path}.resources");
     match spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage")) {
         None => causes.push(Cause::required(format!("{at}[storage]"), "")),
-        Some(amount) => causes.extend(volume::positive(&amount.0, &format!("{at}[storage]"))),
+        Some(amount) => causes.extend(volume::validate_positive(&amount.0, &format!("{at}[storage]"))),
     }
     if let Some(class) = spec.storage_class_name.as_deref().filter(|class| !class.is_empty()) {
         causes.extend(invalid_each(&format!("{path}.storageClassName"), class, format::dns_subdomain(class)));
     }
-    causes.extend(volume::mode(&spec.volume_mode, &format!("{path}.volumeMode")));
-    causes.extend(sources(spec, path));
+    causes.extend(volume::validate_volume_mode(&spec.volume_mode, &format!("{path}.volumeMode")));
+    causes.extend(validate_data_sources(spec, path));
     if let Some(class) = spec.volume_attributes_class_name.as_deref().filter(|class| !class.is_empty()) {
         let at = format!("{path}.volumeAttributesClassName");
         causes.extend(invalid_each(&at, class, format::dns_subdomain(class)));
@@ -76,37 +77,37 @@ pub fn validate_spec(spec: Option<&core::PersistentVolumeClaimSpec>, path: &str)
     causes
 }
 
-/// What the volume is to begin with, said in the old way, in the new one, or in both alike.
-fn sources(spec: &core::PersistentVolumeClaimSpec, path: &str) -> Vec<Cause> {
-    let (old, new) = (format!("{path}.dataSource"), format!("{path}.dataSourceRef"));
+/// Validates `dataSource` and `dataSourceRef`, which must match if both are set.
+fn validate_data_sources(spec: &core::PersistentVolumeClaimSpec, path: &str) -> Vec<Cause> {
+    let (source_path, ref_path) = (format!("{path}.dataSource"), format!("{path}.dataSourceRef"));
     let mut causes = Vec::new();
     if let Some(source) = &spec.data_source {
-        causes.extend(source_of(&source.api_group, &source.kind, &source.name, &old));
+        causes.extend(validate_data_source(&source.api_group, &source.kind, &source.name, &source_path));
     }
     let Some(source) = &spec.data_source_ref else {
         return causes;
     };
-    causes.extend(source_of(&source.api_group, &source.kind, &source.name, &new));
-    let elsewhere = source.namespace.as_deref().filter(|namespace| !namespace.is_empty());
-    if let Some(namespace) = elsewhere {
-        causes.extend(invalid_each(&format!("{new}.namespace"), namespace, format::dns_label(namespace)));
+    causes.extend(validate_data_source(&source.api_group, &source.kind, &source.name, &ref_path));
+    let source_namespace = source.namespace.as_deref().filter(|namespace| !namespace.is_empty());
+    if let Some(namespace) = source_namespace {
+        causes.extend(invalid_each(&format!("{ref_path}.namespace"), namespace, format::dns_label(namespace)));
     }
     match &spec.data_source {
-        Some(_) if elsewhere.is_some() => {
+        Some(_) if source_namespace.is_some() => {
             let detail = "may not be specified when dataSourceRef.namespace is specified";
-            causes.push(Cause::invalid(path, old, detail));
+            causes.push(Cause::invalid(path, source_path, detail));
         }
         Some(other)
             if (&other.api_group, &other.kind, &other.name) != (&source.api_group, &source.kind, &source.name) =>
         {
-            causes.push(Cause::invalid(path, old, "must match dataSourceRef"));
+            causes.push(Cause::invalid(path, source_path, "must match dataSourceRef"));
         }
         _ => {}
     }
     causes
 }
 
-fn source_of(group: &Option<String>, kind: &str, name: &str, path: &str) -> Vec<Cause> {
+fn validate_data_source(group: &Option<String>, kind: &str, name: &str, path: &str) -> Vec<Cause> {
     let group = group.as_deref().unwrap_or("");
     let missing = [("name", name), ("kind", kind)].into_iter().filter(|(_, value)| value.is_empty());
     let mut causes: Vec<Cause> = missing.map(|(field, _)| Cause::required(format!("{path}.{field}"), "")).collect();
@@ -159,20 +160,20 @@ impl Kind for PersistentVolumeClaim {
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "phase": "Pending" }));
-        complete_source(object);
+        normalize_data_sources(object);
         let mut finalizers = object.list("metadata.finalizers").to_vec();
-        if !finalizers.iter().any(|name| name == PROTECTION) {
-            finalizers.push(PROTECTION.into());
+        if !finalizers.iter().any(|name| name == PROTECTION_FINALIZER) {
+            finalizers.push(PROTECTION_FINALIZER.into());
             set(object, "metadata.finalizers", finalizers);
         }
     }
 
     fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
-        // A claim that is written again as it was made has changed nothing.
-        let mut completed = object.clone();
-        complete_source(&mut completed);
-        if SOURCES.iter().all(|field| completed.at(field) == old.at(field)) {
-            *object = completed;
+        // Reapplying the manifest that created the claim must not count as a change.
+        let mut normalized = object.clone();
+        normalize_data_sources(&mut normalized);
+        if DATA_SOURCE_FIELDS.iter().all(|field| normalized.at(field) == old.at(field)) {
+            *object = normalized;
         }
     }
 
@@ -183,38 +184,41 @@ impl Kind for PersistentVolumeClaim {
     fn validate_update(
         new: &core::PersistentVolumeClaim,
         old: &core::PersistentVolumeClaim,
-        part: Option<Subresource>,
+        subresource: Option<Subresource>,
     ) -> Vec<Cause> {
-        let (Some(spec), Some(was), None) = (&new.spec, &old.spec, part) else {
+        let (Some(spec), Some(old_spec), None) = (&new.spec, &old.spec, subresource) else {
             return Vec::new();
         };
         let mut allowed = spec.clone();
-        // Binding, and a default class given later, fill in what was empty.
-        if was.volume_name.as_deref().unwrap_or("").is_empty() {
-            allowed.volume_name.clone_from(&was.volume_name);
+        // Binding and retroactive assignment of the default class may fill in empty fields.
+        if old_spec.volume_name.as_deref().unwrap_or("").is_empty() {
+            allowed.volume_name.clone_from(&old_spec.volume_name);
         }
-        if was.storage_class_name.is_none() {
+        if old_spec.storage_class_name.is_none() {
             allowed.storage_class_name = None;
         }
         let phase = new.status.as_ref().and_then(|status| status.phase.as_deref());
         if phase == Some("Bound") {
-            allowed.volume_attributes_class_name.clone_from(&was.volume_attributes_class_name);
-            allowed.resources = resized(&allowed, was);
+            allowed.volume_attributes_class_name.clone_from(&old_spec.volume_attributes_class_name);
+            allowed.resources = resources_with_old_storage(&allowed, old_spec);
         }
         let mut causes = Vec::new();
-        if allowed != *was {
+        if allowed != *old_spec {
             let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
             causes.push(Cause::forbidden("spec", detail));
         }
-        let has = old.status.as_ref().and_then(|status| status.capacity.as_ref()?.get("storage")).map(amount);
-        if storage(spec) < storage(was) && storage(spec) <= has.unwrap_or_default() {
-            // An expansion that failed may be asked for less, a volume never becomes smaller.
+        let capacity =
+            old.status.as_ref().and_then(|status| status.capacity.as_ref()?.get("storage")).map(parse_quantity);
+        if requested_storage(spec) < requested_storage(old_spec)
+            && requested_storage(spec) <= capacity.unwrap_or_default()
+        {
+            // The request may be lowered after a failed expansion, but a volume never shrinks.
             let detail = "field can not be less than status.capacity";
             causes.push(Cause::forbidden("spec.resources.requests.storage", detail));
         }
-        causes.extend(immutable("volumeMode", &spec.volume_mode, &was.volume_mode));
+        causes.extend(immutable("volumeMode", &spec.volume_mode, &old_spec.volume_mode));
         let applied = old.status.as_ref().and_then(|status| status.current_volume_attributes_class_name.as_ref());
-        if applied.is_some() && spec.volume_attributes_class_name != was.volume_attributes_class_name {
+        if applied.is_some() && spec.volume_attributes_class_name != old_spec.volume_attributes_class_name {
             let to = match spec.volume_attributes_class_name.as_deref() {
                 None => "nil",
                 Some("") => "empty string",
@@ -227,23 +231,23 @@ impl Kind for PersistentVolumeClaim {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let mut out = Vec::new();
-        if meta::annotation(object, OLD_CLASS).is_some() {
-            let told = "deprecated since v1.8; use \"storageClassName\" attribute instead";
-            out.push(format!("metadata.annotations[{OLD_CLASS}]: {told}"));
+        let mut warnings = Vec::new();
+        if meta::annotation(object, BETA_STORAGE_CLASS_ANNOTATION).is_some() {
+            let warning = "deprecated since v1.8; use \"storageClassName\" attribute instead";
+            warnings.push(format!("metadata.annotations[{BETA_STORAGE_CLASS_ANNOTATION}]: {warning}"));
         }
         for field in ["requests", "limits"] {
             let text = object.text(&format!("spec.resources.{field}.storage"));
             if text.parse::<Quantity>().is_ok_and(|amount| amount.milli_value() % 1000 != 0) {
-                let told = format!("fractional byte value {text:?} is invalid, must be an integer");
-                out.push(format!("spec.resources.{field}[storage]: {told}"));
+                let warning = format!("fractional byte value {text:?} is invalid, must be an integer");
+                warnings.push(format!("spec.resources.{field}[storage]: {warning}"));
             }
         }
-        out
+        warnings
     }
 
     fn index(object: &Value) -> Vec<(&'static str, String)> {
-        // Which claims a class or a volume of it may serve.
+        // Finds the claims that a class, or a volume of that class, can serve.
         vec![("claim-class", object.text("spec.storageClassName").to_owned())]
     }
 
@@ -266,19 +270,18 @@ impl Kind for PersistentVolumeClaim {
     }
 }
 
-/// What a claim asks for.
-fn storage(spec: &core::PersistentVolumeClaimSpec) -> Quantity {
+fn requested_storage(spec: &core::PersistentVolumeClaimSpec) -> Quantity {
     let requests = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-    requests.and_then(|requests| requests.get("storage")).map(amount).unwrap_or_default()
+    requests.and_then(|requests| requests.get("storage")).map(parse_quantity).unwrap_or_default()
 }
 
-/// The resources, with the storage that was asked for before.
-fn resized(
+/// Returns the new resources with the storage request reset to its old value.
+fn resources_with_old_storage(
     spec: &core::PersistentVolumeClaimSpec,
-    was: &core::PersistentVolumeClaimSpec,
+    old_spec: &core::PersistentVolumeClaimSpec,
 ) -> Option<core::VolumeResourceRequirements> {
     let mut resources = spec.resources.clone()?;
-    let before = was.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage").cloned());
+    let before = old_spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage").cloned());
     if let (Some(requests), Some(before)) = (&mut resources.requests, before) {
         requests.insert("storage".to_owned(), before);
     }

@@ -1,11 +1,11 @@
-//! Columns and cells that many kinds share.
+//! Printer columns and cells shared by many kinds.
 
 use crate::duration;
 use crate::kind::Column;
 use crate::value::At;
 use serde_json::Value;
 
-/// Upstream's word for nothing.
+/// Upstream's placeholder for an empty cell.
 pub const NONE: &str = "<none>";
 
 /// A text column, always shown.
@@ -18,17 +18,14 @@ pub const fn wide(name: &'static str, description: &'static str) -> Column {
     Column { name, kind: "string", format: "", priority: 1, description }
 }
 
-/// A number column.
 pub const fn integer(name: &'static str, description: &'static str) -> Column {
     Column { name, kind: "integer", format: "", priority: 0, description }
 }
 
-/// A column that says yes or no.
 pub const fn boolean(name: &'static str, description: &'static str) -> Column {
     Column { name, kind: "boolean", format: "", priority: 0, description }
 }
 
-/// The first column.
 pub const NAME: Column = Column {
     name: "Name",
     kind: "string",
@@ -37,13 +34,12 @@ pub const NAME: Column = Column {
     description: "Name must be unique within a namespace. Is required when creating resources, although some resources may allow a client to request the generation of an appropriate name automatically. Name is primarily intended for creation idempotence and configuration definition. Cannot be updated. More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names#names",
 };
 
-/// The age column.
 pub const AGE: Column = text(
     "Age",
     "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.",
 );
 
-/// When it was created, of kinds without columns of their own.
+/// Creation time, for kinds that define no columns of their own.
 pub const CREATED: Column = Column { name: "Created At", kind: "date", ..AGE };
 
 /// The cell of [`CREATED`].
@@ -51,22 +47,20 @@ pub fn created(object: &Value) -> Value {
     object.text("metadata.creationTimestamp").into()
 }
 
-/// The name's cell.
 pub fn name(object: &Value) -> Value {
     object.text("metadata.name").into()
 }
 
-/// The age's cell.
 pub fn age(object: &Value, now: &str) -> Value {
     duration::age(object.text("metadata.creationTimestamp"), now).into()
 }
 
-/// A text, or `<none>` if it is empty.
+/// Returns `text`, or `<none>` if it is empty.
 pub fn or_none(text: &str) -> Value {
     if text.is_empty() { NONE.into() } else { text.into() }
 }
 
-/// A map as `a=b,c=d`, or `<none>`.
+/// Formats a map as `a=b,c=d`, or `<none>` if it is empty.
 pub fn pairs(map: &Value) -> Value {
     let listed: Vec<String> = map
         .as_object()
@@ -77,7 +71,7 @@ pub fn pairs(map: &Value) -> Value {
     or_none(&listed.join(","))
 }
 
-/// A pod template's containers: their names and their images, each joined by commas.
+/// Returns the comma-separated container names and images of a pod spec.
 pub fn containers(spec: &Value) -> (Value, Value) {
     let join = |field: &str| {
         let listed: Vec<&str> = spec.list("containers").iter().map(|container| container.text(field)).collect();

@@ -9,10 +9,9 @@ use crate::value::At;
 use k8s_openapi::api::core::v1 as core;
 use serde_json::Value;
 
-/// The most that the values of one ConfigMap or Secret may be together.
-pub const SIZE_MOST: usize = 1024 * 1024;
+/// Maximum total size of the values of a ConfigMap or Secret, in bytes.
+pub const MAX_DATA_SIZE: usize = 1024 * 1024;
 
-/// Config maps.
 pub struct ConfigMap;
 
 impl Kind for ConfigMap {
@@ -48,8 +47,8 @@ impl Kind for ConfigMap {
             causes.extend(invalid_each(&format!("binaryData[{key}]"), key, format::config_key(key)));
             size += value.0.len();
         }
-        if size > SIZE_MOST {
-            causes.push(Cause::too_long("data", SIZE_MOST));
+        if size > MAX_DATA_SIZE {
+            causes.push(Cause::too_long("data", MAX_DATA_SIZE));
         }
         causes
     }

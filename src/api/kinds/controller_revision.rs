@@ -9,7 +9,6 @@ use crate::value::{At, set_default};
 use k8s_openapi::api::apps::v1 as apps;
 use serde_json::Value;
 
-/// Controller revisions.
 pub struct ControllerRevision;
 
 impl Kind for ControllerRevision {

@@ -16,13 +16,12 @@ use jiff::tz::TimeZone;
 use k8s_openapi::api::batch::v1 as batch;
 use serde_json::{Value, json};
 
-/// Cron jobs.
 pub struct CronJob;
 
-/// Longest name: those of its jobs have eleven characters more.
-const NAME_MOST: usize = 52;
-/// Where the jobs' pods are.
-const TEMPLATE: &str = "spec.jobTemplate.spec.template.spec";
+/// Leaves room for the 11-character suffix in the names of its Jobs.
+const MAX_NAME_LEN: usize = 52;
+/// Path of the pod spec in the job template.
+const POD_SPEC_PATH: &str = "spec.jobTemplate.spec.template.spec";
 
 impl Kind for CronJob {
     type Object = batch::CronJob;
@@ -75,7 +74,7 @@ impl Kind for CronJob {
                 set_default(object, &format!("{template}.metadata"), json!({}));
             }
         }
-        if let Some(spec) = at_mut(object, TEMPLATE) {
+        if let Some(spec) = at_mut(object, POD_SPEC_PATH) {
             pod::default_spec(spec);
         }
     }
@@ -86,41 +85,41 @@ impl Kind for CronJob {
 
     fn validate(object: &batch::CronJob) -> Vec<Cause> {
         let spec = &object.spec;
-        let mut causes = schedule(&spec.schedule);
+        let mut causes = validate_schedule(&spec.schedule);
         if let Some(deadline) = spec.starting_deadline_seconds.filter(|deadline| *deadline < 0) {
             let detail = "must be greater than or equal to 0";
             causes.push(Cause::invalid("spec.startingDeadlineSeconds", deadline, detail));
         }
-        causes.extend(spec.time_zone.as_deref().map(time_zone).unwrap_or_default());
+        causes.extend(spec.time_zone.as_deref().map(validate_time_zone).unwrap_or_default());
         let policy = spec.concurrency_policy.as_deref().unwrap_or("");
         if !matches!(policy, "Allow" | "Forbid" | "Replace") {
             causes.push(Cause::not_supported("spec.concurrencyPolicy", policy, &["Allow", "Forbid", "Replace"]));
         }
-        causes.extend(template(spec.job_template.spec.clone().unwrap_or_default()));
+        causes.extend(validate_job_template(spec.job_template.spec.clone().unwrap_or_default()));
         causes.extend(nonnegative("spec.successfulJobsHistoryLimit", spec.successful_jobs_history_limit));
         causes.extend(nonnegative("spec.failedJobsHistoryLimit", spec.failed_jobs_history_limit));
         let name = object.metadata.name.as_deref().unwrap_or("");
-        if name.len() > NAME_MOST {
+        if name.len() > MAX_NAME_LEN {
             causes.push(Cause::invalid("metadata.name", name, "must be no more than 52 characters"));
         }
         causes
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let wrong = format::dns_label(meta::name(object));
+        let errors = format::dns_label(meta::name(object));
         let mut warnings = Vec::new();
-        if !wrong.is_empty() {
+        if !errors.is_empty() {
             warnings.push(format!(
                 "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended: [{}]",
-                wrong.join(" ")
+                errors.join(" ")
             ));
         }
-        warnings.extend(pod::spec_warnings(object.at(TEMPLATE), TEMPLATE));
+        warnings.extend(pod::spec_warnings(object.at(POD_SPEC_PATH), POD_SPEC_PATH));
         warnings
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (names, images) = columns::containers(object.at(TEMPLATE));
+        let (names, images) = columns::containers(object.at(POD_SPEC_PATH));
         let last = match object.text("status.lastScheduleTime") {
             "" => columns::NONE.into(),
             last => duration::age(last, now),
@@ -140,12 +139,12 @@ impl Kind for CronJob {
             columns::age(object, now),
             names,
             images,
-            Selector::shown(object.at("spec.jobTemplate.spec.selector")).into(),
+            Selector::format_json(object.at("spec.jobTemplate.spec.selector")).into(),
         ]
     }
 }
 
-fn schedule(text: &str) -> Vec<Cause> {
+fn validate_schedule(text: &str) -> Vec<Cause> {
     let path = "spec.schedule";
     if text.is_empty() {
         return vec![Cause::required(path, "")];
@@ -157,8 +156,8 @@ fn schedule(text: &str) -> Vec<Cause> {
     invalid_each(path, text, Schedule::parse(text, TimeZone::UTC).err().into_iter().collect())
 }
 
-fn time_zone(name: &str) -> Vec<Cause> {
-    let wrong = if name.is_empty() {
+fn validate_time_zone(name: &str) -> Vec<Cause> {
+    let detail = if name.is_empty() {
         "timeZone must be nil or non-empty string".to_owned()
     } else if name.eq_ignore_ascii_case("local") {
         "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones".to_owned()
@@ -167,11 +166,11 @@ fn time_zone(name: &str) -> Vec<Cause> {
     } else {
         return Vec::new();
     };
-    vec![Cause::invalid("spec.timeZone", name, wrong)]
+    vec![Cause::invalid("spec.timeZone", name, detail)]
 }
 
-/// What is wrong with the jobs that it makes. Each gets its selector, and the defaults of jobs, when it is made.
-fn template(mut spec: batch::JobSpec) -> Vec<Cause> {
+/// Validates the job template. A Job gets its selector and the Job defaults only when it is created.
+fn validate_job_template(mut spec: batch::JobSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
     if let Some(selector) = spec.selector.take() {
         causes.push(Cause::invalid("spec.selector", json!(selector), "`selector` will be auto-generated"));

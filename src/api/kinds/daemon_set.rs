@@ -4,8 +4,8 @@ use crate::cause::immutable;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, integer, text, wide};
 use crate::kinds::template::{
-    default_template, int_or_percent, is_zero, label_selector, nonnegative, template_warnings, validate_template,
-    within_whole,
+    at_most_100_percent, default_template, int_or_percent, is_zero, label_selector, nonnegative, template_warnings,
+    validate_template,
 };
 use crate::meta;
 use crate::selector::Selector;
@@ -15,7 +15,6 @@ use crate::workloads::TEMPLATE_GENERATION;
 use k8s_openapi::api::apps::v1 as apps;
 use serde_json::{Value, json};
 
-/// Daemon sets.
 pub struct DaemonSet;
 
 impl Kind for DaemonSet {
@@ -76,18 +75,18 @@ impl Kind for DaemonSet {
     }
 
     fn prepare_create(object: &mut Value) {
-        let none = json!({
+        let empty_status = json!({
             "currentNumberScheduled": 0, "numberMisscheduled": 0, "desiredNumberScheduled": 0, "numberReady": 0,
         });
-        set(object, "status", none);
-        let given = generation(object).unwrap_or(1);
-        number(object, given.max(1));
+        set(object, "status", empty_status);
+        let given = template_generation(object).unwrap_or(1);
+        set_template_generation(object, given.max(1));
     }
 
-    fn prepare_update(object: &mut Value, old: &Value, part: Option<Subresource>) {
-        let was = generation(old).unwrap_or(1);
-        let changed = part.is_none() && object.at("spec.template") != old.at("spec.template");
-        number(object, was.saturating_add(changed.into()));
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        let old_generation = template_generation(old).unwrap_or(1);
+        let changed = subresource.is_none() && object.at("spec.template") != old.at("spec.template");
+        set_template_generation(object, old_generation.saturating_add(changed.into()));
     }
 
     fn validate(object: &apps::DaemonSet) -> Vec<Cause> {
@@ -97,19 +96,19 @@ impl Kind for DaemonSet {
         let mut causes = label_selector(&spec.selector, "spec.selector");
         let selector = Selector::from_label_selector(&spec.selector).ok();
         if selector.as_ref().is_some_and(Selector::is_everything) {
-            let shown = json!(spec.selector);
-            causes.push(Cause::invalid("spec.selector", shown, "empty selector is invalid for daemonset"));
+            let value = json!(spec.selector);
+            causes.push(Cause::invalid("spec.selector", value, "empty selector is invalid for daemonset"));
         }
         causes.extend(validate_template(&spec.template, selector.as_ref(), "DaemonSet"));
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
-        causes.extend(spec.update_strategy.iter().flat_map(strategy));
+        causes.extend(spec.update_strategy.iter().flat_map(validate_strategy));
         causes.extend(nonnegative("spec.revisionHistoryLimit", spec.revision_history_limit));
         causes
     }
 
-    fn validate_update(new: &apps::DaemonSet, old: &apps::DaemonSet, part: Option<Subresource>) -> Vec<Cause> {
-        if part == Some(Subresource::Status) {
-            return status(&new.status.clone().unwrap_or_default(), &old.status.clone().unwrap_or_default());
+    fn validate_update(new: &apps::DaemonSet, old: &apps::DaemonSet, subresource: Option<Subresource>) -> Vec<Cause> {
+        if subresource == Some(Subresource::Status) {
+            return validate_status(&new.status.clone().unwrap_or_default(), &old.status.clone().unwrap_or_default());
         }
         match (&new.spec, &old.spec) {
             (Some(new), Some(old)) => immutable("spec.selector", &new.selector, &old.selector),
@@ -135,50 +134,50 @@ impl Kind for DaemonSet {
             columns::age(object, now),
             names,
             images,
-            Selector::shown(object.at("spec.selector")).into(),
+            Selector::format_json(object.at("spec.selector")).into(),
         ]
     }
 }
 
-fn generation(object: &Value) -> Option<i64> {
+fn template_generation(object: &Value) -> Option<i64> {
     meta::annotation(object, TEMPLATE_GENERATION)?.parse().ok()
 }
 
-fn number(object: &mut Value, generation: i64) {
+fn set_template_generation(object: &mut Value, generation: i64) {
     if let Some(annotations) = ensure(object, "metadata.annotations") {
         annotations.insert(TEMPLATE_GENERATION.to_owned(), generation.to_string().into());
     }
 }
 
-fn strategy(strategy: &apps::DaemonSetUpdateStrategy) -> Vec<Cause> {
+fn validate_strategy(strategy: &apps::DaemonSetUpdateStrategy) -> Vec<Cause> {
     let path = "spec.updateStrategy";
     match (strategy.type_.as_deref().unwrap_or(""), &strategy.rolling_update) {
         ("OnDelete", _) => Vec::new(),
         ("RollingUpdate", None) => vec![Cause::required(format!("{path}.rollingUpdate"), "")],
-        ("RollingUpdate", Some(rolling)) => self::rolling(rolling, &format!("{path}.rollingUpdate")),
+        ("RollingUpdate", Some(rolling)) => self::validate_rolling_update(rolling, &format!("{path}.rollingUpdate")),
         (other, _) => vec![Cause::not_supported(path, other, &["RollingUpdate", "OnDelete"])],
     }
 }
 
-/// Exactly one of the two amounts is there: either pods are away for a while, or there are more of them.
-fn rolling(rolling: &apps::RollingUpdateDaemonSet, path: &str) -> Vec<Cause> {
-    let (away, more) = (format!("{path}.maxUnavailable"), format!("{path}.maxSurge"));
-    let mut causes = int_or_percent(&rolling.max_unavailable, &away);
-    causes.extend(int_or_percent(&rolling.max_surge, &more));
-    causes.extend(within_whole(&rolling.max_unavailable, &away));
-    causes.extend(within_whole(&rolling.max_surge, &more));
+/// Exactly one of `maxUnavailable` and `maxSurge` must be non-zero.
+fn validate_rolling_update(rolling: &apps::RollingUpdateDaemonSet, path: &str) -> Vec<Cause> {
+    let (unavailable_path, surge_path) = (format!("{path}.maxUnavailable"), format!("{path}.maxSurge"));
+    let mut causes = int_or_percent(&rolling.max_unavailable, &unavailable_path);
+    causes.extend(int_or_percent(&rolling.max_surge, &surge_path));
+    causes.extend(at_most_100_percent(&rolling.max_unavailable, &unavailable_path));
+    causes.extend(at_most_100_percent(&rolling.max_surge, &surge_path));
     match (is_zero(&rolling.max_unavailable), is_zero(&rolling.max_surge)) {
         (false, false) => {
             let detail = "may not be set when maxUnavailable is non-zero";
-            causes.push(Cause::invalid(more, json!(rolling.max_surge), detail));
+            causes.push(Cause::invalid(surge_path, json!(rolling.max_surge), detail));
         }
-        (true, true) => causes.push(Cause::required(away, "cannot be 0 when maxSurge is 0")),
+        (true, true) => causes.push(Cause::required(unavailable_path, "cannot be 0 when maxSurge is 0")),
         _ => {}
     }
     causes
 }
 
-fn status(new: &apps::DaemonSetStatus, old: &apps::DaemonSetStatus) -> Vec<Cause> {
+fn validate_status(new: &apps::DaemonSetStatus, old: &apps::DaemonSetStatus) -> Vec<Cause> {
     let counts = [
         ("currentNumberScheduled", Some(new.current_number_scheduled)),
         ("numberMisscheduled", Some(new.number_misscheduled)),
@@ -191,8 +190,8 @@ fn status(new: &apps::DaemonSetStatus, old: &apps::DaemonSetStatus) -> Vec<Cause
     ];
     let mut causes: Vec<Cause> =
         counts.iter().flat_map(|(field, count)| nonnegative(&format!("status.{field}"), *count)).collect();
-    if let Some(seen) = new.observed_generation.filter(|seen| *seen < 0) {
-        causes.push(Cause::invalid("status.observedGeneration", seen, "must be greater than or equal to 0"));
+    if let Some(observed) = new.observed_generation.filter(|observed| *observed < 0) {
+        causes.push(Cause::invalid("status.observedGeneration", observed, "must be greater than or equal to 0"));
     }
     let collisions = new.collision_count.unwrap_or(0);
     if collisions < old.collision_count.unwrap_or(0) {

@@ -4,7 +4,7 @@ use crate::cause::immutable;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::template::{
-    default_template, int_or_percent, is_zero, nonnegative, required_selector, validate_template, within_whole,
+    at_most_100_percent, default_template, int_or_percent, is_zero, nonnegative, required_selector, validate_template,
     workload_warnings,
 };
 use crate::selector::Selector;
@@ -13,7 +13,6 @@ use crate::value::{At, set, set_default};
 use k8s_openapi::api::apps::v1 as apps;
 use serde_json::{Value, json};
 
-/// Deployments.
 pub struct Deployment;
 
 impl Kind for Deployment {
@@ -52,7 +51,7 @@ impl Kind for Deployment {
         ),
     ];
 
-    const STATUS_KEEPS: &'static [&'static str] = &["spec", "metadata.labels"];
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = &["spec", "metadata.labels"];
 
     fn default(object: &mut Value) {
         set_default(object, "spec.replicas", 1);
@@ -72,8 +71,8 @@ impl Kind for Deployment {
         set(object, "status", json!({}));
     }
 
-    /// Annotations are passed on to the replica sets, so its controller has to look at them.
-    fn moves_generation(object: &Value, old: &Value) -> bool {
+    /// Annotations are copied to the ReplicaSets, so the controller must observe changes to them.
+    fn increments_generation(object: &Value, old: &Value) -> bool {
         ["spec", "metadata.annotations"].iter().any(|path| object.at(path) != old.at(path))
     }
 
@@ -82,10 +81,10 @@ impl Kind for Deployment {
             return vec![Cause::required("spec.selector", ""), Cause::required("spec.template", "")];
         };
         let mut causes = nonnegative("spec.replicas", spec.replicas);
-        let (selector, wrong) = required_selector(&spec.selector);
-        causes.extend(wrong);
+        let (selector, selector_causes) = required_selector(&spec.selector);
+        causes.extend(selector_causes);
         causes.extend(validate_template(&spec.template, selector.as_ref(), "Deployment"));
-        causes.extend(spec.strategy.iter().flat_map(strategy));
+        causes.extend(spec.strategy.iter().flat_map(validate_strategy));
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
         causes.extend(nonnegative("spec.revisionHistoryLimit", spec.revision_history_limit));
         if let Some(deadline) = spec.progress_deadline_seconds {
@@ -120,12 +119,12 @@ impl Kind for Deployment {
             columns::age(object, now),
             names,
             images,
-            Selector::shown(object.at("spec.selector")).into(),
+            Selector::format_json(object.at("spec.selector")).into(),
         ]
     }
 }
 
-fn strategy(strategy: &apps::DeploymentStrategy) -> Vec<Cause> {
+fn validate_strategy(strategy: &apps::DeploymentStrategy) -> Vec<Cause> {
     let path = "spec.strategy";
     let rolling = strategy.rolling_update.as_ref();
     match strategy.type_.as_deref().unwrap_or("") {
@@ -141,11 +140,11 @@ fn strategy(strategy: &apps::DeploymentStrategy) -> Vec<Cause> {
                 let mut causes = int_or_percent(&rolling.max_unavailable, &format!("{at}.maxUnavailable"));
                 causes.extend(int_or_percent(&rolling.max_surge, &format!("{at}.maxSurge")));
                 if is_zero(&rolling.max_unavailable) && is_zero(&rolling.max_surge) {
-                    let shown = json!(rolling.max_unavailable);
+                    let value = json!(rolling.max_unavailable);
                     let detail = "may not be 0 when `maxSurge` is 0";
-                    causes.push(Cause::invalid(format!("{at}.maxUnavailable"), shown, detail));
+                    causes.push(Cause::invalid(format!("{at}.maxUnavailable"), value, detail));
                 }
-                causes.extend(within_whole(&rolling.max_unavailable, &format!("{at}.maxUnavailable")));
+                causes.extend(at_most_100_percent(&rolling.max_unavailable, &format!("{at}.maxUnavailable")));
                 causes
             }
         },

@@ -4,17 +4,16 @@ use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::kinds::endpoints::{app_protocol, node_name};
+use crate::kinds::endpoints::{validate_app_protocol, validate_node_name};
 use crate::status::Cause;
 use crate::value::{At, list_mut, set_default};
 use k8s_openapi::api::discovery::v1 as discovery;
 use serde_json::Value;
 use std::collections::HashSet;
 
-const SHOWN_MOST: usize = 3;
-const ENDPOINTS_MOST: usize = 1000;
+const MAX_PRINTED: usize = 3;
+const MAX_ENDPOINTS: usize = 1000;
 
-/// Endpoint slices.
 pub struct EndpointSlice;
 
 impl Kind for EndpointSlice {
@@ -57,21 +56,21 @@ impl Kind for EndpointSlice {
         }
     }
 
-    fn moves_generation(object: &Value, old: &Value) -> bool {
+    fn increments_generation(object: &Value, old: &Value) -> bool {
         ["endpoints", "ports", "addressType", "metadata.labels"].iter().any(|path| object.at(path) != old.at(path))
     }
 
     fn validate(object: &discovery::EndpointSlice) -> Vec<Cause> {
         let mut causes = Vec::new();
-        let kind = object.address_type.as_str();
-        match kind {
+        let address_type = object.address_type.as_str();
+        match address_type {
             "" => causes.push(Cause::required("addressType", "")),
             "IPv4" | "IPv6" | "FQDN" => {}
             other => causes.push(Cause::not_supported("addressType", other, &["FQDN", "IPv4", "IPv6"])),
         }
         let endpoints = object.endpoints.as_deref().unwrap_or(&[]);
-        if endpoints.len() > ENDPOINTS_MOST {
-            causes.push(Cause::too_many("endpoints", endpoints.len(), ENDPOINTS_MOST));
+        if endpoints.len() > MAX_ENDPOINTS {
+            causes.push(Cause::too_many("endpoints", endpoints.len(), MAX_ENDPOINTS));
         }
         for (index, endpoint) in endpoints.iter().enumerate() {
             let at = format!("endpoints[{index}]");
@@ -79,9 +78,9 @@ impl Kind for EndpointSlice {
                 causes.push(Cause::required(format!("{at}.addresses"), "must contain at least 1 address"));
             }
             for (index, address) in endpoint.addresses.iter().enumerate() {
-                causes.extend(self::address(kind, address, &format!("{at}.addresses[{index}]")));
+                causes.extend(self::validate_address(address_type, address, &format!("{at}.addresses[{index}]")));
             }
-            causes.extend(node_name(&at, endpoint.node_name.as_deref()));
+            causes.extend(validate_node_name(&at, endpoint.node_name.as_deref()));
             if let Some(name) = endpoint.hostname.as_deref() {
                 causes.extend(invalid_each(&format!("{at}.hostname"), name, format::dns_label(name)));
             }
@@ -97,11 +96,11 @@ impl Kind for EndpointSlice {
                 causes.push(Cause::duplicate(format!("{at}.name"), name));
             }
             if let Some(number) = port.port {
-                for why in format::port_number(number) {
-                    causes.push(Cause::invalid(format!("{at}.port"), number, why));
+                for detail in format::port_number(number) {
+                    causes.push(Cause::invalid(format!("{at}.port"), number, detail));
                 }
             }
-            causes.extend(app_protocol(&at, port.app_protocol.as_deref()));
+            causes.extend(validate_app_protocol(&at, port.app_protocol.as_deref()));
             let protocol = port.protocol.as_deref().unwrap_or("");
             if !["TCP", "UDP", "SCTP"].contains(&protocol) {
                 causes.push(Cause::not_supported(format!("{at}.protocol"), protocol, &["TCP", "UDP", "SCTP"]));
@@ -129,33 +128,33 @@ impl Kind for EndpointSlice {
         vec![
             columns::name(object),
             object.text("addressType").into(),
-            shown(ports.collect()).into(),
-            shown(addresses.collect()).into(),
+            format_list(ports.collect()).into(),
+            format_list(addresses.collect()).into(),
             columns::age(object, now),
         ]
     }
 }
 
-fn address(kind: &str, address: &str, path: &str) -> Vec<Cause> {
-    let fits = match kind {
+fn validate_address(address_type: &str, address: &str, path: &str) -> Vec<Cause> {
+    let is_valid = match address_type {
         "IPv4" => address.parse::<std::net::Ipv4Addr>().is_ok(),
         "IPv6" => address.parse::<std::net::Ipv6Addr>().is_ok(),
         "FQDN" => return invalid_each(path, address, format::dns_subdomain(address)),
         _ => return Vec::new(),
     };
-    if !fits {
-        return vec![Cause::invalid(path, address, format!("must be a valid {kind} address"))];
+    if !is_valid {
+        return vec![Cause::invalid(path, address, format!("must be a valid {address_type} address"))];
     }
-    // Masters and nodes connect to endpoints: none may lead them to themselves, or to what only their own link has.
-    invalid_each(path, address, format::outer_ip(address))
+    // Masters and nodes connect to endpoints, so an endpoint must not direct them to a loopback or link-local address.
+    invalid_each(path, address, format::non_special_ip(address))
 }
 
-fn shown(mut all: Vec<String>) -> String {
+fn format_list(mut all: Vec<String>) -> String {
     if all.is_empty() {
         return "<unset>".to_owned();
     }
-    let hidden = all.len().saturating_sub(SHOWN_MOST);
-    all.truncate(SHOWN_MOST);
+    let hidden = all.len().saturating_sub(MAX_PRINTED);
+    all.truncate(MAX_PRINTED);
     let listed = all.join(",");
     if hidden == 0 { listed } else { format!("{listed} + {hidden} more...") }
 }

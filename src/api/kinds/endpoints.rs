@@ -9,9 +9,8 @@ use crate::value::{At, list_mut, set_default};
 use k8s_openapi::api::core::v1 as core;
 use serde_json::Value;
 
-const SHOWN_MOST: usize = 3;
+const MAX_PRINTED: usize = 3;
 
-/// Endpoints.
 pub struct Endpoints;
 
 impl Kind for Endpoints {
@@ -50,11 +49,11 @@ impl Kind for Endpoints {
         let mut causes = Vec::new();
         for (index, subset) in object.subsets.iter().flatten().enumerate() {
             let at = format!("subsets[{index}]");
-            let (ready, waiting) = (&subset.addresses, &subset.not_ready_addresses);
-            if ready.as_ref().is_none_or(Vec::is_empty) && waiting.as_ref().is_none_or(Vec::is_empty) {
+            let (ready, not_ready) = (&subset.addresses, &subset.not_ready_addresses);
+            if ready.as_ref().is_none_or(Vec::is_empty) && not_ready.as_ref().is_none_or(Vec::is_empty) {
                 causes.push(Cause::required(&at, "must specify `addresses` or `notReadyAddresses`"));
             }
-            for (list, field) in [(ready, "addresses"), (waiting, "notReadyAddresses")] {
+            for (list, field) in [(ready, "addresses"), (not_ready, "notReadyAddresses")] {
                 for (index, address) in list.iter().flatten().enumerate() {
                     causes.extend(validate_address(address, &format!("{at}.{field}[{index}]")));
                 }
@@ -68,10 +67,10 @@ impl Kind for Endpoints {
                 } else if ports.len() > 1 {
                     causes.push(Cause::required(format!("{at}.name"), ""));
                 }
-                for why in format::port_number(port.port) {
-                    causes.push(Cause::invalid(format!("{at}.port"), port.port, why));
+                for detail in format::port_number(port.port) {
+                    causes.push(Cause::invalid(format!("{at}.port"), port.port, detail));
                 }
-                causes.extend(app_protocol(&at, port.app_protocol.as_deref()));
+                causes.extend(validate_app_protocol(&at, port.app_protocol.as_deref()));
                 let protocol = port.protocol.as_deref().unwrap_or("");
                 if !["TCP", "UDP", "SCTP"].contains(&protocol) {
                     causes.push(Cause::not_supported(format!("{at}.protocol"), protocol, &["TCP", "UDP", "SCTP"]));
@@ -82,34 +81,34 @@ impl Kind for Endpoints {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        vec![columns::name(object), shown(object).into(), columns::age(object, now)]
+        vec![columns::name(object), format_endpoints(object).into(), columns::age(object, now)]
     }
 }
 
 fn validate_address(address: &core::EndpointAddress, path: &str) -> Vec<Cause> {
-    let mut causes = invalid_each(&format!("{path}.ip"), &address.ip, format::outer_ip(&address.ip));
+    let mut causes = invalid_each(&format!("{path}.ip"), &address.ip, format::non_special_ip(&address.ip));
     if let Some(name) = address.hostname.as_deref().filter(|name| !name.is_empty()) {
         causes.extend(invalid_each(&format!("{path}.hostname"), name, format::dns_label(name)));
     }
-    causes.extend(node_name(path, address.node_name.as_deref()));
+    causes.extend(validate_node_name(path, address.node_name.as_deref()));
     causes
 }
 
-/// The `nodeName` of an endpoint that stands at a path.
-pub(super) fn node_name(path: &str, name: Option<&str>) -> Vec<Cause> {
+/// Validates the `nodeName` of the endpoint at `path`.
+pub(super) fn validate_node_name(path: &str, name: Option<&str>) -> Vec<Cause> {
     let name = name.filter(|name| !name.is_empty());
     name.map(|name| invalid_each(&format!("{path}.nodeName"), name, format::dns_subdomain(name))).unwrap_or_default()
 }
 
-/// The `appProtocol` of a port that stands at a path.
-pub(super) fn app_protocol(path: &str, name: Option<&str>) -> Vec<Cause> {
+/// Validates the `appProtocol` of the port at `path`.
+pub(super) fn validate_app_protocol(path: &str, name: Option<&str>) -> Vec<Cause> {
     let name = name.filter(|name| !name.is_empty());
     name.map(|name| invalid_each(&format!("{path}.appProtocol"), name, format::qualified_name(name)))
         .unwrap_or_default()
 }
 
-/// Ready addresses with ports, three at most.
-fn shown(object: &Value) -> String {
+/// Formats up to three ready addresses with their ports.
+fn format_endpoints(object: &Value) -> String {
     let subsets = object.list("subsets");
     if subsets.is_empty() {
         return columns::NONE.to_owned();
@@ -132,8 +131,8 @@ fn shown(object: &Value) -> String {
             );
         }
     }
-    let hidden = all.len().saturating_sub(SHOWN_MOST);
-    all.truncate(SHOWN_MOST);
+    let hidden = all.len().saturating_sub(MAX_PRINTED);
+    all.truncate(MAX_PRINTED);
     let listed = all.join(",");
     if hidden == 0 { listed } else { format!("{listed} + {hidden} more...") }
 }

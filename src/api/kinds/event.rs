@@ -8,7 +8,6 @@ use crate::value::{At, set_default};
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
-/// Events.
 pub struct Event;
 
 impl Kind for Event {
@@ -70,8 +69,8 @@ impl Kind for Event {
 
     fn validate(object: &core::Event) -> Vec<Cause> {
         let involved = object.involved_object.namespace.as_deref().unwrap_or("");
-        let own = object.metadata.namespace.as_deref().unwrap_or("");
-        if belongs(own, involved, object.event_time.is_some()) {
+        let event_namespace = object.metadata.namespace.as_deref().unwrap_or("");
+        if is_valid_namespace(event_namespace, involved, object.event_time.is_some()) {
             return Vec::new();
         }
         vec![Cause::invalid("involvedObject.namespace", involved, "does not match event.namespace")]
@@ -110,7 +109,7 @@ impl Kind for Event {
             object.text("reason").into(),
             target.into(),
             object.text("involvedObject.fieldPath").into(),
-            source(object).into(),
+            format_source(object).into(),
             object.text("message").trim().into(),
             duration::age(first, now).into(),
             count.filter(|count| *count != 0).unwrap_or(1).into(),
@@ -119,15 +118,16 @@ impl Kind for Event {
     }
 }
 
-/// Whether an event may be in a namespace when its object is in another, or in none. `timed`: it has an `eventTime`.
-pub(super) fn belongs(own: &str, of_object: &str, timed: bool) -> bool {
-    match of_object {
-        "" => matches!(own, "" | "default") || timed && own == "kube-system",
-        _ => timed || own == of_object,
+/// Whether an event may be stored in `event_namespace`, given the namespace of its involved object (empty if
+/// cluster-scoped).
+pub(super) fn is_valid_namespace(event_namespace: &str, object_namespace: &str, has_event_time: bool) -> bool {
+    match object_namespace {
+        "" => matches!(event_namespace, "" | "default") || has_event_time && event_namespace == "kube-system",
+        _ => has_event_time || event_namespace == object_namespace,
     }
 }
 
-fn source(event: &Value) -> String {
+fn format_source(event: &Value) -> String {
     let (component, host) = match event.text("source.component") {
         "" => (event.text("reportingComponent"), event.text("reportingInstance")),
         component => (component, event.text("source.host")),

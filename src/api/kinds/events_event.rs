@@ -1,4 +1,4 @@
-//! `events.k8s.io/v1 Event`: the newer names of the fields that a `v1 Event` has, as which it is stored.
+//! `events.k8s.io/v1 Event`. Stored as a `v1 Event`, which has the same fields under older names.
 
 use super::check::text;
 use super::event::{self, Event};
@@ -10,11 +10,10 @@ use crate::value::{remove, set};
 use k8s_openapi::api::events::v1 as events;
 use serde_json::Value;
 
-/// Events in their own group.
 pub struct EventsEvent;
 
-/// Fields here and in `v1 Event`.
-const NAMES: &[(&str, &str)] = &[
+/// Pairs of field names: (`events.k8s.io/v1`, `v1`).
+const RENAMED_FIELDS: &[(&str, &str)] = &[
     ("regarding", "involvedObject"),
     ("note", "message"),
     ("reportingController", "reportingComponent"),
@@ -24,7 +23,7 @@ const NAMES: &[(&str, &str)] = &[
     ("deprecatedCount", "count"),
 ];
 
-fn renamed(mut object: Value, version: &str, names: impl Iterator<Item = (&'static str, &'static str)>) -> Value {
+fn convert(mut object: Value, version: &str, names: impl Iterator<Item = (&'static str, &'static str)>) -> Value {
     for (from, to) in names {
         if let Some(value) = remove(&mut object, from) {
             set(&mut object, to, value);
@@ -59,13 +58,17 @@ impl Kind for EventsEvent {
     const STORED_AS: Option<[&'static str; 3]> = Some(["", "v1", "events"]);
 
     fn to_stored(object: Value) -> Value {
-        let mut stored = renamed(object, "v1", NAMES.iter().copied());
+        let mut stored = convert(object, "v1", RENAMED_FIELDS.iter().copied());
         Event::default(&mut stored);
         stored
     }
 
     fn from_stored(object: Value) -> Value {
-        renamed(object, "events.k8s.io/v1", NAMES.iter().map(|(here, there)| (*there, *here)))
+        convert(
+            object,
+            "events.k8s.io/v1",
+            RENAMED_FIELDS.iter().map(|(events_name, core_name)| (*core_name, *events_name)),
+        )
     }
 
     fn stored_field(path: &str) -> &str {
@@ -77,21 +80,21 @@ impl Kind for EventsEvent {
         }
     }
 
-    /// Who writes in the new form says all that it asks for.
+    /// Clients of this API version must set all of its required fields.
     fn validate(object: &events::Event) -> Vec<Cause> {
         let mut causes = Vec::new();
-        let own = object.metadata.namespace.as_deref().unwrap_or("");
+        let event_namespace = object.metadata.namespace.as_deref().unwrap_or("");
         let regarding = object.regarding.as_ref().and_then(|regarding| regarding.namespace.as_deref()).unwrap_or("");
-        if !event::belongs(own, regarding, true) {
+        if !event::is_valid_namespace(event_namespace, regarding, true) {
             causes.push(Cause::invalid("regarding.namespace", regarding, "does not match event.namespace"));
         }
-        let earlier = [
+        let deprecated = [
             ("deprecatedCount", object.deprecated_count.is_some_and(|count| count != 0)),
             ("deprecatedFirstTimestamp", object.deprecated_first_timestamp.is_some()),
             ("deprecatedLastTimestamp", object.deprecated_last_timestamp.is_some()),
             ("deprecatedSource", object.deprecated_source.as_ref().is_some_and(|source| *source != Default::default())),
         ];
-        for (field, _) in earlier.into_iter().filter(|(_, given)| *given) {
+        for (field, _) in deprecated.into_iter().filter(|(_, is_set)| *is_set) {
             causes.push(Cause::invalid(field, "", "needs to be unset"));
         }
         if object.event_time.is_none() {
@@ -101,8 +104,8 @@ impl Kind for EventsEvent {
         if controller.is_empty() {
             causes.push(Cause::required("reportingController", ""));
         } else {
-            for why in format::qualified_name(controller) {
-                causes.push(Cause::invalid("reportingController", controller, why));
+            for detail in format::qualified_name(controller) {
+                causes.push(Cause::invalid("reportingController", controller, detail));
             }
         }
         for (field, value) in
@@ -126,7 +129,7 @@ impl Kind for EventsEvent {
         causes
     }
 
-    /// What happened stays as it was told; only its series goes on.
+    /// An event is immutable except for its series.
     fn validate_update(new: &events::Event, old: &events::Event, _: Option<Subresource>) -> Vec<Cause> {
         let texts = [
             ("action", &new.action, &old.action),
@@ -161,7 +164,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_event_is_the_same_in_both_groups() {
+    fn converts_between_event_groups() {
         let new = registry::by_resource("events.k8s.io", "v1", "events").unwrap();
         let event = json!({
             "apiVersion": "events.k8s.io/v1", "kind": "Event", "metadata": { "name": "e", "namespace": "default" },
@@ -171,7 +174,7 @@ mod tests {
         let stored = new.to_stored(event.clone());
         assert_eq!((stored.text("apiVersion"), stored.text("message")), ("v1", "hello"));
         assert_eq!((stored.text("involvedObject.name"), stored.text("reportingComponent")), ("p", "a.b/c"));
-        let shown = new.shown(stored.to_string().as_bytes(), 1).unwrap();
+        let shown = new.convert_stored(stored.to_string().as_bytes(), 1).unwrap();
         assert_eq!((&shown["regarding"], &shown["note"]), (&event["regarding"], &event["note"]));
         assert_eq!(new.stored_field("regarding.name"), "involvedObject.name");
         assert_eq!(new.stored_as().unwrap().info().group, "");

@@ -1,10 +1,10 @@
-//! Expressions that stand in objects: they compile, and come to what is asked of them.
+//! Validation of CEL expressions in objects: they must compile and have the expected result type.
 
 use crate::cel::Environment;
 use crate::status::Cause;
 
-/// What is wrong with an expression that must come to one of these types.
-pub fn check(environment: &Environment<'_>, text: &str, results: &[&str], path: &str) -> Option<Cause> {
-    let given = environment.compile(text).and_then(|expression| expression.must_give(results));
-    given.err().map(|wrong| Cause::invalid(path, text, wrong))
+/// Validates that an expression compiles and evaluates to one of `result_types`.
+pub fn check(environment: &Environment<'_>, text: &str, result_types: &[&str], path: &str) -> Option<Cause> {
+    let checked = environment.compile(text).and_then(|expression| expression.check_result_type(result_types));
+    checked.err().map(|error| Cause::invalid(path, text, error))
 }

@@ -3,7 +3,7 @@
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::check::{port, segment, text as text_of};
+use crate::kinds::check::{path_segment, port, text as text_of};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};
 use crate::meta;
 use crate::status::Cause;
@@ -13,12 +13,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Ingresses.
 pub struct Ingress;
 
-/// Annotation: the class, before the field for it was there.
-const CLASS: &str = "kubernetes.io/ingress.class";
-const HOSTS_SHOWN: usize = 3;
+/// Deprecated annotation that predates `spec.ingressClassName`.
+const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+const MAX_PRINTED_HOSTS: usize = 3;
 
 impl Kind for Ingress {
     type Object = networking::Ingress;
@@ -62,33 +61,35 @@ impl Kind for Ingress {
             let detail = "either `defaultBackend` or `rules` must be specified";
             causes.push(Cause::invalid("spec", json!(spec.rules), detail));
         }
-        causes.extend(spec.default_backend.iter().flat_map(|found| backend(found, "spec.defaultBackend")));
+        causes.extend(spec.default_backend.iter().flat_map(|found| validate_backend(found, "spec.defaultBackend")));
         for (index, rule) in rules.iter().enumerate() {
             causes.extend(validate_rule(rule, &format!("spec.rules[{index}]")));
         }
         for (index, found) in spec.tls.iter().flatten().enumerate() {
-            causes.extend(tls(found, &format!("spec.tls[{index}]")));
+            causes.extend(validate_tls(found, &format!("spec.tls[{index}]")));
         }
         if let Some(class) = &spec.ingress_class_name {
             causes.extend(invalid_each("spec.ingressClassName", class, format::dns_subdomain(class)));
         }
-        causes.extend(object.status.iter().flat_map(status));
-        // The two may drift apart later, so this holds for those that have not changed yet.
-        let annotation = object.metadata.annotations.as_ref().and_then(|annotations| annotations.get(CLASS));
+        causes.extend(object.status.iter().flat_map(validate_status));
+        // The annotation and the field may diverge later, so compare them only in generation 1.
+        let annotation = object.metadata.annotations.as_ref().and_then(|annotations| annotations.get(CLASS_ANNOTATION));
         if let (Some(annotation), Some(class), Some(1)) =
             (annotation, &spec.ingress_class_name, object.metadata.generation)
             && annotation != class
         {
             let detail = "must match `ingressClassName` when both are specified";
-            causes.push(Cause::invalid(format!("annotations.{CLASS}"), annotation.as_str(), detail));
+            causes.push(Cause::invalid(format!("annotations.{CLASS_ANNOTATION}"), annotation.as_str(), detail));
         }
         causes
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let old = meta::annotation(object, CLASS).is_some() && !object.has("spec.ingressClassName");
-        let told = || format!("annotation \"{CLASS}\" is deprecated, please use 'spec.ingressClassName' instead");
-        old.then(told).into_iter().collect()
+        let is_deprecated =
+            meta::annotation(object, CLASS_ANNOTATION).is_some() && !object.has("spec.ingressClassName");
+        let warning =
+            || format!("annotation \"{CLASS_ANNOTATION}\" is deprecated, please use 'spec.ingressClassName' instead");
+        is_deprecated.then(warning).into_iter().collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -96,36 +97,36 @@ impl Kind for Ingress {
         vec![
             columns::name(object),
             or_none(object.text("spec.ingressClassName")),
-            hosts(object.list("spec.rules")).into(),
-            addresses(object.list("status.loadBalancer.ingress")).into(),
+            format_hosts(object.list("spec.rules")).into(),
+            format_addresses(object.list("status.loadBalancer.ingress")).into(),
             ports.into(),
             columns::age(object, now),
         ]
     }
 }
 
-fn hosts(rules: &[Value]) -> String {
-    let (mut shown, mut more) = (Vec::new(), false);
+fn format_hosts(rules: &[Value]) -> String {
+    let (mut hosts, mut truncated) = (Vec::new(), false);
     for host in rules.iter().map(|rule| rule.text("host")) {
-        more |= shown.len() == HOSTS_SHOWN;
-        if !more && !host.is_empty() {
-            shown.push(host);
+        truncated |= hosts.len() == MAX_PRINTED_HOSTS;
+        if !truncated && !host.is_empty() {
+            hosts.push(host);
         }
     }
-    let listed = shown.join(",");
-    match (shown.len(), more) {
+    let listed = hosts.join(",");
+    match (hosts.len(), truncated) {
         (0, _) => "*".to_owned(),
         (_, false) => listed,
-        (_, true) => format!("{listed} + {} more...", rules.len() - HOSTS_SHOWN),
+        (_, true) => format!("{listed} + {} more...", rules.len() - MAX_PRINTED_HOSTS),
     }
 }
 
-fn addresses(points: &[Value]) -> String {
-    let of = |point: &Value| match point.text("ip") {
-        "" => point.text("hostname").to_owned(),
+fn format_addresses(ingresses: &[Value]) -> String {
+    let address_of = |ingress: &Value| match ingress.text("ip") {
+        "" => ingress.text("hostname").to_owned(),
         ip => ip.to_owned(),
     };
-    let all: BTreeSet<String> = points.iter().map(of).filter(|address| !address.is_empty()).collect();
+    let all: BTreeSet<String> = ingresses.iter().map(address_of).filter(|address| !address.is_empty()).collect();
     all.into_iter().collect::<Vec<_>>().join(",")
 }
 
@@ -133,10 +134,10 @@ fn is_ip(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok()
 }
 
-/// A host, or with `*` all below a domain.
-fn host(host: &str, path: &str) -> Vec<Cause> {
-    let wrong = if host.contains('*') { format::wildcard_subdomain(host) } else { format::dns_subdomain(host) };
-    invalid_each(path, host, wrong)
+/// Validates a host name, which may be a wildcard.
+fn validate_host(host: &str, path: &str) -> Vec<Cause> {
+    let errors = if host.contains('*') { format::wildcard_subdomain(host) } else { format::dns_subdomain(host) };
+    invalid_each(path, host, errors)
 }
 
 fn validate_rule(rule: &networking::IngressRule, path: &str) -> Vec<Cause> {
@@ -146,7 +147,7 @@ fn validate_rule(rule: &networking::IngressRule, path: &str) -> Vec<Cause> {
         if is_ip(name) {
             causes.push(Cause::invalid(&at, name, "must be a DNS name, not an IP address"));
         }
-        causes.extend(host(name, &at));
+        causes.extend(validate_host(name, &at));
     }
     let Some(http) = &rule.http else {
         return causes;
@@ -160,38 +161,38 @@ fn validate_rule(rule: &networking::IngressRule, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn validate_path(found: &networking::HTTPIngressPath, path: &str) -> Vec<Cause> {
-    let (text, at) = (text_of(&found.path), format!("{path}.path"));
-    let mut wrong = Vec::new();
-    match found.path_type.as_str() {
+fn validate_path(http_path: &networking::HTTPIngressPath, path: &str) -> Vec<Cause> {
+    let (text, at) = (text_of(&http_path.path), format!("{path}.path"));
+    let mut errors = Vec::new();
+    match http_path.path_type.as_str() {
         "" => return vec![Cause::required(format!("{path}.pathType"), "pathType must be specified")],
         "Exact" | "Prefix" => {
             if !text.starts_with('/') {
-                wrong.push("must be an absolute path".to_owned());
+                errors.push("must be an absolute path".to_owned());
             }
-            let inner = ["//", "/./", "/../", "%2f", "%2F"].into_iter().filter(|bad| text.contains(bad));
-            wrong.extend(inner.map(|bad| format!("must not contain '{bad}'")));
-            let last = ["/..", "/."].into_iter().filter(|bad| text.ends_with(bad));
-            wrong.extend(last.map(|bad| format!("cannot end with '{bad}'")));
+            let bad_sequences = ["//", "/./", "/../", "%2f", "%2F"].into_iter().filter(|bad| text.contains(bad));
+            errors.extend(bad_sequences.map(|bad| format!("must not contain '{bad}'")));
+            let bad_suffixes = ["/..", "/."].into_iter().filter(|bad| text.ends_with(bad));
+            errors.extend(bad_suffixes.map(|bad| format!("cannot end with '{bad}'")));
         }
         "ImplementationSpecific" => {
             if !text.is_empty() && !text.starts_with('/') {
-                wrong.push("must be an absolute path".to_owned());
+                errors.push("must be an absolute path".to_owned());
             }
         }
         other => {
-            let known = ["Exact", "ImplementationSpecific", "Prefix"];
-            let mut causes = vec![Cause::not_supported(format!("{path}.pathType"), other, &known)];
-            causes.extend(backend(&found.backend, &format!("{path}.backend")));
+            let supported_values = ["Exact", "ImplementationSpecific", "Prefix"];
+            let mut causes = vec![Cause::not_supported(format!("{path}.pathType"), other, &supported_values)];
+            causes.extend(validate_backend(&http_path.backend, &format!("{path}.backend")));
             return causes;
         }
     }
-    let mut causes = invalid_each(&at, text, wrong);
-    causes.extend(backend(&found.backend, &format!("{path}.backend")));
+    let mut causes = invalid_each(&at, text, errors);
+    causes.extend(validate_backend(&http_path.backend, &format!("{path}.backend")));
     causes
 }
 
-fn backend(backend: &networking::IngressBackend, path: &str) -> Vec<Cause> {
+fn validate_backend(backend: &networking::IngressBackend, path: &str) -> Vec<Cause> {
     let service = match (&backend.resource, &backend.service) {
         (Some(_), Some(_)) => {
             return vec![Cause::invalid(path, "", "cannot set both resource and service backends")];
@@ -203,8 +204,8 @@ fn backend(backend: &networking::IngressBackend, path: &str) -> Vec<Cause> {
             if let Some(group) = &resource.api_group {
                 causes.extend(invalid_each(&format!("{at}.apiGroup"), group, format::dns_subdomain(group)));
             }
-            causes.extend(segment(&format!("{at}.kind"), &resource.kind));
-            causes.extend(segment(&format!("{at}.name"), &resource.name));
+            causes.extend(path_segment(&format!("{at}.kind"), &resource.kind));
+            causes.extend(path_segment(&format!("{at}.name"), &resource.name));
             return causes;
         }
         (None, Some(service)) => service,
@@ -215,8 +216,8 @@ fn backend(backend: &networking::IngressBackend, path: &str) -> Vec<Cause> {
     } else {
         invalid_each(&format!("{at}.name"), &service.name, format::dns_label(&service.name))
     };
-    let found = service.port.clone().unwrap_or_default();
-    match (text_of(&found.name), found.number.unwrap_or(0)) {
+    let service_port = service.port.clone().unwrap_or_default();
+    match (text_of(&service_port.name), service_port.number.unwrap_or(0)) {
         ("", 0) => causes.push(Cause::required(path, "port name or number is required")),
         ("", number) => causes.extend(port(&format!("{at}.port.number"), number)),
         (name, 0) => causes.extend(invalid_each(&format!("{at}.port.name"), name, format::port_name(name))),
@@ -225,10 +226,10 @@ fn backend(backend: &networking::IngressBackend, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn tls(tls: &networking::IngressTLS, path: &str) -> Vec<Cause> {
+fn validate_tls(tls: &networking::IngressTLS, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, name) in tls.hosts.iter().flatten().enumerate() {
-        causes.extend(host(name, &format!("{path}.hosts[{index}]")));
+        causes.extend(validate_host(name, &format!("{path}.hosts[{index}]")));
     }
     let secret = text_of(&tls.secret_name);
     if !secret.is_empty() {
@@ -237,12 +238,12 @@ fn tls(tls: &networking::IngressTLS, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn status(status: &networking::IngressStatus) -> Vec<Cause> {
-    let points = status.load_balancer.iter().flat_map(|balancer| balancer.ingress.iter().flatten());
+fn validate_status(status: &networking::IngressStatus) -> Vec<Cause> {
+    let ingresses = status.load_balancer.iter().flat_map(|balancer| balancer.ingress.iter().flatten());
     let mut causes = Vec::new();
-    for (index, point) in points.enumerate() {
+    for (index, ingress) in ingresses.enumerate() {
         let at = format!("status.loadBalancer.ingress[{index}]");
-        let (ip, name) = (text_of(&point.ip), text_of(&point.hostname));
+        let (ip, name) = (text_of(&ingress.ip), text_of(&ingress.hostname));
         if !ip.is_empty() {
             causes.extend(invalid_each(&format!("{at}.ip"), ip, format::strict_ip(ip)));
         }

@@ -3,7 +3,7 @@
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::check::{segment, text as text_of};
+use crate::kinds::check::{path_segment, text as text_of};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};
 use crate::meta;
 use crate::status::Cause;
@@ -11,12 +11,11 @@ use crate::value::{At, set_default};
 use k8s_openapi::api::networking::v1 as networking;
 use serde_json::{Value, json};
 
-/// Ingress classes.
 pub struct IngressClass;
 
-/// Annotation: ingresses without a class get this one.
-const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
-const CONTROLLER_MOST: usize = 250;
+/// Marks the class that is assigned to Ingresses without one.
+const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
+const MAX_CONTROLLER_LEN: usize = 250;
 
 impl Kind for IngressClass {
     type Object = networking::IngressClass;
@@ -52,11 +51,11 @@ impl Kind for IngressClass {
         let spec = object.spec.clone().unwrap_or_default();
         let controller = text_of(&spec.controller);
         let mut causes = Vec::new();
-        if controller.len() > CONTROLLER_MOST {
-            causes.push(Cause::too_long("spec.controller", CONTROLLER_MOST));
+        if controller.len() > MAX_CONTROLLER_LEN {
+            causes.push(Cause::too_long("spec.controller", MAX_CONTROLLER_LEN));
         }
-        causes.extend(prefixed_path(controller, "spec.controller"));
-        causes.extend(spec.parameters.iter().flat_map(|found| parameters(found, "spec.parameters")));
+        causes.extend(validate_domain_prefixed_path(controller, "spec.controller"));
+        causes.extend(spec.parameters.iter().flat_map(|reference| validate_parameters(reference, "spec.parameters")));
         causes
     }
 
@@ -71,13 +70,13 @@ impl Kind for IngressClass {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let default = meta::annotation(object, DEFAULT_CLASS) == Some("true");
+        let default = meta::annotation(object, DEFAULT_CLASS_ANNOTATION) == Some("true");
         let name = object.text("metadata.name");
-        let found = object.at("spec.parameters");
-        let group = if found.has("apiGroup") { format!(".{}", found.text("apiGroup")) } else { String::new() };
-        let parameters = match found {
+        let reference = object.at("spec.parameters");
+        let group = if reference.has("apiGroup") { format!(".{}", reference.text("apiGroup")) } else { String::new() };
+        let parameters = match reference {
             Value::Null => String::new(),
-            found => format!("{}{group}/{}", found.text("kind"), found.text("name")),
+            reference => format!("{}{group}/{}", reference.text("kind"), reference.text("name")),
         };
         vec![
             if default { format!("{name} (default)").into() } else { name.into() },
@@ -88,8 +87,8 @@ impl Kind for IngressClass {
     }
 }
 
-/// `DOMAIN/PATH`, and required.
-fn prefixed_path(text: &str, path: &str) -> Vec<Cause> {
+/// Validates a required `DOMAIN/PATH`.
+fn validate_domain_prefixed_path(text: &str, path: &str) -> Vec<Cause> {
     if text.is_empty() {
         return vec![Cause::required(path, "")];
     }
@@ -98,23 +97,23 @@ fn prefixed_path(text: &str, path: &str) -> Vec<Cause> {
         return vec![Cause::invalid(path, text, detail)];
     };
     let mut causes = invalid_each(path, host, format::dns_subdomain(host));
-    let fine = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte);
-    if !rest.bytes().all(fine) {
+    let is_path_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte);
+    if !rest.bytes().all(is_path_byte) {
         let detail = "Invalid path (regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')";
         causes.push(Cause::invalid(path, rest, detail));
     }
     causes
 }
 
-fn parameters(found: &networking::IngressClassParametersReference, path: &str) -> Vec<Cause> {
+fn validate_parameters(reference: &networking::IngressClassParametersReference, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    if let Some(group) = &found.api_group {
+    if let Some(group) = &reference.api_group {
         causes.extend(invalid_each(&format!("{path}.apiGroup"), group, format::dns_subdomain(group)));
     }
-    causes.extend(segment(&format!("{path}.kind"), &found.kind));
-    causes.extend(segment(&format!("{path}.name"), &found.name));
+    causes.extend(path_segment(&format!("{path}.kind"), &reference.kind));
+    causes.extend(path_segment(&format!("{path}.name"), &reference.name));
     let at = format!("{path}.namespace");
-    match (text_of(&found.scope), &found.namespace) {
+    match (text_of(&reference.scope), &reference.namespace) {
         ("Namespace", None) => causes.push(Cause::required(at, "`parameters.scope` is set to 'Namespace'")),
         ("Namespace", Some(name)) => causes.extend(invalid_each(&at, name, format::dns_label(name))),
         ("Cluster", None) => {}

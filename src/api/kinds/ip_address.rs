@@ -1,4 +1,4 @@
-//! `networking.k8s.io/v1 IPAddress`: one address that a Service holds.
+//! `networking.k8s.io/v1 IPAddress`: an address allocated to a Service.
 
 use crate::cause::immutable;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
@@ -9,7 +9,6 @@ use crate::value::At;
 use k8s_openapi::api::networking::v1 as networking;
 use serde_json::Value;
 
-/// IP addresses.
 pub struct IpAddress;
 
 impl Kind for IpAddress {
@@ -35,13 +34,13 @@ impl Kind for IpAddress {
 
     fn validate(object: &networking::IPAddress) -> Vec<Cause> {
         let parent = &object.spec.parent_ref;
-        let mut causes = check::segment("spec.parentRef.resource", &parent.resource);
-        causes.extend(check::segment("spec.parentRef.name", &parent.name));
+        let mut causes = check::path_segment("spec.parentRef.resource", &parent.resource);
+        causes.extend(check::path_segment("spec.parentRef.name", &parent.name));
         if let Some(group) = parent.group.as_deref().filter(|group| !group.is_empty()) {
             causes.extend(check::subdomain("spec.parentRef.group", group));
         }
         if let Some(namespace) = parent.namespace.as_deref().filter(|namespace| !namespace.is_empty()) {
-            causes.extend(check::segment("spec.parentRef.namespace", namespace));
+            causes.extend(check::path_segment("spec.parentRef.namespace", namespace));
         }
         causes
     }
@@ -56,8 +55,8 @@ impl Kind for IpAddress {
             "" => parent.text("resource").to_owned(),
             group => format!("{}.{group}", parent.text("resource")),
         };
-        let shown = [resource.as_str(), parent.text("namespace"), parent.text("name")];
-        let shown: Vec<&str> = shown.into_iter().filter(|part| !part.is_empty()).collect();
-        vec![columns::name(object), or_none(&shown.join("/")), columns::age(object, now)]
+        let parts = [resource.as_str(), parent.text("namespace"), parent.text("name")];
+        let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        vec![columns::name(object), or_none(&parts.join("/")), columns::age(object, now)]
     }
 }

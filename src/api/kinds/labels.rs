@@ -1,4 +1,4 @@
-//! Labels of nodes that have another name by now.
+//! Deprecated node labels.
 
 const DEPRECATED: &[(&str, &str)] = &[
     ("beta.kubernetes.io/arch", "deprecated since v1.14; use \"kubernetes.io/arch\" instead"),
@@ -14,7 +14,7 @@ const DEPRECATED: &[(&str, &str)] = &[
     ("node-role.kubernetes.io/master", "use \"node-role.kubernetes.io/control-plane\" instead"),
 ];
 
-/// What is said of a label that is going away.
-pub fn deprecated(key: &str) -> Option<&'static str> {
-    DEPRECATED.iter().find(|(old, _)| *old == key).map(|(_, why)| *why)
+/// Returns the deprecation warning for a label key, if any.
+pub fn deprecation_warning(key: &str) -> Option<&'static str> {
+    DEPRECATED.iter().find(|(old, _)| *old == key).map(|(_, warning)| *warning)
 }

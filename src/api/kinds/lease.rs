@@ -8,7 +8,6 @@ use crate::value::{At, set_default};
 use k8s_openapi::api::coordination::v1 as coordination;
 use serde_json::{Value, json};
 
-/// Leases.
 pub struct Lease;
 
 impl Kind for Lease {

@@ -2,9 +2,9 @@
 
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo};
-use crate::kinds::amounts::{self, Amounts, amount, overcommits};
 use crate::kinds::columns::{self, CREATED, NAME};
 use crate::kinds::pod;
+use crate::kinds::resource_list::{self, ResourceList, allows_overcommit, parse_quantity};
 use crate::quantity::Quantity;
 use crate::status::Cause;
 use crate::value::{At, list_mut, set, set_default};
@@ -12,11 +12,10 @@ use k8s_openapi::api::core::v1 as core;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// Limit ranges.
 pub struct LimitRange;
 
 const TYPES: &[&str] = &["Container", "PersistentVolumeClaim", "Pod"];
-const AMOUNTS: &[&str] = &["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
+const RESOURCE_LIST_FIELDS: &[&str] = &["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
 
 impl Kind for LimitRange {
     type Object = core::LimitRange;
@@ -42,14 +41,14 @@ impl Kind for LimitRange {
         set_default(object, "spec", json!({}));
         set_default(object, "spec.limits", json!([]));
         for limit in list_mut(object, "spec.limits") {
-            for path in AMOUNTS {
-                amounts::round(limit, path);
+            for path in RESOURCE_LIST_FIELDS {
+                resource_list::round_up_to_millis(limit, path);
             }
             if limit.text("type") == "Container" {
-                // What is not said follows from what is: the limit from the most, the request from the limit or the least.
-                fill(limit, "default", "max");
-                fill(limit, "defaultRequest", "default");
-                fill(limit, "defaultRequest", "min");
+                // The default limit falls back to `max`; the default request to the default limit, then to `min`.
+                fill_missing(limit, "default", "max");
+                fill_missing(limit, "defaultRequest", "default");
+                fill_missing(limit, "defaultRequest", "min");
             }
         }
     }
@@ -60,7 +59,7 @@ impl Kind for LimitRange {
         let limits = object.spec.iter().flat_map(|spec| &spec.limits);
         for (index, limit) in limits.enumerate() {
             let at = format!("spec.limits[{index}]");
-            causes.extend(kind(&limit.type_, &format!("{at}.type")));
+            causes.extend(validate_type(&limit.type_, &format!("{at}.type")));
             if !types.insert(limit.type_.as_str()) {
                 causes.push(Cause::duplicate(format!("{at}.type"), limit.type_.as_str()));
             }
@@ -74,8 +73,8 @@ impl Kind for LimitRange {
     }
 }
 
-/// Adds to the amounts of one field what those of another have beyond them.
-fn fill(limit: &mut Value, field: &str, from: &str) {
+/// Copies to `field` the resources that only `from` has.
+fn fill_missing(limit: &mut Value, field: &str, from: &str) {
     let mut amounts: Map<String, Value> = limit.map(field).cloned().unwrap_or_default();
     for (resource, amount) in limit.map(from).into_iter().flatten() {
         amounts.entry(resource.as_str()).or_insert_with(|| amount.clone());
@@ -85,10 +84,10 @@ fn fill(limit: &mut Value, field: &str, from: &str) {
     }
 }
 
-fn kind(kind: &str, path: &str) -> Vec<Cause> {
-    let wrong = format::qualified_name(kind);
-    if !wrong.is_empty() {
-        return wrong.into_iter().map(|why| Cause::invalid(path, kind, why)).collect();
+fn validate_type(kind: &str, path: &str) -> Vec<Cause> {
+    let errors = format::qualified_name(kind);
+    if !errors.is_empty() {
+        return errors.into_iter().map(|detail| Cause::invalid(path, kind, detail)).collect();
     }
     if kind.contains('/') || TYPES.contains(&kind) {
         return Vec::new();
@@ -98,7 +97,7 @@ fn kind(kind: &str, path: &str) -> Vec<Cause> {
 
 fn validate_item(limit: &core::LimitRangeItem, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let of_pods = matches!(limit.type_.as_str(), "Pod" | "Container");
+    let is_pod_or_container = matches!(limit.type_.as_str(), "Pod" | "Container");
     let mut names = BTreeSet::new();
     for (field, amounts) in [
         ("max", &limit.max),
@@ -116,48 +115,54 @@ fn validate_item(limit: &core::LimitRangeItem, path: &str) -> Vec<Cause> {
         }
         for resource in amounts.iter().flat_map(|amounts| amounts.keys()) {
             let at = format!("{at}[{resource}]");
-            causes.extend(if of_pods { pod::resource_name(resource, &at) } else { amounts::name(resource, &at) });
+            causes.extend(if is_pod_or_container {
+                pod::resource_name(resource, &at)
+            } else {
+                resource_list::validate_name(resource, &at)
+            });
             names.insert(resource.as_str());
         }
     }
-    let storage = |amounts: &Option<Amounts>| amounts.as_ref().is_some_and(|amounts| amounts.contains_key("storage"));
+    let storage =
+        |amounts: &Option<ResourceList>| amounts.as_ref().is_some_and(|amounts| amounts.contains_key("storage"));
     if limit.type_ == "PersistentVolumeClaim" && !storage(&limit.min) && !storage(&limit.max) {
         let detail = "either minimum or maximum storage value is required, but neither was provided";
         causes.push(Cause::required(format!("{path}.limits"), detail));
     }
     for resource in names {
-        causes.extend(relations(limit, resource, path));
+        causes.extend(validate_ordering(limit, resource, path));
     }
     causes
 }
 
-/// How the amounts of one resource must stand to one another.
-fn relations(limit: &core::LimitRangeItem, resource: &str, path: &str) -> Vec<Cause> {
-    let of = |amounts: &Option<Amounts>| amounts.as_ref().and_then(|amounts| amounts.get(resource)).map(amount);
-    let of_defaults = |amounts| if limit.type_ == "Pod" { None } else { of(amounts) };
-    let (least, most) = (of(&limit.min), of(&limit.max));
-    let (default, request) = (of_defaults(&limit.default), of_defaults(&limit.default_request));
+/// Validates the order of one resource's `min`, `defaultRequest`, `default` and `max`.
+fn validate_ordering(limit: &core::LimitRangeItem, resource: &str, path: &str) -> Vec<Cause> {
+    let get =
+        |amounts: &Option<ResourceList>| amounts.as_ref().and_then(|amounts| amounts.get(resource)).map(parse_quantity);
+    let get_default = |amounts| if limit.type_ == "Pod" { None } else { get(amounts) };
+    let (min, max) = (get(&limit.min), get(&limit.max));
+    let (default, request) = (get_default(&limit.default), get_default(&limit.default_request));
     let mut causes = Vec::new();
-    for (field, lower, upper, shown) in [
-        ("min", ("min", least), ("max", most), least),
-        ("defaultRequest", ("min", least), ("default request", request), request),
-        ("defaultRequest", ("default request", request), ("max", most), request),
+    for (field, lower, upper, value) in [
+        ("min", ("min", min), ("max", max), min),
+        ("defaultRequest", ("min", min), ("default request", request), request),
+        ("defaultRequest", ("default request", request), ("max", max), request),
         ("defaultRequest", ("default request", request), ("default limit", default), request),
-        ("default", ("min", least), ("default", default), least),
-        ("default", ("default", default), ("max", most), most),
+        ("default", ("min", min), ("default", default), min),
+        ("default", ("default", default), ("max", max), max),
     ] {
-        if let ((below, Some(lower)), (above, Some(upper)), Some(shown)) = (lower, upper, shown)
+        if let ((lower_name, Some(lower)), (upper_name, Some(upper)), Some(value)) = (lower, upper, value)
             && lower > upper
         {
-            let detail = format!("{below} value {lower} is greater than {above} value {upper}");
-            causes.push(Cause::invalid(format!("{path}.{field}[{resource}]"), shown.to_string(), detail));
+            let detail = format!("{lower_name} value {lower} is greater than {upper_name} value {upper}");
+            causes.push(Cause::invalid(format!("{path}.{field}[{resource}]"), value.to_string(), detail));
         }
     }
-    if let Some(ratio) = of(&limit.max_limit_request_ratio) {
-        causes.extend(validate_ratio(ratio, least.zip(most), &format!("{path}.maxLimitRequestRatio[{resource}]")));
+    if let Some(ratio) = get(&limit.max_limit_request_ratio) {
+        causes.extend(validate_ratio(ratio, min.zip(max), &format!("{path}.maxLimitRequestRatio[{resource}]")));
     }
     if let (Some(default), Some(request)) = (default, request)
-        && !overcommits(resource)
+        && !allows_overcommit(resource)
         && default != request
     {
         let detail = format!("default value {default} must equal to defaultRequest value {request} in {resource}");
@@ -166,20 +171,20 @@ fn relations(limit: &core::LimitRangeItem, resource: &str, path: &str) -> Vec<Ca
     causes
 }
 
-/// How far a limit may lie above its request, which cannot be further than the most lies above the least.
+/// Validates `maxLimitRequestRatio`, which must be between 1 and `max / min`.
 fn validate_ratio(ratio: Quantity, bounds: Option<(Quantity, Quantity)>, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    if ratio < Quantity::units(1) {
+    if ratio < Quantity::from_units(1) {
         causes.push(Cause::invalid(path, ratio.to_string(), format!("ratio {ratio} is less than 1")));
     }
-    let exact = |amount: Quantity| {
-        let thousandths = amount.milli_value();
-        if thousandths == i64::MAX { amount.value() as f64 } else { thousandths as f64 / 1000.0 }
+    let to_f64 = |amount: Quantity| {
+        let milli = amount.milli_value();
+        if milli == i64::MAX { amount.value() as f64 } else { milli as f64 / 1000.0 }
     };
-    if let Some((least, most)) = bounds {
-        let widest = exact(most) / exact(least);
-        if exact(ratio) > widest {
-            let detail = format!("ratio {ratio} is greater than max/min = {widest:.6}");
+    if let Some((min, max)) = bounds {
+        let max_ratio = to_f64(max) / to_f64(min);
+        if to_f64(ratio) > max_ratio {
+            let detail = format!("ratio {ratio} is greater than max/min = {max_ratio:.6}");
             causes.push(Cause::invalid(path, ratio.to_string(), detail));
         }
     }

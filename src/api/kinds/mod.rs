@@ -1,18 +1,16 @@
 //! The built-in kinds, one file or folder each.
 
-mod addresses;
 mod admission;
-mod amounts;
 mod api_service;
 mod check;
 mod claim;
 pub(crate) mod columns;
 mod config_map;
 mod controller_revision;
+mod crd;
 mod cron_job;
 mod csi;
 mod daemon_set;
-mod definition;
 mod deployment;
 mod devices;
 mod endpoint_slice;
@@ -25,6 +23,7 @@ mod horizontal_pod_autoscaler;
 mod ingress;
 mod ingress_class;
 mod ip_address;
+mod ip_warnings;
 mod job;
 mod labels;
 mod lease;
@@ -40,6 +39,7 @@ mod priority_class;
 mod rbac;
 mod replica_set;
 mod replication_controller;
+mod resource_list;
 mod resource_quota;
 #[cfg(test)]
 mod rows_tests;
@@ -55,7 +55,7 @@ mod storage_class;
 mod strategy_tests;
 mod template;
 mod trust_bundle;
-mod unserved;
+mod unimplemented;
 mod volume;
 
 pub use admission::{
@@ -63,13 +63,13 @@ pub use admission::{
     ValidatingAdmissionPolicyBinding, ValidatingWebhookConfiguration,
 };
 pub use api_service::ApiService;
-pub use claim::{PROTECTION as CLAIM_PROTECTION, PersistentVolumeClaim};
+pub use claim::{PROTECTION_FINALIZER as CLAIM_PROTECTION, PersistentVolumeClaim};
 pub use config_map::ConfigMap;
 pub use controller_revision::ControllerRevision;
+pub use crd::CustomResourceDefinition;
 pub use cron_job::CronJob;
 pub use csi::{CsiDriver, CsiNode, CsiStorageCapacity, VolumeAttachment, VolumeAttributesClass};
 pub use daemon_set::DaemonSet;
-pub use definition::CustomResourceDefinition;
 pub use deployment::Deployment;
 pub use devices::{DeviceClass, ResourceClaim, ResourceClaimTemplate, ResourceSlice};
 pub use endpoint_slice::EndpointSlice;
@@ -103,6 +103,6 @@ pub use service_account::ServiceAccount;
 pub use service_cidr::ServiceCidr;
 pub use signing_request::CertificateSigningRequest;
 pub use stateful_set::StatefulSet;
-pub use storage_class::{DEFAULT_CLASS, StorageClass};
+pub use storage_class::{DEFAULT_CLASS_ANNOTATION, StorageClass};
 pub use trust_bundle::ClusterTrustBundle;
-pub use volume::{LOCAL_PATH, LOCAL_PATH_NODE, PROTECTION as VOLUME_PROTECTION, PersistentVolume};
+pub use volume::{LOCAL_PATH, LOCAL_PATH_NODE, PROTECTION_FINALIZER as VOLUME_PROTECTION, PersistentVolume};

@@ -2,7 +2,7 @@
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::metadata;
+use crate::meta_validation;
 use crate::status::Cause;
 use crate::value::{At, copy, ensure, set, set_default};
 use k8s_openapi::api::core::v1 as core;
@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 const FINALIZER: &str = "kubernetes";
 
-/// Namespaces.
 pub struct Namespace;
 
 impl Kind for Namespace {
@@ -56,15 +55,15 @@ impl Kind for Namespace {
         set(object, "spec.finalizers", finalizers);
     }
 
-    fn prepare_update(object: &mut Value, old: &Value, part: Option<Subresource>) {
-        if part != Some(Subresource::Finalize) {
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource != Some(Subresource::Finalize) {
             copy(object, old, "spec.finalizers");
         }
     }
 
     fn validate(object: &core::Namespace) -> Vec<Cause> {
         let finalizers = object.spec.iter().flat_map(|spec| spec.finalizers.iter().flatten());
-        finalizers.flat_map(|name| metadata::finalizer(name, "spec.finalizers")).collect()
+        finalizers.flat_map(|name| meta_validation::validate_finalizer(name, "spec.finalizers")).collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -3,9 +3,9 @@
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo};
-use crate::kinds::addresses;
 use crate::kinds::check::{port, supported};
 use crate::kinds::columns::{self, AGE, NAME, text};
+use crate::kinds::ip_warnings;
 use crate::kinds::template::label_selector;
 use crate::selector::Selector;
 use crate::status::Cause;
@@ -14,10 +14,9 @@ use k8s_openapi::api::networking::v1 as networking;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
-/// Network policies.
 pub struct NetworkPolicy;
 
-const TYPES: &[&str] = &["Egress", "Ingress"];
+const POLICY_TYPES: &[&str] = &["Egress", "Ingress"];
 
 impl Kind for NetworkPolicy {
     type Object = networking::NetworkPolicy;
@@ -42,8 +41,8 @@ impl Kind for NetworkPolicy {
         set_default(object, "spec", json!({}));
         set_default(object, "spec.podSelector", json!({}));
         if object.list("spec.policyTypes").is_empty() {
-            let both = !object.list("spec.egress").is_empty();
-            set(object, "spec.policyTypes", if both { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) });
+            let has_egress = !object.list("spec.egress").is_empty();
+            set(object, "spec.policyTypes", if has_egress { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) });
         }
         for rules in ["spec.ingress", "spec.egress"] {
             for rule in list_mut(object, rules) {
@@ -63,69 +62,70 @@ impl Kind for NetworkPolicy {
         let egress = spec.egress.iter().flatten().map(|rule| (&rule.ports, &rule.to));
         let ingress = ingress.enumerate().map(|(index, rule)| (format!("spec.ingress[{index}]"), "from", rule));
         let egress = egress.enumerate().map(|(index, rule)| (format!("spec.egress[{index}]"), "to", rule));
-        for (at, peers, (ports, others)) in ingress.chain(egress) {
+        for (at, peer_field, (ports, peers)) in ingress.chain(egress) {
             for (index, port) in ports.iter().flatten().enumerate() {
                 causes.extend(validate_port(port, &format!("{at}.ports[{index}]")));
             }
-            for (index, peer) in others.iter().flatten().enumerate() {
-                causes.extend(validate_peer(peer, &format!("{at}.{peers}[{index}]")));
+            for (index, peer) in peers.iter().flatten().enumerate() {
+                causes.extend(validate_peer(peer, &format!("{at}.{peer_field}[{index}]")));
             }
         }
         let types = spec.policy_types.unwrap_or_default();
-        if types.len() > TYPES.len() {
+        if types.len() > POLICY_TYPES.len() {
             let detail = "may not specify more than two policyTypes";
             causes.push(Cause::invalid("spec.policyTypes", json!(types), detail));
             return causes;
         }
-        for (index, found) in types.iter().enumerate().filter(|(_, found)| !TYPES.contains(&found.as_str())) {
-            causes.push(Cause::not_supported(format!("spec.policyTypes[{index}]"), found, TYPES));
+        for (index, found) in types.iter().enumerate().filter(|(_, found)| !POLICY_TYPES.contains(&found.as_str())) {
+            causes.push(Cause::not_supported(format!("spec.policyTypes[{index}]"), found, POLICY_TYPES));
         }
         causes
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let mut out = Vec::new();
-        for (rules, peers) in [("spec.ingress", "from"), ("spec.egress", "to")] {
+        let mut warnings = Vec::new();
+        for (rules, peer_field) in [("spec.ingress", "from"), ("spec.egress", "to")] {
             for (index, rule) in object.list(rules).iter().enumerate() {
-                for (at, peer) in rule.list(peers).iter().enumerate() {
-                    let path = format!("{rules}[{index}].{peers}[{at}].ipBlock");
-                    out.extend(addresses::block(peer.text("ipBlock.cidr"), &format!("{path}.cidr")));
-                    for (at, part) in peer.list("ipBlock.except").iter().enumerate() {
-                        out.extend(addresses::block(part.as_str().unwrap_or(""), &format!("{path}.except[{at}]")));
+                for (at, peer) in rule.list(peer_field).iter().enumerate() {
+                    let path = format!("{rules}[{index}].{peer_field}[{at}].ipBlock");
+                    warnings.extend(ip_warnings::cidr(peer.text("ipBlock.cidr"), &format!("{path}.cidr")));
+                    for (at, except) in peer.list("ipBlock.except").iter().enumerate() {
+                        warnings
+                            .extend(ip_warnings::cidr(except.as_str().unwrap_or(""), &format!("{path}.except[{at}]")));
                     }
                 }
             }
         }
-        out
+        warnings
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let selector = Selector::shown(object.at("spec.podSelector"));
+        let selector = Selector::format_json(object.at("spec.podSelector"));
         vec![columns::name(object), selector.into(), columns::age(object, now)]
     }
 }
 
-fn validate_port(found: &networking::NetworkPolicyPort, path: &str) -> Vec<Cause> {
-    let mut causes = supported(&format!("{path}.protocol"), &found.protocol, &["SCTP", "TCP", "UDP"]);
-    let (at, last) = (format!("{path}.port"), format!("{path}.endPort"));
-    match (&found.port, found.end_port) {
+fn validate_port(policy_port: &networking::NetworkPolicyPort, path: &str) -> Vec<Cause> {
+    let mut causes = supported(&format!("{path}.protocol"), &policy_port.protocol, &["SCTP", "TCP", "UDP"]);
+    let (at, end_path) = (format!("{path}.port"), format!("{path}.endPort"));
+    match (&policy_port.port, policy_port.end_port) {
         (Some(IntOrString::Int(first)), end) => {
             causes.extend(port(&at, *first));
             if let Some(end) = end {
                 if end < *first {
-                    causes.push(Cause::invalid(&last, *first, "must be greater than or equal to `port`"));
+                    causes.push(Cause::invalid(&end_path, *first, "must be greater than or equal to `port`"));
                 }
-                causes.extend(port(&last, end));
+                causes.extend(port(&end_path, end));
             }
         }
         (Some(IntOrString::String(name)), end) => {
             if let Some(end) = end {
-                causes.push(Cause::invalid(last, end, "may not be specified when `port` is non-numeric"));
+                causes.push(Cause::invalid(end_path, end, "may not be specified when `port` is non-numeric"));
             }
             causes.extend(invalid_each(&at, name, format::port_name(name)));
         }
         (None, Some(end)) => {
-            causes.push(Cause::invalid(last, end, "may not be specified when `port` is not specified"));
+            causes.push(Cause::invalid(end_path, end, "may not be specified when `port` is not specified"));
         }
         (None, None) => {}
     }
@@ -139,13 +139,13 @@ fn validate_peer(peer: &networking::NetworkPolicyPeer, path: &str) -> Vec<Cause>
         let at = format!("{path}.{field}");
         causes.extend(selector.iter().flat_map(|selector| label_selector(selector, &at)));
     }
-    let selects = selectors.iter().any(|(_, selector)| selector.is_some());
+    let has_selector = selectors.iter().any(|(_, selector)| selector.is_some());
     match &peer.ip_block {
-        None if !selects => causes.push(Cause::required(path, "must specify a peer")),
+        None if !has_selector => causes.push(Cause::required(path, "must specify a peer")),
         None => {}
         Some(block) => {
-            causes.extend(validate_block(block, &format!("{path}.ipBlock")));
-            if selects {
+            causes.extend(validate_ip_block(block, &format!("{path}.ipBlock")));
+            if has_selector {
                 causes.push(Cause::forbidden(path, "may not specify both ipBlock and another peer"));
             }
         }
@@ -153,20 +153,20 @@ fn validate_peer(peer: &networking::NetworkPolicyPeer, path: &str) -> Vec<Cause>
     causes
 }
 
-fn validate_block(block: &networking::IPBlock, path: &str) -> Vec<Cause> {
+fn validate_ip_block(block: &networking::IPBlock, path: &str) -> Vec<Cause> {
     let at = format!("{path}.cidr");
     if block.cidr.is_empty() {
         return vec![Cause::required(at, "")];
     }
     let mut causes = invalid_each(&at, &block.cidr, format::strict_cidr(&block.cidr));
-    let Ok(whole) = block.cidr.parse::<ipnet::IpNet>() else {
+    let Ok(cidr) = block.cidr.parse::<ipnet::IpNet>() else {
         return causes;
     };
     for (index, text) in block.except.iter().flatten().enumerate() {
         let at = format!("{path}.except[{index}]");
         causes.extend(invalid_each(&at, text, format::strict_cidr(text)));
-        let part = text.parse::<ipnet::IpNet>();
-        if part.is_ok_and(|part| !whole.contains(&part.addr()) || whole.prefix_len() >= part.prefix_len()) {
+        let except = text.parse::<ipnet::IpNet>();
+        if except.is_ok_and(|except| !cidr.contains(&except.addr()) || cidr.prefix_len() >= except.prefix_len()) {
             causes.push(Cause::invalid(at, text.as_str(), "must be a strict subset of `cidr`"));
         }
     }

@@ -11,10 +11,9 @@ use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashSet};
 
-const ROLE_PREFIX: &str = "node-role.kubernetes.io/";
-const ROLE: &str = "kubernetes.io/role";
+const ROLE_LABEL_PREFIX: &str = "node-role.kubernetes.io/";
+const ROLE_LABEL: &str = "kubernetes.io/role";
 
-/// Nodes.
 pub struct Node;
 
 impl Kind for Node {
@@ -101,8 +100,8 @@ impl Kind for Node {
         if old.pod_cidr.as_ref().is_some_and(|cidr| !cidr.is_empty()) && new.pod_cidr != old.pod_cidr {
             causes.push(Cause::forbidden("spec.podCIDR", forbidden));
         }
-        let provider = old.provider_id.as_ref().is_some_and(|id| !id.is_empty());
-        if provider && new.provider_id != old.provider_id {
+        let has_provider_id = old.provider_id.as_ref().is_some_and(|id| !id.is_empty());
+        if has_provider_id && new.provider_id != old.provider_id {
             let detail = "node updates may not change providerID except from \"\" to valid";
             causes.push(Cause::forbidden("spec.providerID", detail));
         }
@@ -114,7 +113,7 @@ impl Kind for Node {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let unknown = |path: &str| -> Value {
+        let or_unknown = |path: &str| -> Value {
             match object.text(path) {
                 "" => "<unknown>".into(),
                 found => found.into(),
@@ -122,20 +121,20 @@ impl Kind for Node {
         };
         vec![
             columns::name(object),
-            status(object).into(),
-            or_none(&roles(object)),
+            format_status(object).into(),
+            or_none(&format_roles(object)),
             columns::age(object, now),
             object.text("status.nodeInfo.kubeletVersion").into(),
-            address(object, "InternalIP"),
-            address(object, "ExternalIP"),
-            unknown("status.nodeInfo.osImage"),
-            unknown("status.nodeInfo.kernelVersion"),
-            unknown("status.nodeInfo.containerRuntimeVersion"),
+            address_cell(object, "InternalIP"),
+            address_cell(object, "ExternalIP"),
+            or_unknown("status.nodeInfo.osImage"),
+            or_unknown("status.nodeInfo.kernelVersion"),
+            or_unknown("status.nodeInfo.containerRuntimeVersion"),
         ]
     }
 }
 
-fn status(node: &Value) -> String {
+fn format_status(node: &Value) -> String {
     let ready = match meta::condition(node, "Ready") {
         None => "Unknown",
         Some(condition) if condition.text("status") == "True" => "Ready",
@@ -145,14 +144,14 @@ fn status(node: &Value) -> String {
     format!("{ready}{cordoned}")
 }
 
-fn roles(node: &Value) -> String {
+fn format_roles(node: &Value) -> String {
     let mut roles = BTreeSet::new();
     for (key, value) in meta::labels(node) {
-        match key.strip_prefix(ROLE_PREFIX) {
+        match key.strip_prefix(ROLE_LABEL_PREFIX) {
             Some(role) if !role.is_empty() => {
                 roles.insert(role);
             }
-            _ if key == ROLE && !value.is_empty() => {
+            _ if key == ROLE_LABEL && !value.is_empty() => {
                 roles.insert(value);
             }
             _ => {}
@@ -161,7 +160,7 @@ fn roles(node: &Value) -> String {
     roles.into_iter().collect::<Vec<_>>().join(",")
 }
 
-fn address(node: &Value, kind: &str) -> Value {
+fn address_cell(node: &Value, kind: &str) -> Value {
     let found = node.list("status.addresses").iter().find(|address| address.text("type") == kind);
     or_none(found.map_or("", |address| address.text("address")))
 }

@@ -2,13 +2,12 @@
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, integer, text};
-use crate::kinds::template::{int_or_percent, label_selector, nonnegative, within_whole};
+use crate::kinds::template::{at_most_100_percent, int_or_percent, label_selector, nonnegative};
 use crate::status::Cause;
 use crate::value::{At, set};
 use k8s_openapi::api::policy::v1 as policy;
 use serde_json::{Value, json};
 
-/// Disruption budgets.
 pub struct PodDisruptionBudget;
 
 impl Kind for PodDisruptionBudget {
@@ -38,8 +37,9 @@ impl Kind for PodDisruptionBudget {
     const UNCONDITIONAL_UPDATE: bool = false;
 
     fn prepare_create(object: &mut Value) {
-        let none = json!({ "disruptionsAllowed": 0, "currentHealthy": 0, "desiredHealthy": 0, "expectedPods": 0 });
-        set(object, "status", none);
+        let empty_status =
+            json!({ "disruptionsAllowed": 0, "currentHealthy": 0, "desiredHealthy": 0, "expectedPods": 0 });
+        set(object, "status", empty_status);
     }
 
     fn validate(object: &policy::PodDisruptionBudget) -> Vec<Cause> {
@@ -54,14 +54,14 @@ impl Kind for PodDisruptionBudget {
         for (field, amount) in [("minAvailable", &spec.min_available), ("maxUnavailable", &spec.max_unavailable)] {
             let path = format!("spec.{field}");
             causes.extend(int_or_percent(amount, &path));
-            causes.extend(within_whole(amount, &path));
+            causes.extend(at_most_100_percent(amount, &path));
         }
         causes.extend(spec.selector.iter().flat_map(|selector| label_selector(selector, "spec.selector")));
         if let Some(policy) = spec.unhealthy_pod_eviction_policy.as_deref()
             && !matches!(policy, "IfHealthyBudget" | "AlwaysAllow")
         {
-            let known = ["AlwaysAllow", "IfHealthyBudget"];
-            causes.push(Cause::not_supported("spec.unhealthyPodEvictionPolicy", policy, &known));
+            let supported_values = ["AlwaysAllow", "IfHealthyBudget"];
+            causes.push(Cause::not_supported("spec.unhealthyPodEvictionPolicy", policy, &supported_values));
         }
         causes
     }
@@ -69,9 +69,9 @@ impl Kind for PodDisruptionBudget {
     fn validate_update(
         new: &policy::PodDisruptionBudget,
         _: &policy::PodDisruptionBudget,
-        part: Option<Subresource>,
+        subresource: Option<Subresource>,
     ) -> Vec<Cause> {
-        let Some(status) = new.status.as_ref().filter(|_| part == Some(Subresource::Status)) else {
+        let Some(status) = new.status.as_ref().filter(|_| subresource == Some(Subresource::Status)) else {
             return Vec::new();
         };
         let mut causes = Vec::new();
@@ -81,8 +81,8 @@ impl Kind for PodDisruptionBudget {
                 causes.push(Cause::required(format!("{path}.type"), ""));
             }
             if !matches!(condition.status.as_str(), "True" | "False" | "Unknown") {
-                let known = ["False", "True", "Unknown"];
-                causes.push(Cause::not_supported(format!("{path}.status"), &condition.status, &known));
+                let supported_values = ["False", "True", "Unknown"];
+                causes.push(Cause::not_supported(format!("{path}.status"), &condition.status, &supported_values));
             }
             if condition.reason.is_empty() {
                 causes.push(Cause::required(format!("{path}.reason"), ""));

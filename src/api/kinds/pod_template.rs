@@ -9,7 +9,6 @@ use crate::value::{At, at_mut, set_default};
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
-/// Pod templates.
 pub struct PodTemplate;
 
 impl Kind for PodTemplate {
@@ -45,14 +44,14 @@ impl Kind for PodTemplate {
         }
     }
 
-    fn moves_generation(object: &Value, old: &Value) -> bool {
+    fn increments_generation(object: &Value, old: &Value) -> bool {
         object.at("template") != old.at("template")
     }
 
     fn validate(object: &core::PodTemplate) -> Vec<Cause> {
         let mut causes = validate_pod_template(&object.template.clone().unwrap_or_default(), None);
         for cause in &mut causes {
-            // Other kinds have their template in their spec.
+            // The shared validator assumes `spec.template`; here the template is at the top level.
             cause.field = cause.field.replacen("spec.", "", 1);
         }
         causes

@@ -8,11 +8,10 @@ use crate::value::{At, set_default};
 use k8s_openapi::api::scheduling::v1 as scheduling;
 use serde_json::Value;
 
-/// The highest value that a user may give.
-const USER_MOST: i32 = 1_000_000_000;
+/// Highest priority of a user-defined class.
+const MAX_USER_PRIORITY: i32 = 1_000_000_000;
 const SYSTEM_PREFIX: &str = "system-";
 
-/// Priority classes.
 pub struct PriorityClass;
 
 impl Kind for PriorityClass {
@@ -47,24 +46,24 @@ impl Kind for PriorityClass {
         set_default(object, "preemptionPolicy", "PreemptLowerPriority");
     }
 
-    /// It has one, and it stays at 1.
-    fn moves_generation(_: &Value, _: &Value) -> bool {
+    /// The generation is set on create and stays at 1.
+    fn increments_generation(_: &Value, _: &Value) -> bool {
         false
     }
 
     fn validate(object: &scheduling::PriorityClass) -> Vec<Cause> {
         let mut causes = Vec::new();
         let (name, value) = (object.metadata.name.as_deref().unwrap_or(""), object.value.unwrap_or(0));
-        let system = matches!(
+        let is_system = matches!(
             (name, value),
             ("system-cluster-critical", 2_000_000_000) | ("system-node-critical", 2_000_001_000)
         );
-        if !system && name.starts_with(SYSTEM_PREFIX) {
+        if !is_system && name.starts_with(SYSTEM_PREFIX) {
             let detail = "priority class names with 'system-' prefix are reserved for system use only";
             causes.push(Cause::forbidden("metadata.name", detail));
         }
-        if !system && value > USER_MOST {
-            let detail = format!("maximum allowed value of a user defined priority is {USER_MOST}");
+        if !is_system && value > MAX_USER_PRIORITY {
+            let detail = format!("maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}");
             causes.push(Cause::forbidden("value", detail));
         }
         let policy = object.preemption_policy.as_deref().unwrap_or("");

@@ -10,7 +10,6 @@ use crate::value::{At, set, set_default};
 use k8s_openapi::api::apps::v1 as apps;
 use serde_json::{Value, json};
 
-/// Replica sets.
 pub struct ReplicaSet;
 
 impl Kind for ReplicaSet {
@@ -60,8 +59,8 @@ impl Kind for ReplicaSet {
         };
         let mut causes = nonnegative("spec.replicas", spec.replicas);
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
-        let (selector, wrong) = required_selector(&spec.selector);
-        causes.extend(wrong);
+        let (selector, selector_causes) = required_selector(&spec.selector);
+        causes.extend(selector_causes);
         match &spec.template {
             None => causes.push(Cause::required("spec.template", "")),
             Some(template) => causes.extend(validate_template(template, selector.as_ref(), "ReplicaSet")),
@@ -90,7 +89,7 @@ impl Kind for ReplicaSet {
             columns::age(object, now),
             names,
             images,
-            Selector::shown(object.at("spec.selector")).into(),
+            Selector::format_json(object.at("spec.selector")).into(),
         ]
     }
 }

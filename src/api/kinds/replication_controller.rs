@@ -3,14 +3,13 @@
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, integer, wide};
 use crate::kinds::template::{default_template, nonnegative, validate_template, workload_warnings};
-use crate::metadata;
+use crate::meta_validation;
 use crate::selector::Selector;
 use crate::status::Cause;
 use crate::value::{At, set, set_default};
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
-/// Replication controllers.
 pub struct ReplicationController;
 
 impl Kind for ReplicationController {
@@ -67,7 +66,7 @@ impl Kind for ReplicationController {
         let mut causes = nonnegative("spec.minReadySeconds", spec.min_ready_seconds);
         causes.extend(nonnegative("spec.replicas", spec.replicas));
         let selector = spec.selector.clone().unwrap_or_default();
-        causes.extend(metadata::labels(&json!(selector), "spec.selector"));
+        causes.extend(meta_validation::validate_labels(&json!(selector), "spec.selector"));
         if selector.is_empty() {
             causes.push(Cause::required("spec.selector", ""));
         }

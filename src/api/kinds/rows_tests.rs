@@ -1,4 +1,4 @@
-//! Rows of `kubectl get`, against what upstream prints for the same objects.
+//! Compares `kubectl get` rows and columns with upstream's output for the same objects.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::registry;
@@ -15,13 +15,13 @@ fn row(object: &Value) -> String {
     assert!(strategy.decode(object.clone()).unwrap().unknown.is_empty());
     let cells = strategy.cells(object, NOW);
     assert_eq!(cells.len(), strategy.columns().len());
-    let shown = cells.iter().map(|cell| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned));
-    shown.collect::<Vec<_>>().join(" | ")
+    let texts = cells.iter().map(|cell| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned));
+    texts.collect::<Vec<_>>().join(" | ")
 }
 
-/// Objects and, in the same order, the rows they make.
+/// Each golden case holds an object and its expected row.
 #[test]
-fn rows_are_upstreams() {
+fn rows_match_upstream() {
     let documents = parse_yaml_documents(include_bytes!("rows.golden.yaml"));
     assert!(documents.len() > 30, "{}", documents.len());
     for document in documents {
@@ -32,7 +32,7 @@ fn rows_are_upstreams() {
 }
 
 #[test]
-fn columns_are_upstreams() {
+fn columns_match_upstream() {
     let columns = |plural: &str| -> Vec<String> {
         let strategy = registry::by_name_or_short(plural).unwrap();
         strategy

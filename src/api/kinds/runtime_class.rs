@@ -5,8 +5,8 @@ use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
 use crate::kinds::labels;
-use crate::kinds::{amounts, pod};
-use crate::metadata;
+use crate::kinds::{pod, resource_list};
+use crate::meta_validation;
 use crate::status::Cause;
 use crate::value::At;
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -14,7 +14,6 @@ use k8s_openapi::api::node::v1 as node;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-/// Runtime classes.
 pub struct RuntimeClass;
 
 impl Kind for RuntimeClass {
@@ -39,7 +38,7 @@ impl Kind for RuntimeClass {
     const COLUMNS: &'static [Column] = &[NAME, text("Handler", ""), AGE];
 
     fn default(object: &mut Value) {
-        amounts::round(object, "overhead.podFixed");
+        resource_list::round_up_to_millis(object, "overhead.podFixed");
     }
 
     fn validate(object: &node::RuntimeClass) -> Vec<Cause> {
@@ -55,13 +54,13 @@ impl Kind for RuntimeClass {
         let Some(scheduling) = &object.scheduling else {
             return causes;
         };
-        causes.extend(metadata::labels(&json!(scheduling.node_selector), "scheduling.nodeSelector"));
+        causes.extend(meta_validation::validate_labels(&json!(scheduling.node_selector), "scheduling.nodeSelector"));
         let (tolerations, path) = (scheduling.tolerations.as_deref(), "scheduling.tolerations");
         causes.extend(pod::tolerations(tolerations, path));
         let mut seen = HashSet::new();
-        for (index, found) in tolerations.unwrap_or_default().iter().enumerate() {
-            if !seen.insert((&found.key, &found.operator, &found.value, &found.effect)) {
-                causes.push(Cause::duplicate(format!("{path}[{index}]"), json!(found)));
+        for (index, toleration) in tolerations.unwrap_or_default().iter().enumerate() {
+            if !seen.insert((&toleration.key, &toleration.operator, &toleration.value, &toleration.effect)) {
+                causes.push(Cause::duplicate(format!("{path}[{index}]"), json!(toleration)));
             }
         }
         causes
@@ -73,7 +72,9 @@ impl Kind for RuntimeClass {
 
     fn warnings(object: &Value) -> Vec<String> {
         let keys = object.map("scheduling.nodeSelector").into_iter().flat_map(serde_json::Map::keys);
-        keys.filter_map(|key| labels::deprecated(key)).map(|why| format!("scheduling.nodeSelector: {why}")).collect()
+        keys.filter_map(|key| labels::deprecation_warning(key))
+            .map(|warning| format!("scheduling.nodeSelector: {warning}"))
+            .collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -1,6 +1,6 @@
 //! `v1 Secret`.
 
-use super::config_map::SIZE_MOST;
+use super::config_map::MAX_DATA_SIZE;
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
@@ -14,9 +14,8 @@ use k8s_openapi::api::core::v1 as core;
 use serde_json::Value;
 use x509_parser::pem::Pem;
 
-const TLS: &str = "kubernetes.io/tls";
+const TLS_TYPE: &str = "kubernetes.io/tls";
 
-/// Secrets.
 pub struct Secret;
 
 impl Kind for Secret {
@@ -48,7 +47,7 @@ impl Kind for Secret {
         if object.text("type").is_empty() {
             set(object, "type", "Opaque");
         }
-        // Write-only: what is given in plain text joins the data and is never read back.
+        // `stringData` is write-only: it is merged into `data` and never returned.
         let Some(Value::Object(plain)) = remove(object, "stringData") else {
             return;
         };
@@ -68,10 +67,10 @@ impl Kind for Secret {
             causes.extend(invalid_each(&format!("data[{key}]"), key, format::config_key(key)));
             size += value.0.len();
         }
-        if size > SIZE_MOST {
-            causes.push(Cause::too_long("data", SIZE_MOST));
+        if size > MAX_DATA_SIZE {
+            causes.push(Cause::too_long("data", MAX_DATA_SIZE));
         }
-        causes.extend(by_type(object));
+        causes.extend(validate_type_keys(object));
         causes
     }
 
@@ -89,7 +88,7 @@ impl Kind for Secret {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        (object.text("type") == TLS).then(|| unusable(object)).flatten().into_iter().collect()
+        (object.text("type") == TLS_TYPE).then(|| tls_key_pair_warning(object)).flatten().into_iter().collect()
     }
 
     fn index(object: &Value) -> Vec<(&'static str, String)> {
@@ -106,15 +105,15 @@ impl Kind for Secret {
     }
 }
 
-/// What Go says of a certificate and a key of which no server can make use.
-fn unusable(object: &Value) -> Option<String> {
+/// Returns Go's error message if the certificate and key are unusable for TLS.
+fn tls_key_pair_warning(object: &Value) -> Option<String> {
     let blocks = |key: &str| -> Vec<String> {
         let text = object.map("data").and_then(|data| data.get(key)).and_then(Value::as_str);
         let text = STANDARD.decode(text.unwrap_or("")).unwrap_or_default();
         Pem::iter_from_buffer(&text).map_while(Result::ok).map(|block| block.label).collect()
     };
     let (certificates, keys) = (blocks("tls.crt"), blocks("tls.key"));
-    let why = if certificates.is_empty() {
+    let detail = if certificates.is_empty() {
         "failed to find any PEM data in certificate input"
     } else if !certificates.iter().any(|label| label == "CERTIFICATE") {
         "failed to find certificate PEM data in certificate input"
@@ -125,11 +124,11 @@ fn unusable(object: &Value) -> Option<String> {
     } else {
         return None;
     };
-    Some(format!("tls: {why}"))
+    Some(format!("tls: {detail}"))
 }
 
-/// What a secret of a known type must hold.
-fn by_type(object: &core::Secret) -> Vec<Cause> {
+/// Validates the keys and annotations that each built-in Secret type requires.
+fn validate_type_keys(object: &core::Secret) -> Vec<Cause> {
     let data = |key: &str| object.data.as_ref().and_then(|data| data.get(key));
     let required = |keys: &[&str]| -> Vec<Cause> {
         let missing = keys.iter().filter(|key| data(key).is_none());
@@ -142,7 +141,7 @@ fn by_type(object: &core::Secret) -> Vec<Cause> {
             Some(Err(error)) => vec![Cause::invalid(format!("data[{key}]"), "<secret contents redacted>", error)],
         };
     match object.type_.as_deref().unwrap_or("") {
-        token_secret::TYPE => {
+        token_secret::SECRET_TYPE => {
             let name = object.metadata.annotations.as_ref();
             let name = name.and_then(|map| map.get(token_secret::ACCOUNT_NAME));
             if name.is_none_or(String::is_empty) {
@@ -157,7 +156,7 @@ fn by_type(object: &core::Secret) -> Vec<Cause> {
             required(&["username", "password"])
         }
         "kubernetes.io/ssh-auth" => required(&["ssh-privatekey"]),
-        TLS => required(&["tls.crt", "tls.key"]),
+        TLS_TYPE => required(&["tls.crt", "tls.key"]),
         _ => Vec::new(),
     }
 }

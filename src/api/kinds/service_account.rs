@@ -7,7 +7,6 @@ use crate::value::At;
 use k8s_openapi::api::core::v1 as core;
 use serde_json::Value;
 
-/// Service accounts.
 pub struct ServiceAccount;
 
 impl Kind for ServiceAccount {

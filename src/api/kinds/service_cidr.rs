@@ -1,4 +1,4 @@
-//! `networking.k8s.io/v1 ServiceCIDR`: blocks that services get their addresses of.
+//! `networking.k8s.io/v1 ServiceCIDR`: the ranges from which Service IPs are allocated.
 
 use crate::cause::invalid_each;
 use crate::format;
@@ -11,10 +11,9 @@ use ipnet::IpNet;
 use k8s_openapi::api::networking::v1 as networking;
 use serde_json::{Value, json};
 
-/// Service CIDRs.
 pub struct ServiceCidr;
 
-const PATH: &str = "spec.cidrs";
+const CIDRS_PATH: &str = "spec.cidrs";
 
 impl Kind for ServiceCidr {
     type Object = networking::ServiceCIDR;
@@ -32,7 +31,7 @@ impl Kind for ServiceCidr {
         counts_generations: false,
     };
 
-    const STATUS_KEEPS: &'static [&'static str] = ALL_BUT_STATUS;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = ALL_BUT_STATUS;
 
     const COLUMNS: &'static [Column] = &[
         NAME,
@@ -50,56 +49,58 @@ impl Kind for ServiceCidr {
     }
 
     fn validate(object: &networking::ServiceCIDR) -> Vec<Cause> {
-        let blocks = blocks(object);
-        if blocks.is_empty() {
-            return vec![Cause::required(PATH, "at least one CIDR required")];
+        let cidrs = cidrs(object);
+        if cidrs.is_empty() {
+            return vec![Cause::required(CIDRS_PATH, "at least one CIDR required")];
         }
-        if blocks.len() > 2 {
-            return vec![Cause::invalid(PATH, json!(blocks), "may only hold up to 2 values")];
+        if cidrs.len() > 2 {
+            return vec![Cause::invalid(CIDRS_PATH, json!(cidrs), "may only hold up to 2 values")];
         }
         let mut causes = Vec::new();
-        for (index, text) in blocks.iter().enumerate() {
-            let mut wrong = format::strict_cidr(text);
-            if let Ok(block) = text.parse::<IpNet>()
-                && wrong.is_empty()
-                && block.to_string() != *text
+        for (index, text) in cidrs.iter().enumerate() {
+            let mut errors = format::strict_cidr(text);
+            if let Ok(cidr) = text.parse::<IpNet>()
+                && errors.is_empty()
+                && cidr.to_string() != *text
             {
-                wrong.push(format!("must be in canonical form (\"{block}\")"));
+                errors.push(format!("must be in canonical form (\"{cidr}\")"));
             }
-            causes.extend(invalid_each(&format!("{PATH}[{index}]"), text, wrong));
+            causes.extend(invalid_each(&format!("{CIDRS_PATH}[{index}]"), text, errors));
         }
-        let parsed = blocks.iter().filter_map(|text| text.parse::<IpNet>().ok());
-        let families: Vec<bool> = parsed.map(|block| block.addr().is_ipv4()).collect();
+        let parsed = cidrs.iter().filter_map(|text| text.parse::<IpNet>().ok());
+        let families: Vec<bool> = parsed.map(|cidr| cidr.addr().is_ipv4()).collect();
         if matches!(families[..], [first, second] if first == second) {
             let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
-            causes.push(Cause::invalid(PATH, json!(blocks), detail));
+            causes.push(Cause::invalid(CIDRS_PATH, json!(cidrs), detail));
         }
         let status = object.status.as_ref().and_then(|status| status.conditions.as_deref());
         causes.extend(conditions("status.conditions", status));
         causes
     }
 
-    /// A block may be added for the other family, and nothing else changes.
+    /// The only allowed change is adding a CIDR of the other IP family.
     fn validate_update(
         new: &networking::ServiceCIDR,
         old: &networking::ServiceCIDR,
         _: Option<Subresource>,
     ) -> Vec<Cause> {
-        let (new, old) = (blocks(new), blocks(old));
+        let (new, old) = (cidrs(new), cidrs(old));
         let immutable = "field is immutable";
         if new.len() != old.len() && (old.len(), new.len()) != (1, 2) {
-            return vec![Cause::invalid(PATH, json!(new), immutable)];
+            return vec![Cause::invalid(CIDRS_PATH, json!(new), immutable)];
         }
         let pairs = new.iter().zip(old).enumerate().filter(|(_, (new, old))| new != old);
-        pairs.map(|(index, (new, _))| Cause::invalid(format!("{PATH}[{index}]"), new.as_str(), immutable)).collect()
+        pairs
+            .map(|(index, (new, _))| Cause::invalid(format!("{CIDRS_PATH}[{index}]"), new.as_str(), immutable))
+            .collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let blocks: Vec<&str> = object.list(PATH).iter().filter_map(Value::as_str).collect();
-        vec![columns::name(object), blocks.join(",").into(), columns::age(object, now)]
+        let cidrs: Vec<&str> = object.list(CIDRS_PATH).iter().filter_map(Value::as_str).collect();
+        vec![columns::name(object), cidrs.join(",").into(), columns::age(object, now)]
     }
 }
 
-fn blocks(object: &networking::ServiceCIDR) -> &[String] {
+fn cidrs(object: &networking::ServiceCIDR) -> &[String] {
     object.spec.as_ref().and_then(|spec| spec.cidrs.as_deref()).unwrap_or_default()
 }

@@ -6,8 +6,8 @@ use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::claim;
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::template::{
-    default_template, int_or_percent, is_zero, nonnegative, required_selector, template_warnings, validate_template,
-    within_whole,
+    at_most_100_percent, default_template, int_or_percent, is_zero, nonnegative, required_selector, template_warnings,
+    validate_template,
 };
 use crate::status::Cause;
 use crate::value::{At, list_mut, set, set_default};
@@ -15,10 +15,9 @@ use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
-/// Stateful sets.
 pub struct StatefulSet;
 
-const MAY_CHANGE: &str = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
+const IMMUTABLE_SPEC_MESSAGE: &str = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
 
 impl Kind for StatefulSet {
     type Object = apps::StatefulSet;
@@ -76,8 +75,8 @@ impl Kind for StatefulSet {
             return vec![Cause::required("spec.selector", ""), Cause::required("spec.template", "")];
         };
         let mut causes = one_of("spec.podManagementPolicy", &spec.pod_management_policy, &["OrderedReady", "Parallel"]);
-        causes.extend(strategy(spec));
-        causes.extend(retention(spec));
+        causes.extend(validate_strategy(spec));
+        causes.extend(validate_retention_policy(spec));
         causes.extend(nonnegative("spec.replicas", spec.replicas));
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
         causes.extend(nonnegative("spec.revisionHistoryLimit", spec.revision_history_limit));
@@ -86,9 +85,9 @@ impl Kind for StatefulSet {
         }
         let start = spec.ordinals.as_ref().and_then(|ordinals| ordinals.start);
         causes.extend(nonnegative("spec.ordinals.start", start));
-        let (selector, wrong) = required_selector(&spec.selector);
-        causes.extend(wrong);
-        causes.extend(validate_template(&with_claims(spec), selector.as_ref(), "StatefulSet"));
+        let (selector, selector_causes) = required_selector(&spec.selector);
+        causes.extend(selector_causes);
+        causes.extend(validate_template(&template_with_claim_volumes(spec), selector.as_ref(), "StatefulSet"));
         for (index, template) in spec.volume_claim_templates.iter().flatten().enumerate() {
             let at = format!("spec.volumeClaimTemplates[{index}]");
             let name = template.metadata.name.as_deref().unwrap_or("");
@@ -102,8 +101,12 @@ impl Kind for StatefulSet {
         causes
     }
 
-    fn validate_update(new: &apps::StatefulSet, old: &apps::StatefulSet, part: Option<Subresource>) -> Vec<Cause> {
-        let (Some(new), Some(old), None) = (&new.spec, &old.spec, part) else {
+    fn validate_update(
+        new: &apps::StatefulSet,
+        old: &apps::StatefulSet,
+        subresource: Option<Subresource>,
+    ) -> Vec<Cause> {
+        let (Some(new), Some(old), None) = (&new.spec, &old.spec, subresource) else {
             return Vec::new();
         };
         let mut allowed = new.clone();
@@ -114,7 +117,7 @@ impl Kind for StatefulSet {
         allowed.revision_history_limit = old.revision_history_limit;
         allowed.persistent_volume_claim_retention_policy.clone_from(&old.persistent_volume_claim_retention_policy);
         allowed.min_ready_seconds = old.min_ready_seconds;
-        if allowed == *old { Vec::new() } else { vec![Cause::forbidden("spec", MAY_CHANGE)] }
+        if allowed == *old { Vec::new() } else { vec![Cause::forbidden("spec", IMMUTABLE_SPEC_MESSAGE)] }
     }
 
     fn warnings(object: &Value) -> Vec<String> {
@@ -134,20 +137,20 @@ impl Kind for StatefulSet {
     }
 }
 
-/// Required, and one of two.
-fn one_of(path: &str, value: &Option<String>, two: &[&str; 2]) -> Vec<Cause> {
+/// Validates a required field that has two allowed values.
+fn one_of(path: &str, value: &Option<String>, allowed: &[&str; 2]) -> Vec<Cause> {
     match value.as_deref().unwrap_or("") {
         "" => vec![Cause::required(path, "")],
-        found if two.contains(&found) => Vec::new(),
-        found => vec![Cause::invalid(path, found, format!("must be '{}' or '{}'", two[0], two[1]))],
+        found if allowed.contains(&found) => Vec::new(),
+        found => vec![Cause::invalid(path, found, format!("must be '{}' or '{}'", allowed[0], allowed[1]))],
     }
 }
 
-/// The template with the volumes that its pods get from claims: containers mount them by the templates' names.
-fn with_claims(spec: &apps::StatefulSetSpec) -> core::PodTemplateSpec {
+/// Returns the pod template with a volume for each claim template, since containers mount those by name.
+fn template_with_claim_volumes(spec: &apps::StatefulSetSpec) -> core::PodTemplateSpec {
     let mut template = spec.template.clone();
     if let Some(pod) = &mut template.spec {
-        // Each pod gets its own.
+        // The controller sets these per pod.
         (pod.hostname, pod.subdomain) = (None, None);
         let volumes = pod.volumes.get_or_insert_default();
         for name in spec.volume_claim_templates.iter().flatten().filter_map(|claim| claim.metadata.name.clone()) {
@@ -159,7 +162,7 @@ fn with_claims(spec: &apps::StatefulSetSpec) -> core::PodTemplateSpec {
     template
 }
 
-fn strategy(spec: &apps::StatefulSetSpec) -> Vec<Cause> {
+fn validate_strategy(spec: &apps::StatefulSetSpec) -> Vec<Cause> {
     let path = "spec.updateStrategy";
     let strategy = spec.update_strategy.clone().unwrap_or_default();
     let mut causes = match strategy.type_.as_deref().unwrap_or("") {
@@ -176,22 +179,23 @@ fn strategy(spec: &apps::StatefulSetSpec) -> Vec<Cause> {
         return causes;
     }
     causes.extend(nonnegative(&format!("{at}.partition"), rolling.partition));
-    let most = format!("{at}.maxUnavailable");
-    causes.extend(int_or_percent(&rolling.max_unavailable, &most));
+    let unavailable_path = format!("{at}.maxUnavailable");
+    causes.extend(int_or_percent(&rolling.max_unavailable, &unavailable_path));
     if rolling.max_unavailable.is_some() && is_zero(&rolling.max_unavailable) {
-        causes.push(Cause::invalid(&most, json!(rolling.max_unavailable), "cannot be 0"));
+        causes.push(Cause::invalid(&unavailable_path, json!(rolling.max_unavailable), "cannot be 0"));
     }
-    causes.extend(within_whole(&rolling.max_unavailable, &most));
+    causes.extend(at_most_100_percent(&rolling.max_unavailable, &unavailable_path));
     causes
 }
 
-fn retention(spec: &apps::StatefulSetSpec) -> Vec<Cause> {
+fn validate_retention_policy(spec: &apps::StatefulSetSpec) -> Vec<Cause> {
     let policy = spec.persistent_volume_claim_retention_policy.iter();
-    let both = policy.flat_map(|policy| [("whenDeleted", &policy.when_deleted), ("whenScaled", &policy.when_scaled)]);
-    both.filter_map(|(field, value)| {
-        let value = value.as_deref().unwrap_or("");
-        let at = format!("spec.persistentVolumeClaimRetentionPolicy.{field}");
-        (!matches!(value, "Retain" | "Delete")).then(|| Cause::not_supported(at, value, &["Retain", "Delete"]))
-    })
-    .collect()
+    let fields = policy.flat_map(|policy| [("whenDeleted", &policy.when_deleted), ("whenScaled", &policy.when_scaled)]);
+    fields
+        .filter_map(|(field, value)| {
+            let value = value.as_deref().unwrap_or("");
+            let at = format!("spec.persistentVolumeClaimRetentionPolicy.{field}");
+            (!matches!(value, "Retain" | "Delete")).then(|| Cause::not_supported(at, value, &["Retain", "Delete"]))
+        })
+        .collect()
 }

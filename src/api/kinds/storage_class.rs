@@ -5,7 +5,7 @@ use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{maybe_one_of, one_of};
 use crate::kinds::columns::{self, AGE, NAME, boolean, text};
-use crate::kinds::labels::deprecated;
+use crate::kinds::labels::deprecation_warning;
 use crate::meta;
 use crate::status::Cause;
 use crate::value::{At, set_default};
@@ -14,14 +14,13 @@ use k8s_openapi::api::storage::v1 as storage;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Storage classes.
 pub struct StorageClass;
 
-const PARAMETERS_MOST: usize = 512;
-const SIZE_MOST: usize = 256 * 1024;
+const MAX_PARAMETERS: usize = 512;
+const MAX_PARAMETERS_SIZE: usize = 256 * 1024;
 
-/// Annotation: claims without a class get this one.
-pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+/// Marks the class that is assigned to claims without one.
+pub const DEFAULT_CLASS_ANNOTATION: &str = "storageclass.kubernetes.io/is-default-class";
 
 impl Kind for StorageClass {
     type Object = storage::StorageClass;
@@ -68,11 +67,11 @@ impl Kind for StorageClass {
             let lower = object.provisioner.to_lowercase();
             invalid_each("provisioner", &object.provisioner, format::qualified_name(&lower))
         };
-        causes.extend(parameters(&object.parameters));
+        causes.extend(validate_parameters(&object.parameters));
         causes.extend(maybe_one_of("reclaimPolicy", &object.reclaim_policy, &["Delete", "Retain"]));
         let mode = &object.volume_binding_mode;
         causes.extend(one_of("volumeBindingMode", mode, &["Immediate", "WaitForFirstConsumer"]));
-        causes.extend(topologies(object.allowed_topologies.as_deref().unwrap_or_default()));
+        causes.extend(validate_topologies(object.allowed_topologies.as_deref().unwrap_or_default()));
         causes
     }
 
@@ -85,19 +84,19 @@ impl Kind for StorageClass {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let mut out = Vec::new();
+        let mut warnings = Vec::new();
         for (index, term) in object.list("allowedTopologies").iter().enumerate() {
             for (at, expression) in term.list("matchLabelExpressions").iter().enumerate() {
-                if let Some(why) = deprecated(expression.text("key")) {
-                    out.push(format!("allowedTopologies[{index}].matchLabelExpressions[{at}].key: {why}"));
+                if let Some(warning) = deprecation_warning(expression.text("key")) {
+                    warnings.push(format!("allowedTopologies[{index}].matchLabelExpressions[{at}].key: {warning}"));
                 }
             }
         }
-        out
+        warnings
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let default = meta::annotation(object, DEFAULT_CLASS) == Some("true");
+        let default = meta::annotation(object, DEFAULT_CLASS_ANNOTATION) == Some("true");
         let name = object.text("metadata.name");
         vec![
             if default { format!("{name} (default)").into() } else { name.into() },
@@ -110,23 +109,23 @@ impl Kind for StorageClass {
     }
 }
 
-/// What is wrong with parameters for a driver.
-pub fn parameters(parameters: &Option<BTreeMap<String, String>>) -> Vec<Cause> {
+/// Validates driver parameters.
+pub fn validate_parameters(parameters: &Option<BTreeMap<String, String>>) -> Vec<Cause> {
     let parameters = parameters.iter().flatten();
-    if parameters.clone().count() > PARAMETERS_MOST {
-        return vec![Cause::too_long("parameters", PARAMETERS_MOST)];
+    if parameters.clone().count() > MAX_PARAMETERS {
+        return vec![Cause::too_long("parameters", MAX_PARAMETERS)];
     }
     let mut causes = Vec::new();
     if parameters.clone().any(|(key, _)| key.is_empty()) {
         causes.push(Cause::invalid("parameters", "", "field can not be empty."));
     }
-    if parameters.map(|(key, value)| key.len() + value.len()).sum::<usize>() > SIZE_MOST {
-        causes.push(Cause::too_long("parameters", SIZE_MOST));
+    if parameters.map(|(key, value)| key.len() + value.len()).sum::<usize>() > MAX_PARAMETERS_SIZE {
+        causes.push(Cause::too_long("parameters", MAX_PARAMETERS_SIZE));
     }
     causes
 }
 
-fn topologies(terms: &[TopologySelectorTerm]) -> Vec<Cause> {
+fn validate_topologies(terms: &[TopologySelectorTerm]) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut seen: Vec<BTreeMap<&str, BTreeSet<&str>>> = Vec::new();
     for (index, term) in terms.iter().enumerate() {

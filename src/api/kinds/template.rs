@@ -1,9 +1,9 @@
-//! Pod templates and selectors, as the workload kinds share them.
+//! Defaulting and validation of pod templates and selectors, shared by the workload kinds.
 
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kinds::pod;
-use crate::metadata;
+use crate::meta_validation;
 use crate::selector::Selector;
 use crate::status::Cause;
 use crate::value::{At, at_mut};
@@ -12,40 +12,39 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
-/// Defaults of `spec.template.spec`.
+/// Applies defaults to `spec.template.spec`.
 pub fn default_template(object: &mut Value) {
     if let Some(spec) = at_mut(object, "spec.template.spec") {
         pod::default_spec(spec);
     }
 }
 
-/// What the user should know of `spec.template`.
+/// Returns the warnings for `spec.template`.
 pub fn template_warnings(object: &Value) -> Vec<String> {
     let path = "spec.template.spec";
-    let mut out = pod::annotation_warnings(object.at("spec.template"), "spec.template.metadata");
-    out.extend(pod::spec_warnings(object.at(path), path));
-    out
+    let mut warnings = pod::annotation_warnings(object.at("spec.template"), "spec.template.metadata");
+    warnings.extend(pod::spec_warnings(object.at(path), path));
+    warnings
 }
 
-/// What the user should know of a workload whose pods are called after it.
+/// Returns the warnings for a workload whose pods are named after it.
 pub fn workload_warnings(object: &Value) -> Vec<String> {
-    let mut out: Vec<String> = name_warning(object, "Pod names and hostnames").into_iter().collect();
-    out.extend(template_warnings(object));
-    out
+    let mut warnings: Vec<String> = name_warning(object, "Pod names and hostnames").into_iter().collect();
+    warnings.extend(template_warnings(object));
+    warnings
 }
 
-/// The name of a new object that hosts are called after, and that is no name for one.
-pub fn name_warning(object: &Value, used: &str) -> Option<String> {
-    let wrong = format::dns_label(object.text("metadata.name"));
-    (object.int("metadata.generation") == Some(1) && !wrong.is_empty()).then(|| {
-        let wrong = wrong.join(" ");
+/// Warns if a new object's name is not a DNS label although host names are derived from it.
+pub fn name_warning(object: &Value, used_in: &str) -> Option<String> {
+    let errors = format::dns_label(object.text("metadata.name"));
+    (object.int("metadata.generation") == Some(1) && !errors.is_empty()).then(|| {
+        let errors = errors.join(" ");
         format!(
-            "metadata.name: this is used in {used}, which can result in surprising behavior; a DNS label is recommended: [{wrong}]"
+            "metadata.name: this is used in {used_in}, which can result in surprising behavior; a DNS label is recommended: [{errors}]"
         )
     })
 }
 
-/// Not below zero.
 pub fn nonnegative(path: &str, number: Option<i32>) -> Vec<Cause> {
     match number {
         Some(number) if number < 0 => vec![Cause::invalid(path, number, "must be greater than or equal to 0")],
@@ -53,7 +52,7 @@ pub fn nonnegative(path: &str, number: Option<i32>) -> Vec<Cause> {
     }
 }
 
-/// What is wrong with a template of pods that run for ever and that `selector` must find. `kind` is named in messages.
+/// Validates the template of long-running pods, which must match `selector`. `kind` is used in messages.
 pub fn validate_template(template: &PodTemplateSpec, selector: Option<&Selector>, kind: &str) -> Vec<Cause> {
     let path = "spec.template";
     let mut causes = validate_pod_template(template, selector);
@@ -72,7 +71,7 @@ pub fn validate_template(template: &PodTemplateSpec, selector: Option<&Selector>
     causes
 }
 
-/// A number or a percentage is none (or none is given, or what is given is neither).
+/// Whether a number or percentage is zero. Unset and malformed values count as zero.
 pub fn is_zero(amount: &Option<IntOrString>) -> bool {
     match amount {
         None => true,
@@ -81,7 +80,7 @@ pub fn is_zero(amount: &Option<IntOrString>) -> bool {
     }
 }
 
-/// What is wrong with a number or a percentage.
+/// Validates a non-negative number or percentage.
 pub fn int_or_percent(amount: &Option<IntOrString>, path: &str) -> Vec<Cause> {
     match amount {
         Some(IntOrString::Int(number)) => nonnegative(path, Some(*number)),
@@ -93,8 +92,7 @@ pub fn int_or_percent(amount: &Option<IntOrString>, path: &str) -> Vec<Cause> {
     }
 }
 
-/// A percentage is of no more than the whole.
-pub fn within_whole(amount: &Option<IntOrString>, path: &str) -> Vec<Cause> {
+pub fn at_most_100_percent(amount: &Option<IntOrString>, path: &str) -> Vec<Cause> {
     match amount {
         Some(IntOrString::String(text)) if format::percent(text).is_some_and(|percent| percent > 100) => {
             vec![Cause::invalid(path, text.as_str(), "must not be greater than 100%")]
@@ -103,7 +101,7 @@ pub fn within_whole(amount: &Option<IntOrString>, path: &str) -> Vec<Cause> {
     }
 }
 
-/// What is wrong with a template whose pods `selector` must find.
+/// Validates a pod template, whose labels must match `selector`.
 pub fn validate_pod_template(template: &PodTemplateSpec, selector: Option<&Selector>) -> Vec<Cause> {
     let path = "spec.template";
     let labels = template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
@@ -115,8 +113,8 @@ pub fn validate_pod_template(template: &PodTemplateSpec, selector: Option<&Selec
     {
         causes.push(Cause::invalid(&at, json!(labels), "`selector` does not match template `labels`"));
     }
-    causes.extend(metadata::labels(&json!(labels), &format!("{path}.labels")));
-    causes.extend(metadata::annotations(&json!(annotations), &format!("{path}.annotations")));
+    causes.extend(meta_validation::validate_labels(&json!(labels), &format!("{path}.labels")));
+    causes.extend(meta_validation::validate_annotations(&json!(annotations), &format!("{path}.annotations")));
     let Some(spec) = &template.spec else {
         causes.push(Cause::required(format!("{path}.spec.containers"), ""));
         return causes;
@@ -125,7 +123,7 @@ pub fn validate_pod_template(template: &PodTemplateSpec, selector: Option<&Selec
     causes
 }
 
-/// What is wrong with a label selector.
+/// Validates a label selector.
 pub fn label_selector(selector: &LabelSelector, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (key, value) in selector.match_labels.iter().flatten() {
@@ -154,7 +152,7 @@ pub fn label_selector(selector: &LabelSelector, path: &str) -> Vec<Cause> {
     causes
 }
 
-/// A selector that must be there, must be valid and, being a workload's, must not be empty. One that is missing finds nothing.
+/// Parses and validates a workload's selector, which must not be empty. A missing selector matches nothing.
 pub fn required_selector(selector: &LabelSelector) -> (Option<Selector>, Vec<Cause>) {
     let labels = selector.match_labels.as_ref().map_or(0, |map| map.len());
     let expressions = selector.match_expressions.as_ref().map_or(0, Vec::len);

@@ -4,7 +4,7 @@ use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, NAME, or_none, text};
-use crate::kinds::signing_request::signer;
+use crate::kinds::signing_request::validate_signer_name;
 use crate::status::Cause;
 use crate::value::At;
 use k8s_openapi::api::certificates::v1beta1 as certificates;
@@ -12,10 +12,10 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use x509_parser::pem::Pem;
 
-const BUNDLE: &str = "spec.trustBundle";
-const BYTES_MOST: usize = 1 << 20;
+const BUNDLE_PATH: &str = "spec.trustBundle";
+const MAX_BUNDLE_SIZE: usize = 1 << 20;
 
-/// Sets of trust anchors, which pods mount.
+/// A set of trust anchors that pods can mount.
 pub struct ClusterTrustBundle;
 
 impl Kind for ClusterTrustBundle {
@@ -39,16 +39,16 @@ impl Kind for ClusterTrustBundle {
     const SELECTABLE: &'static [&'static str] = &["spec.signerName"];
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let own = object.spec.signer_name.as_deref().unwrap_or_default();
+        let signer_name = object.spec.signer_name.as_deref().unwrap_or_default();
         let name = object.metadata.name.as_deref().unwrap_or_default();
-        let mut causes = invalid_each("metadata.name", name, wrong_name(name, own));
-        if !own.is_empty() {
-            causes.extend(signer(own, "spec.signerName"));
+        let mut causes = invalid_each("metadata.name", name, name_errors(name, signer_name));
+        if !signer_name.is_empty() {
+            causes.extend(validate_signer_name(signer_name, "spec.signerName"));
         }
-        if object.spec.trust_bundle.len() > BYTES_MOST {
-            causes.push(Cause::too_long(BUNDLE, BYTES_MOST));
+        if object.spec.trust_bundle.len() > MAX_BUNDLE_SIZE {
+            causes.push(Cause::too_long(BUNDLE_PATH, MAX_BUNDLE_SIZE));
         } else {
-            causes.extend(invalid_each(BUNDLE, "<value omitted>", wrong_anchors(&object.spec.trust_bundle)));
+            causes.extend(invalid_each(BUNDLE_PATH, "<value omitted>", anchor_errors(&object.spec.trust_bundle)));
         }
         causes
     }
@@ -62,8 +62,9 @@ impl Kind for ClusterTrustBundle {
     }
 }
 
-/// The bundles of the signer `example.com/a` are named `example.com:a:…`, and no others are.
-pub(super) fn wrong_name(name: &str, signer: &str) -> Vec<String> {
+/// Validates a bundle's name: the prefix `example.com:a:` is required for, and reserved to, bundles of the signer
+/// `example.com/a`.
+pub(super) fn name_errors(name: &str, signer: &str) -> Vec<String> {
     if signer.is_empty() && name.contains(':') {
         return vec!["ClusterTrustBundle without signer name must not have \":\" in its name".to_owned()];
     }
@@ -74,24 +75,24 @@ pub(super) fn wrong_name(name: &str, signer: &str) -> Vec<String> {
     }
 }
 
-fn wrong_anchors(bundle: &str) -> Vec<String> {
-    let (mut wrong, mut places) = (Vec::new(), BTreeMap::<Vec<u8>, Vec<String>>::new());
+fn anchor_errors(bundle: &str) -> Vec<String> {
+    let (mut errors, mut indices) = (Vec::new(), BTreeMap::<Vec<u8>, Vec<String>>::new());
     for (index, block) in Pem::iter_from_buffer(bundle.as_bytes()).map_while(Result::ok).enumerate() {
         match block.parse_x509().map(|certificate| certificate.is_ca()) {
             _ if block.label != "CERTIFICATE" => {
-                wrong.push(format!("entry {index} has bad block type: {}", block.label))
+                errors.push(format!("entry {index} has bad block type: {}", block.label))
             }
-            Err(_) => wrong.push(format!("entry {index} does not parse as X.509")),
-            Ok(false) => wrong.push(format!("entry {index} does not have the CA bit set")),
-            Ok(true) => places.entry(block.contents).or_default().push(index.to_string()),
+            Err(_) => errors.push(format!("entry {index} does not parse as X.509")),
+            Ok(false) => errors.push(format!("entry {index} does not have the CA bit set")),
+            Ok(true) => indices.entry(block.contents).or_default().push(index.to_string()),
         }
     }
-    if !wrong.is_empty() {
-        return wrong;
+    if !errors.is_empty() {
+        return errors;
     }
-    if places.is_empty() {
+    if indices.is_empty() {
         return vec!["at least one trust anchor must be provided".to_owned()];
     }
-    let twice = places.values().filter(|places| places.len() > 1);
-    twice.map(|places| format!("duplicate trust anchor (indices [{}])", places.join(" "))).collect()
+    let duplicates = indices.values().filter(|indices| indices.len() > 1);
+    duplicates.map(|indices| format!("duplicate trust anchor (indices [{}])", indices.join(" "))).collect()
 }

@@ -1,5 +1,5 @@
-//! What LimitRanges give and hold: defaults for containers, and the least, the most and the spread of what containers, pods and
-//! claims may ask for.
+//! LimitRanger: applies container defaults and enforces the min, max and limit-to-request ratio of containers, pods and
+//! PVCs.
 
 mod bounds;
 #[cfg(test)]
@@ -9,40 +9,47 @@ use crate::pod;
 use crate::value::{At, ensure, list_mut, set};
 use bounds::Subject;
 use k8s_openapi::api::core::v1::LimitRangeSpec;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity as Text;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Says on a pod what its containers got.
-const TOLD: &str = "kubernetes.io/limit-ranger";
+/// Records on a pod which defaults were applied.
+const LIMIT_RANGER_ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
-/// Gives containers the range's requests and limits where they have none of their own.
-pub fn fill(range: &LimitRangeSpec, pod: &mut Value) {
+/// Sets the range's default requests and limits on containers that lack them.
+pub fn apply_defaults(range: &LimitRangeSpec, pod: &mut Value) {
     let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
     for limit in range.limits.iter().filter(|limit| limit.type_ == "Container") {
         requests.extend(limit.default_request.iter().flatten());
         limits.extend(limit.default.iter().flatten());
     }
-    let mut told = Vec::new();
-    for (list, what) in [("spec.containers", "container"), ("spec.initContainers", "init container")] {
+    let mut applied = Vec::new();
+    for (list, container_type) in [("spec.containers", "container"), ("spec.initContainers", "init container")] {
         for container in list_mut(pod, list) {
-            for (field, amounts, word) in [("requests", &requests, "request"), ("limits", &limits, "limit")] {
-                let added = add(container, field, amounts);
+            for (field, amounts, noun) in [("requests", &requests, "request"), ("limits", &limits, "limit")] {
+                let added = add_missing(container, field, amounts);
                 if !added.is_empty() {
-                    told.push(format!("{} {word} for {what} {}", added.join(", "), container.text("name")));
+                    applied.push(format!(
+                        "{} {noun} for {container_type} {}",
+                        added.join(", "),
+                        container.text("name")
+                    ));
                 }
             }
         }
     }
-    if !told.is_empty()
+    if !applied.is_empty()
         && let Some(annotations) = ensure(pod, "metadata.annotations")
     {
-        annotations.insert(TOLD.to_owned(), format!("LimitRanger plugin set: {}", told.join("; ")).into());
+        annotations.insert(
+            LIMIT_RANGER_ANNOTATION.to_owned(),
+            format!("LimitRanger plugin set: {}", applied.join("; ")).into(),
+        );
     }
 }
 
-/// Adds the amounts that a container does not have, and gives their names.
-fn add<'a>(container: &mut Value, field: &str, amounts: &BTreeMap<&'a String, &Text>) -> Vec<&'a str> {
+/// Adds the resources that the container does not specify, and returns their names.
+fn add_missing<'a>(container: &mut Value, field: &str, amounts: &BTreeMap<&'a String, &ApiQuantity>) -> Vec<&'a str> {
     let mut all = container.at("resources").at(field).as_object().cloned().unwrap_or_default();
     let mut added = Vec::new();
     for (name, amount) in amounts {
@@ -57,55 +64,58 @@ fn add<'a>(container: &mut Value, field: &str, amounts: &BTreeMap<&'a String, &T
     added
 }
 
-/// What a pod has outside of the range, in upstream's words; `None`: nothing.
-pub fn judge_pod(range: &LimitRangeSpec, pod: &Value) -> Option<String> {
+/// Returns the pod's violations of the range in upstream's wording, or `None` if there are none.
+pub fn check_pod(range: &LimitRangeSpec, pod: &Value) -> Option<String> {
     let spec = pod.at("spec");
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for limit in &range.limits {
         match limit.type_.as_str() {
             "Container" => {
                 for container in spec.list("containers").iter().chain(spec.list("initContainers")) {
-                    let of = |field| pod::amounts(container, field);
-                    faults.extend(
-                        Subject { kind: "Container", requests: of("requests"), limits: of("limits") }.judge(limit),
+                    let amounts = |field| pod::resource_list(container, field);
+                    errors.extend(
+                        Subject { kind: "Container", requests: amounts("requests"), limits: amounts("limits") }
+                            .check(limit),
                     );
                 }
             }
             "Pod" => {
-                let of = |field| pod::of_pod(spec, field);
-                faults.extend(Subject { kind: "Pod", requests: of("requests"), limits: of("limits") }.judge(limit));
+                let amounts = |field| pod::pod_totals(spec, field);
+                errors.extend(
+                    Subject { kind: "Pod", requests: amounts("requests"), limits: amounts("limits") }.check(limit),
+                );
             }
             _ => {}
         }
     }
-    together(faults)
+    aggregate_errors(errors)
 }
 
-/// The same of a claim, whose requests alone count.
-pub fn judge_claim(range: &LimitRangeSpec, claim: &Value) -> Option<String> {
+/// Like [`check_pod`] for a PVC. Only requests are checked.
+pub fn check_claim(range: &LimitRangeSpec, claim: &Value) -> Option<String> {
     let kind = "PersistentVolumeClaim";
-    let subject = Subject { kind, requests: pod::amounts(claim.at("spec"), "requests"), limits: BTreeMap::new() };
-    together(
+    let subject = Subject { kind, requests: pod::resource_list(claim.at("spec"), "requests"), limits: BTreeMap::new() };
+    aggregate_errors(
         range
             .limits
             .iter()
             .filter(|limit| limit.type_ == kind)
-            .flat_map(|limit| subject.judge_requests(limit))
+            .flat_map(|limit| subject.check_requests(limit))
             .collect(),
     )
 }
 
-/// Several faults as upstream lists them, each once.
-fn together(faults: Vec<String>) -> Option<String> {
-    let mut listed: Vec<String> = Vec::new();
-    for fault in faults {
-        if !listed.contains(&fault) {
-            listed.push(fault);
+/// Deduplicates errors and formats them like upstream's `Aggregate`.
+fn aggregate_errors(errors: Vec<String>) -> Option<String> {
+    let mut unique: Vec<String> = Vec::new();
+    for error in errors {
+        if !unique.contains(&error) {
+            unique.push(error);
         }
     }
-    match listed.as_slice() {
+    match unique.as_slice() {
         [] => None,
-        [one] => Some(one.clone()),
+        [error] => Some(error.clone()),
         several => Some(format!("[{}]", several.join(", "))),
     }
 }

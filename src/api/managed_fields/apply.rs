@@ -1,89 +1,89 @@
-//! Server-side apply: the configuration of one manager joined with the object as it stands.
+//! Server-side apply: merges a manager's configuration into the live object.
 
-use super::blank::blank;
 use super::compare::compare;
-use super::entry::{Entry, Operation, stored, take_out, write};
+use super::config_fields::config_fields;
+use super::empty::empty_object;
+use super::entry::{Entry, Operation, stored_entries, take_managed_fields, write_entries};
 use super::merge::merge;
 use super::prune::{Unowned, prune};
-use super::said::said;
 use super::scope::Scope;
-use super::{Fields, last_applied};
+use super::{FieldSet, last_applied};
 use crate::kind::{Schema, Strategy};
 use serde_json::{Value, json};
 
-/// Who held the fields of an object of which nobody had kept account.
-const BEFORE: &str = "before-first-apply";
+/// The manager that is given the fields of an object that had no managedFields.
+const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
-/// Fields that another manager owns with another value.
+/// Fields that another manager owns with a different value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
-    /// Who owns them.
     pub manager: String,
-    /// How the owner came to them.
     pub operation: Operation,
-    /// The part of the object that it writes to; empty for the object itself.
+    /// Empty for the main resource.
     pub subresource: String,
-    /// The version in which it wrote.
+    /// The API version that the owner wrote.
     pub api_version: String,
     /// Paths such as `.spec.replicas`.
     pub fields: Vec<String>,
 }
 
-/// On whose behalf and how a configuration is applied.
 #[derive(Debug, Clone, Copy)]
-pub struct Applier<'a> {
-    /// Who applies.
+pub struct ApplyOptions<'a> {
     pub manager: &'a str,
-    /// The part of the object that is applied to; empty for the object itself.
+    /// Empty for the main resource.
     pub subresource: &'a str,
-    /// Takes what others own.
+    /// Take ownership of conflicting fields.
     pub force: bool,
-    /// RFC 3339 with seconds.
+    /// RFC 3339 with second precision.
     pub now: &'a str,
 }
 
-/// The object that a configuration makes of `live` (nothing: the configuration itself), ownership recorded. The
-/// configuration stands as it was sent: `false` and `""` say something of a field, which decoding would drop. So what
-/// comes out is yet to be decoded, too.
+/// Applies `config` to `live` (`None` creates the object) and records ownership. `config` must not be decoded first,
+/// because decoding drops `false` and `""`, which claim a field. The result therefore still needs decoding.
 ///
 /// # Errors
-/// The conflicts, unless `force` takes the fields over.
+///
+/// Returns the conflicts, unless `force` is set.
 pub fn apply(
     kind: &dyn Strategy,
     live: Option<&Value>,
     config: &Value,
-    applier: &Applier<'_>,
+    options: &ApplyOptions<'_>,
 ) -> Result<Value, Vec<Conflict>> {
-    let scope = Scope::new(kind, applier.subresource);
-    let fields = said(scope, config);
+    let scope = Scope::new(kind, options.subresource);
+    let fields = config_fields(scope, config);
     let entry = |fields, time: &str| Entry {
-        manager: applier.manager.to_owned(),
+        manager: options.manager.to_owned(),
         operation: Operation::Apply,
-        subresource: applier.subresource.to_owned(),
+        subresource: options.subresource.to_owned(),
         api_version: kind.info().api_version(),
         time: time.to_owned(),
         fields,
     };
     let Some(live) = live else {
         let mut object = config.clone();
-        write(&mut object, vec![entry(fields, applier.now)]);
+        write_entries(&mut object, vec![entry(fields, options.now)]);
         return Ok(object);
     };
 
-    let mut entries = stored(live);
+    let mut entries = stored_entries(live);
     if entries.is_empty() {
-        let found = compare(scope, blank(kind.info().kind), live).set;
-        entries.push(Entry { manager: BEFORE.to_owned(), operation: Operation::Update, ..entry(found, applier.now) });
+        let found = compare(scope, empty_object(kind.info().kind), live).set;
+        entries.push(Entry {
+            manager: BEFORE_FIRST_APPLY.to_owned(),
+            operation: Operation::Update,
+            ..entry(found, options.now)
+        });
     }
-    let mine = |entry: &Entry| entry.is(applier.manager, Operation::Apply, applier.subresource);
-    let last = entries.iter().position(mine).map(|at| entries.remove(at));
+    let is_own_entry = |entry: &Entry| entry.is(options.manager, Operation::Apply, options.subresource);
+    let last = entries.iter().position(is_own_entry).map(|at| entries.remove(at));
 
     let mut merged = live.clone();
-    take_out(&mut merged);
+    take_managed_fields(&mut merged);
     merge(scope.root, &mut merged, config);
     if let Some(last) = &last {
-        // Nobody is recorded as the owner of the name, and metadata must not go with its last label.
-        let mut owned = Fields::read(json!({ "f:metadata": { "f:name": {} } })).unwrap_or_default();
+        // No manager owns the name; mark it as owned so that `metadata` is not pruned with its last label.
+        let mut owned = FieldSet::parse(json!({ "f:metadata": { "f:name": {} } })).unwrap_or_default();
         owned.add(fields.clone());
         entries.iter().for_each(|entry| owned.add(entry.fields.clone()));
         let has_other_paths = entries.iter().chain([last]).any(|entry| paths_may_differ(kind, entry));
@@ -92,28 +92,28 @@ pub fn apply(
     }
 
     let change = compare(scope, live, &merged);
-    let conflicts = if applier.force { Vec::new() } else { conflicts(kind, live, &entries, &change.set, applier) };
+    let conflicts = if options.force { Vec::new() } else { conflicts(kind, live, &entries, &change.set, options) };
     if !conflicts.is_empty() {
         return Err(conflicts);
     }
     for entry in &mut entries {
         entry.fields.subtract(&change.set);
-        entry.fields.subtract(&change.gone);
+        entry.fields.subtract(&change.removed);
     }
-    // Whoever applies what is there already was here when it last changed something.
-    let unchanged = change.set.is_empty() && change.gone.is_empty();
-    let time = last.filter(|_| unchanged).map_or_else(|| applier.now.to_owned(), |last| last.time);
+    // A no-op apply keeps the timestamp of the manager's last change.
+    let unchanged = change.set.is_empty() && change.removed.is_empty();
+    let time = last.filter(|_| unchanged).map_or_else(|| options.now.to_owned(), |last| last.time);
     entries.push(entry(fields, &time));
-    write(&mut merged, entries);
-    if applier.manager == last_applied::KUBECTL && applier.subresource.is_empty() {
-        last_applied::keep(&mut merged, config);
+    write_entries(&mut merged, entries);
+    if options.manager == last_applied::KUBECTL_MANAGER && options.subresource.is_empty() {
+        last_applied::update_annotation(&mut merged, config);
     }
     Ok(merged)
 }
 
 /// Whether an entry was recorded in an API version that may have other paths for the same fields. Entries are not converted.
 fn paths_may_differ(kind: &dyn Strategy, entry: &Entry) -> bool {
-    let converts = matches!(kind.schema(), Schema::BuiltIn(_)) || kind.converter().is_some();
+    let converts = matches!(kind.schema(), Schema::BuiltIn(_)) || kind.conversion_webhook().is_some();
     converts && entry.api_version != kind.info().api_version()
 }
 
@@ -121,27 +121,27 @@ fn conflicts(
     kind: &dyn Strategy,
     live: &Value,
     entries: &[Entry],
-    changed: &Fields,
-    applier: &Applier<'_>,
+    changed: &FieldSet,
+    options: &ApplyOptions<'_>,
 ) -> Vec<Conflict> {
-    let mut taken: Vec<(&Entry, Fields)> = entries
+    let mut conflicting: Vec<(&Entry, FieldSet)> = entries
         .iter()
-        .map(|entry| (entry, entry.fields.common(changed)))
-        .filter(|(_, taken)| !taken.is_empty())
+        .map(|entry| (entry, entry.fields.intersection(changed)))
+        .filter(|(_, conflicting)| !conflicting.is_empty())
         .collect();
-    if !taken.is_empty() && applier.manager == last_applied::KUBECTL && applier.subresource.is_empty() {
-        // What kubectl applied on the client's side is its own, under whatever name.
-        let own = last_applied::unchanged(kind, live);
-        taken.iter_mut().for_each(|(_, taken)| taken.subtract(&own));
-        taken.retain(|(_, taken)| !taken.is_empty());
+    if !conflicting.is_empty() && options.manager == last_applied::KUBECTL_MANAGER && options.subresource.is_empty() {
+        // Fields from client-side apply belong to kubectl, whichever manager name recorded them.
+        let client_side_fields = last_applied::unchanged_fields(kind, live);
+        conflicting.iter_mut().for_each(|(_, conflicting)| conflicting.subtract(&client_side_fields));
+        conflicting.retain(|(_, conflicting)| !conflicting.is_empty());
     }
-    taken.sort_by(|(a, _), (b, _)| (&a.manager, a.operation).cmp(&(&b.manager, b.operation)));
-    let conflict = |(entry, taken): (&Entry, Fields)| Conflict {
+    conflicting.sort_by(|(a, _), (b, _)| (&a.manager, a.operation).cmp(&(&b.manager, b.operation)));
+    let conflict = |(entry, conflicting): (&Entry, FieldSet)| Conflict {
         manager: entry.manager.clone(),
         operation: entry.operation,
         subresource: entry.subresource.clone(),
         api_version: entry.api_version.clone(),
-        fields: taken.paths(),
+        fields: conflicting.paths(),
     };
-    taken.into_iter().map(conflict).collect()
+    conflicting.into_iter().map(conflict).collect()
 }

@@ -1,30 +1,30 @@
-//! An end to the growth of `managedFields`: many managers that each write once would make every object large.
+//! Caps the number of `managedFields` entries, so that many one-time managers cannot bloat an object.
 
 use super::entry::{Entry, Operation};
 
-/// Most managers of updates; upstream's number. Those that apply are not counted: they take their fields away themselves.
-const UPDATERS_MOST: usize = 10;
-/// Who the oldest updates are put down to.
-const ANCIENT: &str = "ancient-changes";
+/// Upstream's limit. Apply managers are not counted, because they remove their own fields.
+const MAX_UPDATE_MANAGERS: usize = 10;
+/// The manager that the oldest updates are merged into.
+const ANCIENT_CHANGES: &str = "ancient-changes";
 
-/// Folds the oldest updates of each version into one until there are few enough.
-pub(super) fn cap(entries: &mut Vec<Entry>) {
+/// Merges the oldest updates of each API version until the limit is met.
+pub(super) fn cap_managers(entries: &mut Vec<Entry>) {
     let mut count = entries.iter().filter(|entry| entry.operation == Operation::Update).count();
-    if count <= UPDATERS_MOST {
+    if count <= MAX_UPDATE_MANAGERS {
         return;
     }
     let (mut updates, mut kept): (Vec<Entry>, Vec<Entry>) =
         std::mem::take(entries).into_iter().partition(|entry| entry.operation == Operation::Update);
-    // What was folded before goes on growing.
+    // Sort existing merged entries first so that they absorb the others.
     updates.sort_by(|a, b| {
-        let new = |entry: &Entry| entry.manager != ANCIENT;
+        let new = |entry: &Entry| entry.manager != ANCIENT_CHANGES;
         (new(a), &a.time, &a.manager).cmp(&(new(b), &b.time, &b.manager))
     });
     for update in updates {
         let same = |entry: &&mut Entry| entry.operation == Operation::Update && entry.api_version == update.api_version;
-        match kept.iter_mut().find(same).filter(|_| count > UPDATERS_MOST) {
+        match kept.iter_mut().find(same).filter(|_| count > MAX_UPDATE_MANAGERS) {
             Some(bucket) => {
-                ANCIENT.clone_into(&mut bucket.manager);
+                ANCIENT_CHANGES.clone_into(&mut bucket.manager);
                 bucket.subresource.clear();
                 bucket.fields.add(update.fields);
                 bucket.time = update.time;

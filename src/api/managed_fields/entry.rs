@@ -1,15 +1,15 @@
 //! The entries of `metadata.managedFields`.
 
-use super::Fields;
+use super::FieldSet;
 use crate::value::At;
 use serde_json::{Map, Value};
 
-/// How fields came to be owned.
+/// The kind of write through which a manager owns its fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
     /// Server-side apply.
     Apply,
-    /// Everything else.
+    /// Any other write.
     Update,
 }
 
@@ -34,10 +34,10 @@ pub(super) struct Entry {
     pub subresource: String,
     pub api_version: String,
     pub time: String,
-    pub fields: Fields,
+    pub fields: FieldSet,
 }
 
-fn take(entry: &mut Map<String, Value>, field: &str) -> String {
+fn take_string(entry: &mut Map<String, Value>, field: &str) -> String {
     match entry.remove(field) {
         Some(Value::String(text)) => text,
         _ => String::new(),
@@ -49,19 +49,19 @@ impl Entry {
         self.manager == manager && self.operation == operation && self.subresource == subresource
     }
 
-    /// `None` for what is no entry.
-    fn read(entry: Value) -> Option<Self> {
+    /// Returns `None` if the entry is malformed.
+    fn parse(entry: Value) -> Option<Self> {
         let Value::Object(mut entry) = entry else {
             return None;
         };
-        (take(&mut entry, "fieldsType") == "FieldsV1").then_some(())?;
+        (take_string(&mut entry, "fieldsType") == "FieldsV1").then_some(())?;
         Some(Self {
-            operation: Operation::parse(&take(&mut entry, "operation"))?,
-            manager: take(&mut entry, "manager"),
-            subresource: take(&mut entry, "subresource"),
-            api_version: take(&mut entry, "apiVersion"),
-            time: take(&mut entry, "time"),
-            fields: Fields::read(entry.remove("fieldsV1")?)?,
+            operation: Operation::parse(&take_string(&mut entry, "operation"))?,
+            manager: take_string(&mut entry, "manager"),
+            subresource: take_string(&mut entry, "subresource"),
+            api_version: take_string(&mut entry, "apiVersion"),
+            time: take_string(&mut entry, "time"),
+            fields: FieldSet::parse(entry.remove("fieldsV1")?)?,
         })
     }
 
@@ -81,26 +81,26 @@ impl Entry {
     }
 }
 
-/// Takes the entries out of an object, as they stand.
-pub(super) fn take_out(object: &mut Value) -> Option<Value> {
+/// Removes `managedFields` from the object and returns it unparsed.
+pub(super) fn take_managed_fields(object: &mut Value) -> Option<Value> {
     object.get_mut("metadata")?.as_object_mut()?.remove("managedFields")
 }
 
-/// Reads entries; `None` if one of them is none, or nothing is there.
-pub(super) fn read(entries: Value) -> Option<Vec<Entry>> {
+/// Returns `None` unless `entries` is an array of valid entries.
+pub(super) fn parse_entries(entries: Value) -> Option<Vec<Entry>> {
     let Value::Array(entries) = entries else {
         return None;
     };
-    entries.into_iter().map(Entry::read).collect()
+    entries.into_iter().map(Entry::parse).collect()
 }
 
-/// The entries of an object as it is stored.
-pub(super) fn stored(object: &Value) -> Vec<Entry> {
-    object.list("metadata.managedFields").iter().cloned().filter_map(Entry::read).collect()
+/// Parses the entries of a stored object, skipping malformed ones.
+pub(super) fn stored_entries(object: &Value) -> Vec<Entry> {
+    object.list("metadata.managedFields").iter().cloned().filter_map(Entry::parse).collect()
 }
 
-/// Sets the entries; one that owns nothing is left out.
-pub(super) fn write(object: &mut Value, mut entries: Vec<Entry>) {
+/// Sets `managedFields`, omitting entries that own nothing.
+pub(super) fn write_entries(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|entry| !entry.fields.is_empty());
     entries.sort_by(|a, b| {
         (a.operation, &a.time, &a.manager, &a.subresource).cmp(&(b.operation, &b.time, &b.manager, &b.subresource))

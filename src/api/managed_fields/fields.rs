@@ -1,22 +1,23 @@
-//! A set of field paths, kept in the form in which `fieldsV1` writes it: nothing is converted when it is read or written.
+//! Field sets (upstream's `fieldpath.Set`), kept in `fieldsV1` form so that reading and writing need no conversion.
 
 use crate::bounds::truncated;
 use serde_json::{Map, Value};
 
-/// Stands among the steps below a path that is in the set itself. A path without steps below it needs none.
-const ITSELF: &str = ".";
+/// Marks a path that has children as a member of the set. A leaf needs no marker.
+const MEMBER_MARKER: &str = ".";
 
-/// Field paths as a tree of steps: `f:name`, `k:{"key":"value"}`, `v:"value"` or `i:index`.
+/// A tree of path elements: `f:name`, `k:{"key":"value"}`, `v:"value"` or `i:index`.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Fields(Map<String, Value>);
+pub struct FieldSet(Map<String, Value>);
 
-impl Fields {
-    /// Reads `fieldsV1`; `None` for what is none.
-    pub fn read(value: Value) -> Option<Self> {
+impl FieldSet {
+    /// Parses `fieldsV1`. Returns `None` if it is malformed.
+    pub fn parse(value: Value) -> Option<Self> {
         fn is_set(map: &Map<String, Value>) -> bool {
-            map.iter().all(|(step, below)| {
-                let known = step == ITSELF || matches!(step.split_once(':'), Some(("f" | "k" | "v" | "i", _)));
-                known && below.as_object().is_some_and(is_set)
+            map.iter().all(|(element, child)| {
+                let known =
+                    element == MEMBER_MARKER || matches!(element.split_once(':'), Some(("f" | "k" | "v" | "i", _)));
+                known && child.as_object().is_some_and(is_set)
             })
         }
         match value {
@@ -25,50 +26,45 @@ impl Fields {
         }
     }
 
-    /// As `fieldsV1` writes it.
+    /// Returns the set in `fieldsV1` form.
     pub fn into_json(self) -> Value {
         Value::Object(self.0)
     }
 
-    /// Nothing is in it.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Adds what lies below a step. A path that is in the set itself and has nothing below it is [`leaf`].
-    pub(super) fn insert(&mut self, step: String, below: Value) {
-        self.0.insert(step, below);
+    /// Inserts the subtree of a path element. Use [`leaf`] for a member without children.
+    pub(super) fn insert(&mut self, element: String, child: Value) {
+        self.0.insert(element, child);
     }
 
-    /// What stands at and below the path, as a value of the tree; `None` if nothing does.
-    pub(super) fn into_node(mut self, itself: bool) -> Option<Value> {
-        if itself && !self.0.is_empty() {
-            self.0.insert(ITSELF.to_owned(), leaf());
+    /// Converts the set into a tree node. Returns `None` if the path is not a member and has no children.
+    pub(super) fn into_node(mut self, is_member: bool) -> Option<Value> {
+        if is_member && !self.0.is_empty() {
+            self.0.insert(MEMBER_MARKER.to_owned(), leaf());
         }
-        (itself || !self.0.is_empty()).then_some(Value::Object(self.0))
+        (is_member || !self.0.is_empty()).then_some(Value::Object(self.0))
     }
 
-    /// The set as what lies below the object itself.
-    pub(super) fn root(&self) -> Below<'_> {
-        Below(&self.0)
+    pub(super) fn root(&self) -> Subtree<'_> {
+        Subtree(&self.0)
     }
 
-    /// Takes out what is in the other set.
     pub fn subtract(&mut self, other: &Self) {
         subtract(&mut self.0, &other.0);
     }
 
-    /// Adds what is in the other set.
     pub fn add(&mut self, other: Self) {
         add(&mut self.0, other.0);
     }
 
-    /// What is in both.
-    pub fn common(&self, other: &Self) -> Self {
-        Self(common(&self.0, &other.0))
+    pub fn intersection(&self, other: &Self) -> Self {
+        Self(intersection(&self.0, &other.0))
     }
 
-    /// The paths as people write them: `.spec.replicas`. Those of one level come before what lies below them.
+    /// Returns readable paths such as `.spec.replicas`. The paths of one level precede their children.
     pub fn paths(&self) -> Vec<String> {
         let mut out = Vec::new();
         paths(&self.0, "", &mut out);
@@ -76,96 +72,96 @@ impl Fields {
     }
 }
 
-/// A path that is in the set and has nothing below it.
+/// A member without children.
 pub(super) fn leaf() -> Value {
     Value::Object(Map::new())
 }
 
-/// What a set holds below one path.
+/// The part of a set at and below one path.
 #[derive(Clone, Copy)]
-pub(super) struct Below<'a>(&'a Map<String, Value>);
+pub(super) struct Subtree<'a>(&'a Map<String, Value>);
 
-impl<'a> Below<'a> {
-    /// The path itself is in the set.
-    pub fn itself(self) -> bool {
-        is_itself(self.0)
+impl<'a> Subtree<'a> {
+    /// Whether the path itself is in the set.
+    pub fn is_member(self) -> bool {
+        is_member(self.0)
     }
 
-    /// What is below a step.
-    pub fn below(self, step: &str) -> Option<Self> {
-        self.0.get(step)?.as_object().map(Self)
+    pub fn child(self, element: &str) -> Option<Self> {
+        self.0.get(element)?.as_object().map(Self)
     }
 
-    /// The steps below.
-    pub fn steps(self) -> impl Iterator<Item = (&'a str, Self)> {
-        let steps = self.0.iter().filter(|(step, _)| *step != ITSELF);
-        steps.filter_map(|(step, below)| Some((step.as_str(), Self(below.as_object()?))))
+    pub fn children(self) -> impl Iterator<Item = (&'a str, Self)> {
+        let children = self.0.iter().filter(|(element, _)| *element != MEMBER_MARKER);
+        children.filter_map(|(element, child)| Some((element.as_str(), Self(child.as_object()?))))
     }
 }
 
-fn is_itself(below: &Map<String, Value>) -> bool {
-    below.is_empty() || below.contains_key(ITSELF)
+fn is_member(child: &Map<String, Value>) -> bool {
+    child.is_empty() || child.contains_key(MEMBER_MARKER)
 }
 
-fn subtract(mine: &mut Map<String, Value>, theirs: &Map<String, Value>) {
-    for (step, theirs) in Below(theirs).steps() {
-        let Some(Value::Object(below)) = mine.get_mut(step) else {
+fn subtract(left: &mut Map<String, Value>, right: &Map<String, Value>) {
+    for (element, right) in Subtree(right).children() {
+        let Some(Value::Object(child)) = left.get_mut(element) else {
             continue;
         };
-        let stays = is_itself(below) && !theirs.itself();
+        let stays = is_member(child) && !right.is_member();
         if !stays {
-            below.remove(ITSELF);
+            child.remove(MEMBER_MARKER);
         }
-        subtract(below, theirs.0);
-        if stays && below.len() == 1 {
-            // Only the mark of the path itself is left, which a path without steps below does not need.
-            below.remove(ITSELF);
-        } else if !stays && below.is_empty() {
-            mine.remove(step);
+        subtract(child, right.0);
+        if stays && child.len() == 1 {
+            // Only the member marker is left, which a leaf does not need.
+            child.remove(MEMBER_MARKER);
+        } else if !stays && child.is_empty() {
+            left.remove(element);
         }
     }
 }
 
-fn add(mine: &mut Map<String, Value>, theirs: Map<String, Value>) {
-    for (step, theirs) in theirs {
-        match (mine.get_mut(&step), theirs) {
-            (Some(Value::Object(_)), Value::Object(_)) if step == ITSELF => {}
-            (Some(Value::Object(below)), Value::Object(theirs)) => {
-                let itself = is_itself(below) || is_itself(&theirs);
-                add(below, theirs);
-                if itself && !below.is_empty() {
-                    below.insert(ITSELF.to_owned(), leaf());
+fn add(left: &mut Map<String, Value>, right: Map<String, Value>) {
+    for (element, right) in right {
+        match (left.get_mut(&element), right) {
+            (Some(Value::Object(_)), Value::Object(_)) if element == MEMBER_MARKER => {}
+            (Some(Value::Object(child)), Value::Object(right)) => {
+                let member = is_member(child) || is_member(&right);
+                add(child, right);
+                if member && !child.is_empty() {
+                    child.insert(MEMBER_MARKER.to_owned(), leaf());
                 }
             }
-            (_, theirs) => drop(mine.insert(step, theirs)),
+            (_, right) => drop(left.insert(element, right)),
         }
     }
 }
 
-fn common(mine: &Map<String, Value>, theirs: &Map<String, Value>) -> Map<String, Value> {
+fn intersection(left: &Map<String, Value>, right: &Map<String, Value>) -> Map<String, Value> {
     let mut out = Map::new();
-    for (step, theirs) in Below(theirs).steps() {
-        let Some(mine) = Below(mine).below(step) else {
+    for (element, right) in Subtree(right).children() {
+        let Some(left) = Subtree(left).child(element) else {
             continue;
         };
-        let below = Fields(common(mine.0, theirs.0)).into_node(mine.itself() && theirs.itself());
-        out.extend(below.map(|below| (step.to_owned(), below)));
+        let child = FieldSet(intersection(left.0, right.0)).into_node(left.is_member() && right.is_member());
+        out.extend(child.map(|child| (element.to_owned(), child)));
     }
     out
 }
 
 fn paths(set: &Map<String, Value>, path: &str, out: &mut Vec<String>) {
-    let steps: Vec<(String, Below<'_>)> =
-        Below(set).steps().map(|(step, below)| ([truncated(path), truncated(&shown(step))].concat(), below)).collect();
-    out.extend(steps.iter().filter(|(_, below)| below.itself()).map(|(path, _)| path.clone()));
-    for (path, below) in &steps {
-        paths(below.0, path, out);
+    let children: Vec<(String, Subtree<'_>)> = Subtree(set)
+        .children()
+        .map(|(element, child)| ([truncated(path), truncated(&format_element(element))].concat(), child))
+        .collect();
+    out.extend(children.iter().filter(|(_, child)| child.is_member()).map(|(path, _)| path.clone()));
+    for (path, child) in &children {
+        paths(child.0, path, out);
     }
 }
 
-/// A step as people write it.
-pub(super) fn shown(step: &str) -> String {
-    match step.split_once(':') {
+/// Formats a path element for messages.
+pub(super) fn format_element(element: &str) -> String {
+    match element.split_once(':') {
         Some(("f", name)) => format!(".{name}"),
         Some(("k", keys)) => {
             let keys: Map<String, Value> = serde_json::from_str(keys).unwrap_or_default();
@@ -174,6 +170,6 @@ pub(super) fn shown(step: &str) -> String {
         }
         Some(("v", value)) => format!("[={value}]"),
         Some((_, index)) => format!("[{index}]"),
-        None => step.to_owned(),
+        None => element.to_owned(),
     }
 }

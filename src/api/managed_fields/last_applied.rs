@@ -1,16 +1,16 @@
-//! From client-side to server-side apply: what `kubectl apply` wrote before stands in an annotation, and is kubectl's own.
+//! Migration from client-side to server-side apply: fields in the last-applied annotation belong to kubectl.
 
-use super::Fields;
+use super::FieldSet;
 use super::compare::compare;
-use super::said::said;
+use super::config_fields::config_fields;
 use super::scope::Scope;
 use crate::kind::Strategy;
-use crate::metadata;
+use crate::meta_validation;
 use crate::value::{At, at_mut, ensure, remove};
 use serde_json::Value;
 
-/// The manager that kubectl applies as unless it is told another name: only that one takes over what is in the annotation.
-pub(super) const KUBECTL: &str = "kubectl";
+/// kubectl's default field manager. Only this manager takes over the fields in the annotation.
+pub(super) const KUBECTL_MANAGER: &str = "kubectl";
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -18,23 +18,23 @@ fn annotation(object: &Value) -> Option<&str> {
     object.at("metadata.annotations").get(ANNOTATION)?.as_str().filter(|text| !text.is_empty())
 }
 
-/// The fields that were applied by kubectl on the client's side and are still as it left them.
-pub(super) fn unchanged(kind: &dyn Strategy, live: &Value) -> Fields {
+/// Returns the fields that client-side apply set and that have not changed since.
+pub(super) fn unchanged_fields(kind: &dyn Strategy, live: &Value) -> FieldSet {
     let applied = annotation(live).and_then(|text| serde_json::from_str::<Value>(text).ok());
-    // Of another version: its fields may be called otherwise.
+    // Another API version may name its fields differently.
     let Some(applied) = applied.filter(|applied| applied.text("apiVersion") == kind.info().api_version()) else {
-        return Fields::default();
+        return FieldSet::default();
     };
     let scope = Scope::new(kind, "");
     let difference = compare(scope, &applied, live);
-    let mut fields = said(scope, &applied);
+    let mut fields = config_fields(scope, &applied);
     fields.subtract(&difference.set);
-    fields.subtract(&difference.gone);
+    fields.subtract(&difference.removed);
     fields
 }
 
-/// Keeps the annotation, where there is one, at what was applied last: who goes back to client-side apply finds it.
-pub(super) fn keep(object: &mut Value, config: &Value) {
+/// Updates the annotation, if present, so that a user can switch back to client-side apply.
+pub(super) fn update_annotation(object: &mut Value, config: &Value) {
     if annotation(object).is_none() {
         return;
     }
@@ -47,8 +47,8 @@ pub(super) fn keep(object: &mut Value, config: &Value) {
         return;
     };
     annotations.insert(ANNOTATION.to_owned(), format!("{applied}\n").into());
-    // An annotation that does not fit is better missing than the whole object refused.
-    if !metadata::annotations(object.at("metadata.annotations"), "").is_empty()
+    // Drop an oversized annotation rather than have the object rejected.
+    if !meta_validation::validate_annotations(object.at("metadata.annotations"), "").is_empty()
         && let Some(annotations) = ensure(object, "metadata.annotations")
     {
         annotations.remove(ANNOTATION);

@@ -1,41 +1,41 @@
-//! Who owns which field (`metadata.managedFields`, FieldsV1), as `sigs.k8s.io/structured-merge-diff` records it.
+//! Field management (`metadata.managedFields`, FieldsV1), compatible with `sigs.k8s.io/structured-merge-diff`.
 //!
-//! A write that changes fields owns them from then on ([`update`]). A manager that applies a configuration owns what stands
-//! in it, and others that it would change are conflicts ([`apply`]).
+//! An [`update`] takes ownership of the fields it changes. An [`apply`] owns the fields in its configuration, and
+//! conflicts if it would change fields of other managers.
 
 mod apply;
-mod blank;
 mod cap;
-mod check;
 mod compare;
+mod config_fields;
+mod empty;
 mod entry;
 mod fields;
 mod last_applied;
 mod merge;
-mod place;
 mod prune;
-mod said;
+mod schema_node;
 mod scope;
+mod validate;
 
-pub use apply::{Applier, Conflict, apply};
-pub use check::check;
+pub use apply::{ApplyOptions, Conflict, apply};
 pub use entry::Operation;
-pub use fields::Fields;
+pub use fields::FieldSet;
+pub use validate::validate_config;
 
 use crate::kind::Strategy;
 use crate::value::At;
-use blank::blank;
-use cap::cap;
+use cap::cap_managers;
 use compare::compare;
-use entry::{Entry, read, stored, take_out, write};
+use empty::empty_object;
+use entry::{Entry, parse_entries, stored_entries, take_managed_fields, write_entries};
 use scope::Scope;
 use serde_json::Value;
 
-/// Records that `manager` turned `old` (nothing, at creation) into `object` by a create, update or patch. `subresource`
-/// is empty for the main resource; `now` is RFC 3339 with seconds. An object that differs in nothing keeps its entries.
+/// Records that `manager` changed `old` (`None` on creation) into `object` by a create, update or patch. `subresource`
+/// is empty for the main resource; `now` is RFC 3339 with second precision. An unchanged object keeps its entries.
 ///
-/// A client may change the entries of the main resource: what it sends counts if it can be read, and nothing leaves them as
-/// they are. An empty entry ends the account: it begins again with the next apply.
+/// A client may set the entries of the main resource: they are used if they parse, otherwise the stored entries are
+/// kept. A single empty entry resets field tracking until the next apply.
 pub fn update(
     kind: &dyn Strategy,
     object: &mut Value,
@@ -44,31 +44,31 @@ pub fn update(
     subresource: &str,
     now: &str,
 ) {
-    let sent = take_out(object);
+    let sent = take_managed_fields(object);
     let mut entries = match (old, sent) {
         (None, _) => Vec::new(),
-        (Some(_), Some(sent)) if subresource.is_empty() && is_end(&sent) => return,
+        (Some(_), Some(sent)) if subresource.is_empty() && is_reset(&sent) => return,
         (Some(old), Some(sent)) if subresource.is_empty() || sent == *old.at("metadata.managedFields") => {
-            read(sent).filter(|entries| !entries.is_empty()).unwrap_or_else(|| stored(old))
+            parse_entries(sent).filter(|entries| !entries.is_empty()).unwrap_or_else(|| stored_entries(old))
         }
-        (Some(old), _) => stored(old),
+        (Some(old), _) => stored_entries(old),
     };
     if old.is_some() && entries.is_empty() {
         return;
     }
-    let change = compare(Scope::new(kind, subresource), old.unwrap_or_else(|| blank(kind.info().kind)), object);
-    let (mut mine, api_version) = (None, kind.info().api_version());
+    let change = compare(Scope::new(kind, subresource), old.unwrap_or_else(|| empty_object(kind.info().kind)), object);
+    let (mut own_entry, api_version) = (None, kind.info().api_version());
     for entry in &mut entries {
-        entry.fields.subtract(&change.gone);
-        // As upstream, one entry for each version: an entry's paths are those of its version.
+        entry.fields.subtract(&change.removed);
+        // As upstream, keep one entry per API version, because paths are specific to a version.
         if entry.is(manager, Operation::Update, subresource) && entry.api_version == api_version {
-            mine = Some(entry);
+            own_entry = Some(entry);
         } else {
             entry.fields.subtract(&change.set);
         }
     }
     if !change.set.is_empty() {
-        match mine {
+        match own_entry {
             Some(entry) => {
                 entry.fields.add(change.set);
                 entry.time = now.to_owned();
@@ -83,16 +83,16 @@ pub fn update(
             }),
         }
     }
-    cap(&mut entries);
-    write(object, entries);
+    cap_managers(&mut entries);
+    write_entries(object, entries);
 }
 
-/// One entry with nothing in it.
-fn is_end(sent: &Value) -> bool {
+/// Whether the entries are `[{}]`, which resets field tracking.
+fn is_reset(sent: &Value) -> bool {
     matches!(sent.as_array().map(Vec::as_slice), Some([Value::Object(entry)]) if entry.is_empty())
 }
 
-/// Two objects are the same but for their revision and the times of their entries: nothing was written.
+/// Whether a write is a no-op: the objects differ only in `resourceVersion` and managedFields timestamps.
 pub fn is_unchanged(new: &Value, old: &Value) -> bool {
     let (Some(new), Some(old)) = (new.as_object(), old.as_object()) else {
         return new == old;

@@ -1,37 +1,45 @@
-//! What a manager applied before and applies no more leaves the object, unless somebody else owns it.
+//! Prunes fields that a manager no longer applies, unless another manager owns them.
 
-use super::fields::Below;
-use super::place::{Keys, Parts, Place};
+use super::fields::Subtree;
+use super::schema_node::{Granularity, ListKeys, SchemaNode};
 use serde_json::Value;
 
-/// What happens to a map or list in which no manager owns anything any more.
+/// How to treat a map or list in which no manager owns anything any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unowned {
-    /// It is removed with all its content.
+    /// Remove it with all its content.
     Remove,
-    /// Only the applier's own fields are removed from it: the rest may be owned under the paths of another API version.
+    /// Remove only the applying manager's fields: the rest may be owned under the paths of another API version.
     KeepContent,
 }
 
-/// Removes from `value` what is in `last`, its manager's fields so far, and not in `owned`, those of all managers from now
-/// on. A list or map that becomes empty is null.
+/// Removes from `value` the fields that are in `last` (the manager's previous fields) but not in `owned` (all managers'
+/// fields after the apply). A list or map that becomes empty is set to null.
 ///
-/// An item goes as a whole, also when others own fields of it: the item itself is only its own manager's.
-pub(super) fn prune(place: Place<'_>, value: &mut Value, last: Below<'_>, owned: Option<Below<'_>>, unowned: Unowned) {
-    let emptied = match (place.parts(value), &mut *value) {
-        (Parts::Fields, Value::Object(map)) => {
-            // A field that the type names is there for whoever owns something below it.
-            let named = place.is_struct();
-            for (step, last) in last.steps() {
-                let owned = owned.and_then(|owned| owned.below(step));
-                let Some(name) = step.strip_prefix("f:").filter(|name| map.contains_key(*name)) else {
+/// A list item is removed entirely even if other managers own fields in it, because they do not own the item itself.
+pub(super) fn prune(
+    node: SchemaNode<'_>,
+    value: &mut Value,
+    last: Subtree<'_>,
+    owned: Option<Subtree<'_>>,
+    unowned: Unowned,
+) {
+    let emptied = match (node.granularity(value), &mut *value) {
+        (Granularity::Fields, Value::Object(map)) => {
+            // A declared field counts as owned by any manager that owns something below it.
+            let declared = node.is_struct();
+            for (element, last) in last.children() {
+                let owned = owned.and_then(|owned| owned.child(element));
+                let Some(name) = element.strip_prefix("f:").filter(|name| map.contains_key(*name)) else {
                     continue;
                 };
-                let mut remove = (named || last.itself()) && !owned.is_some_and(|owned| named || owned.itself());
-                if let (Some(value), Some(place)) = (map.get_mut(name), place.field(name))
-                    && (!remove || unowned == Unowned::KeepContent && !matches!(place.parts(value), Parts::Whole))
+                let mut remove =
+                    (declared || last.is_member()) && !owned.is_some_and(|owned| declared || owned.is_member());
+                if let (Some(value), Some(node)) = (map.get_mut(name), node.field(name))
+                    && (!remove
+                        || unowned == Unowned::KeepContent && !matches!(node.granularity(value), Granularity::Atomic))
                 {
-                    prune(place, value, last, owned, unowned);
+                    prune(node, value, last, owned, unowned);
                     remove &= value.is_null();
                 }
                 if remove {
@@ -40,8 +48,8 @@ pub(super) fn prune(place: Place<'_>, value: &mut Value, last: Below<'_>, owned:
             }
             map.is_empty()
         }
-        (Parts::Items(keys), Value::Array(items)) => {
-            items.retain_mut(|item| stays(place.item(), keys, item, last, owned, unowned));
+        (Granularity::Items(keys), Value::Array(items)) => {
+            items.retain_mut(|item| retain_item(node.item(), keys, item, last, owned, unowned));
             items.is_empty()
         }
         _ => false,
@@ -51,22 +59,22 @@ pub(super) fn prune(place: Place<'_>, value: &mut Value, last: Below<'_>, owned:
     }
 }
 
-fn stays(
-    place: Place<'_>,
-    keys: Keys<'_>,
+fn retain_item(
+    node: SchemaNode<'_>,
+    keys: ListKeys<'_>,
     item: &mut Value,
-    last: Below<'_>,
-    owned: Option<Below<'_>>,
+    last: Subtree<'_>,
+    owned: Option<Subtree<'_>>,
     unowned: Unowned,
 ) -> bool {
-    let step = keys.step(item);
-    let Some(last) = last.below(&step) else {
+    let element = keys.path_element(item);
+    let Some(last) = last.child(&element) else {
         return true;
     };
-    let owned = owned.and_then(|owned| owned.below(&step));
-    if last.itself() && !owned.is_some_and(Below::itself) {
+    let owned = owned.and_then(|owned| owned.child(&element));
+    if last.is_member() && !owned.is_some_and(Subtree::is_member) {
         return false;
     }
-    prune(place, item, last, owned, unowned);
+    prune(node, item, last, owned, unowned);
     true
 }

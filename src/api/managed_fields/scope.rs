@@ -1,9 +1,9 @@
-//! What a write to an object, or to a part of it, can come to own.
+//! The fields that a write to an object or subresource can own.
 
-use super::place::Place;
+use super::schema_node::SchemaNode;
 use crate::kind::Strategy;
 
-/// Fields of `metadata` that nobody owns: the server writes them, or they never change.
+/// `metadata` fields that no manager owns: they are set by the server or immutable.
 const UNOWNED: &[&str] = &[
     "name",
     "namespace",
@@ -18,28 +18,27 @@ const UNOWNED: &[&str] = &[
     "deletionGracePeriodSeconds",
 ];
 
-/// Which fields count in a write.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
-    pub root: Place<'a>,
-    /// Paths that the write leaves as they are, whatever it says of them.
-    kept: &'static [&'static str],
+    pub root: SchemaNode<'a>,
+    /// Paths that the write cannot change (upstream's reset fields).
+    reset_fields: &'static [&'static str],
 }
 
 impl<'a> Scope<'a> {
-    /// Writes to a kind's objects; `subresource` is empty for the main resource.
+    /// `subresource` is empty for the main resource.
     pub fn new(kind: &'a dyn Strategy, subresource: &str) -> Self {
-        let part = kind.info().subresources.iter().copied().find(|part| part.path() == subresource);
-        Self { root: Place::root(kind), kept: kind.keeps(part) }
+        let target = kind.info().subresources.iter().copied().find(|target| target.path() == subresource);
+        Self { root: SchemaNode::root(kind), reset_fields: kind.preserved_paths(target) }
     }
 
-    /// A field at the object's top counts.
+    /// Whether a top-level field is in scope.
     pub fn owns(self, name: &str) -> bool {
-        !matches!(name, "apiVersion" | "kind") && !self.kept.contains(&name)
+        !matches!(name, "apiVersion" | "kind") && !self.reset_fields.contains(&name)
     }
 
-    /// A field of `metadata` counts.
+    /// Whether a `metadata` field is in scope.
     pub fn owns_metadata(self, name: &str) -> bool {
-        !UNOWNED.contains(&name) && !self.kept.iter().any(|path| path.strip_prefix("metadata.") == Some(name))
+        !UNOWNED.contains(&name) && !self.reset_fields.iter().any(|path| path.strip_prefix("metadata.") == Some(name))
     }
 }

@@ -51,23 +51,23 @@ fn created() -> Value {
     object
 }
 
-/// What the server makes of a configuration that `manager` applies, decoded as it is stored.
+/// Applies `config` as `manager` and decodes the result as it would be stored.
 fn applied(kind: &dyn Strategy, live: Option<&Value>, config: &Value, manager: &str) -> Result<Value, Vec<Conflict>> {
-    applied_by(kind, live, config, Applier { manager, subresource: "", force: false, now: T2 })
+    applied_with(kind, live, config, ApplyOptions { manager, subresource: "", force: false, now: T2 })
 }
 
 fn forced(kind: &dyn Strategy, live: &Value, config: &Value, manager: &str) -> Value {
-    applied_by(kind, Some(live), config, Applier { manager, subresource: "", force: true, now: T2 }).unwrap()
+    applied_with(kind, Some(live), config, ApplyOptions { manager, subresource: "", force: true, now: T2 }).unwrap()
 }
 
-fn applied_by(
+fn applied_with(
     kind: &dyn Strategy,
     live: Option<&Value>,
     config: &Value,
-    applier: Applier<'_>,
+    options: ApplyOptions<'_>,
 ) -> Result<Value, Vec<Conflict>> {
-    assert_eq!(check(kind, config), [""; 0], "{config}");
-    Ok(kind.decode(apply(kind, live, config, &applier)?).unwrap().object)
+    assert_eq!(validate_config(kind, config), [""; 0], "{config}");
+    Ok(kind.decode(apply(kind, live, config, &options)?).unwrap().object)
 }
 
 fn config(spec: Value) -> Value {
@@ -79,7 +79,7 @@ fn pods(spec: Value) -> Value {
 }
 
 #[test]
-fn a_create_owns_what_upstream_says_it_owns() {
+fn create_owns_the_same_fields_as_upstream() {
     let object = created();
     let entry = &object["metadata"]["managedFields"][0];
     assert_eq!(entry["operation"], "Update");
@@ -106,7 +106,7 @@ fn a_create_owns_what_upstream_says_it_owns() {
 }
 
 #[test]
-fn a_change_moves_ownership_and_a_removal_ends_it() {
+fn update_transfers_ownership_and_removal_drops_it() {
     let old = created();
     let mut new = old.clone();
     new["spec"]["replicas"] = 5.into();
@@ -119,11 +119,11 @@ fn a_change_moves_ownership_and_a_removal_ends_it() {
     );
     let first = fields(&new, "kubectl-create").unwrap();
     assert!(!first["f:spec"].as_object().unwrap().contains_key("f:replicas"));
-    assert_eq!(first["f:metadata"]["f:labels"], json!({}), "the map itself is still its");
+    assert_eq!(first["f:metadata"]["f:labels"], json!({}), "the creator still owns the map itself");
 
     let mut same = new.clone();
     update(deployments(), &mut same, Some(&new), "third", "", T2);
-    assert_eq!(same, new, "nothing changed, nobody new");
+    assert_eq!(same, new, "a no-op update adds no manager");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn status_is_owned_through_its_subresource() {
         fields(&old, "kubectl-create"),
         "the write leaves its fields as they are"
     );
-    // The other way round, the object itself leaves the status.
+    // Conversely, a write to the main resource does not own the status.
     let mut main = sent;
     main["spec"] = old["spec"].clone();
     main["metadata"] = old["metadata"].clone();
@@ -159,7 +159,7 @@ fn status_is_owned_through_its_subresource() {
 }
 
 #[test]
-fn an_empty_entry_ends_the_account_until_the_next_apply() {
+fn empty_entry_resets_tracking_until_the_next_apply() {
     let old = created();
     let mut new = old.clone();
     new["metadata"]["managedFields"] = json!([{}]);
@@ -170,10 +170,10 @@ fn an_empty_entry_ends_the_account_until_the_next_apply() {
     later["spec"]["replicas"] = 8.into();
     update(deployments(), &mut later, Some(&new), "x", "", T2);
     assert!(!later.has("metadata.managedFields"));
-    // Who applies then finds that everything was somebody's.
-    let refused = applied(deployments(), Some(&later), &config(json!({ "replicas": 1 })), "me").unwrap_err();
+    // The next apply assigns the existing fields to `before-first-apply`.
+    let conflicts = applied(deployments(), Some(&later), &config(json!({ "replicas": 1 })), "me").unwrap_err();
     assert_eq!(
-        (refused[0].manager.as_str(), &refused[0].fields[..]),
+        (conflicts[0].manager.as_str(), &conflicts[0].fields[..]),
         ("before-first-apply", &[".spec.replicas".to_owned()][..])
     );
 }
@@ -192,11 +192,11 @@ fn clients_may_change_the_entries_of_the_main_resource() {
     let mut new = with(&entries);
     update(deployments(), &mut new, Some(&old), "x", "", T2);
     assert_eq!(new["metadata"]["managedFields"], entries);
-    // Not through a part.
+    // Not through a subresource.
     let mut new = with(&entries);
     update(deployments(), &mut new, Some(&old), "x", "status", T2);
     assert_eq!(new, old);
-    // What cannot be read, and nothing, leave them as they are.
+    // Malformed or empty entries are ignored.
     let mut damaged = entries.clone();
     damaged[0]["fieldsV1"] = json!({ "spec": {} });
     let mut typeless = entries;
@@ -209,7 +209,7 @@ fn clients_may_change_the_entries_of_the_main_resource() {
 }
 
 #[test]
-fn a_write_that_changes_nothing_is_known_by_that() {
+fn detects_no_op_writes() {
     let old = created();
     let mut new = old.clone();
     new["metadata"]["resourceVersion"] = "7".into();
@@ -227,13 +227,20 @@ fn a_write_that_changes_nothing_is_known_by_that() {
 }
 
 #[test]
-fn the_oldest_updates_are_folded_into_one() {
+fn oldest_updates_are_merged() {
     let mut object = created();
     for n in 0..30 {
         let old = object.clone();
         object["metadata"]["labels"][format!("l{n}")] = "x".into();
-        let part = if n == 3 { "scale" } else { "" };
-        update(deployments(), &mut object, Some(&old), &format!("m{n:02}"), part, &format!("2026-01-01T00:01:{n:02}Z"));
+        let subresource = if n == 3 { "scale" } else { "" };
+        update(
+            deployments(),
+            &mut object,
+            Some(&old),
+            &format!("m{n:02}"),
+            subresource,
+            &format!("2026-01-01T00:01:{n:02}Z"),
+        );
     }
     let managers: Vec<&str> = object.list("metadata.managedFields").iter().map(|entry| entry.text("manager")).collect();
     let newest: Vec<String> = (21..30).map(|n| format!("m{n}")).collect();
@@ -243,7 +250,7 @@ fn the_oldest_updates_are_folded_into_one() {
     assert_eq!((ancient.text("time"), ancient.has("subresource")), ("2026-01-01T00:01:20Z", false));
     let labels = ancient.at("fieldsV1.f:metadata.f:labels");
     assert!(["f:app", "f:l0", "f:l3", "f:l20"].iter().all(|label| labels.get(label).is_some()), "{labels}");
-    // Who applies is not folded.
+    // Apply managers are not merged.
     let wanted = config(json!({ "paused": true }));
     for n in 0..12 {
         object = applied(deployments(), Some(&object), &wanted, &format!("a{n:02}")).unwrap();
@@ -252,7 +259,7 @@ fn the_oldest_updates_are_folded_into_one() {
 }
 
 #[test]
-fn kubectl_takes_over_what_it_applied_on_the_clients_side() {
+fn kubectl_takes_over_client_side_applied_fields() {
     let annotated = |text: &str, replicas: i64| {
         let mut object = deployment();
         object["spec"]["replicas"] = replicas.into();
@@ -263,40 +270,40 @@ fn kubectl_takes_over_what_it_applied_on_the_clients_side() {
     let before = config(json!({ "replicas": 2 })).to_string();
     let wanted = config(json!({ "replicas": 5 }));
     let live = annotated(&before, 2);
-    assert!(applied(deployments(), Some(&live), &wanted, "somebody").is_err(), "only kubectl's own");
+    assert!(applied(deployments(), Some(&live), &wanted, "somebody").is_err(), "only kubectl takes over the fields");
     let after = applied(deployments(), Some(&live), &wanted, "kubectl").unwrap();
     assert_eq!(after["spec"]["replicas"], 5);
     assert!(fields(&after, "kubectl-client-side-apply").unwrap().at("f:spec").get("f:replicas").is_none());
     let kept = after["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].as_str().unwrap();
     assert_eq!(serde_json::from_str::<Value>(kept).unwrap(), wanted);
     assert_eq!(applied(deployments(), Some(&after), &wanted, "kubectl").unwrap(), after);
-    // What somebody changed since, and what was not applied, is not kubectl's.
+    // Fields that have changed since, or were never applied, do not belong to kubectl.
     let unlisted = config(json!({})).to_string();
     for live in [annotated(&before, 3), annotated(&unlisted, 2), annotated("nonsense", 2), created()] {
-        let refused = applied(deployments(), Some(&live), &wanted, "kubectl").unwrap_err();
-        assert_eq!(refused[0].fields, [".spec.replicas"]);
+        let conflicts = applied(deployments(), Some(&live), &wanted, "kubectl").unwrap_err();
+        assert_eq!(conflicts[0].fields, [".spec.replicas"]);
     }
 }
 
 #[test]
-fn an_applied_status_owns_and_conflicts_on_nothing_else() {
+fn status_apply_owns_only_status() {
     let live = created();
     let mut wanted = config(json!({ "replicas": 9 }));
     wanted["metadata"]["labels"] = json!({ "app": "other" });
     wanted["status"] = json!({ "observedGeneration": 1 });
-    let status = Applier { manager: "me", subresource: "status", force: false, now: T2 };
-    let after = applied_by(deployments(), Some(&live), &wanted, status).unwrap();
+    let status = ApplyOptions { manager: "me", subresource: "status", force: false, now: T2 };
+    let after = applied_with(deployments(), Some(&live), &wanted, status).unwrap();
     assert_eq!(*fields(&after, "me").unwrap(), json!({ "f:status": { "f:observedGeneration": {} } }));
     assert_eq!(fields(&after, "kubectl-create"), fields(&live, "kubectl-create"));
-    // Labels of pods may come with their status.
+    // A pod status write may change labels.
     let pods = kind("", "pods");
-    assert!(!pods.keeps(Some(Subresource::Status)).contains(&"metadata.labels"));
+    assert!(!pods.preserved_paths(Some(Subresource::Status)).contains(&"metadata.labels"));
     let wanted = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": { "labels": { "a": "b" } }, "spec": { "nodeName": "n" },
         "status": { "phase": "Running" },
     });
     let live = json!({ "metadata": {}, "spec": { "nodeName": "m" } });
-    let after = applied_by(pods, Some(&live), &wanted, status).unwrap();
+    let after = applied_with(pods, Some(&live), &wanted, status).unwrap();
     assert_eq!(
         *fields(&after, "me").unwrap(),
         json!({ "f:metadata": { "f:labels": { "f:a": {} } }, "f:status": { "f:phase": {} } })
@@ -304,7 +311,7 @@ fn an_applied_status_owns_and_conflicts_on_nothing_else() {
 }
 
 #[test]
-fn apply_conflicts_unless_forced_and_takes_back_what_it_gave() {
+fn apply_conflicts_unless_forced_and_prunes_dropped_fields() {
     let live = created();
     let wanted = |replicas: Value, labels: Value| {
         let mut wanted = config(json!({ "replicas": replicas }));
@@ -333,13 +340,13 @@ fn apply_conflicts_unless_forced_and_takes_back_what_it_gave() {
     let mut nothing = config(json!({}));
     nothing["metadata"]["labels"] = json!({});
     let again = applied(deployments(), Some(&shared), &nothing, "me").unwrap();
-    assert_eq!(again["spec"]["replicas"], 7, "the other still wants it");
-    assert_eq!(again["metadata"]["labels"], json!({ "app": "web" }), "nobody else wanted the label");
+    assert_eq!(again["spec"]["replicas"], 7, "the other manager still owns it");
+    assert_eq!(again["metadata"]["labels"], json!({ "app": "web" }), "no other manager owns the label");
     assert!(fields(&again, "me").unwrap().at("f:spec").get("f:replicas").is_none());
 }
 
 #[test]
-fn applied_items_join_and_leave_lists() {
+fn apply_adds_and_removes_list_items() {
     let live = created();
     let containers = json!([{ "name": "c", "env": [{ "name": "A", "value": "1" }] }, { "name": "side", "image": "s" }]);
     let merged = applied(deployments(), Some(&live), &pods(json!({ "containers": containers })), "me").unwrap();
@@ -347,14 +354,14 @@ fn applied_items_join_and_leave_lists() {
     assert_eq!(containers.len(), 2);
     assert_eq!(containers[0]["image"], "nginx");
     assert_eq!(containers[0]["env"], json!([{ "name": "A", "value": "1" }]));
-    // Somebody else's change of one field does not hold the item.
+    // Another manager's update of one field does not keep the item.
     let mut touched = merged.clone();
     touched["spec"]["template"]["spec"]["containers"][1]["image"] = "s:2".into();
     update(deployments(), &mut touched, Some(&merged), "kubectl-set", "", T2);
     let back = applied(deployments(), Some(&touched), &config(json!({})), "me").unwrap();
     assert_eq!(back.at("spec"), live.at("spec"));
     assert_eq!(back.at("metadata.managedFields").as_array().unwrap().len(), 2);
-    // What another applies as well stays.
+    // An item that another manager also applies is kept.
     let both = applied(
         deployments(),
         Some(&merged),
@@ -366,7 +373,7 @@ fn applied_items_join_and_leave_lists() {
 }
 
 #[test]
-fn applied_lists_stand_in_the_order_of_the_configuration() {
+fn applied_lists_follow_configuration_order() {
     let names = |value: &Value| -> String { value.as_array().unwrap().iter().map(|item| item.text("name")).collect() };
     let list = |order: &str| -> Value {
         order.chars().map(|name| json!({ "name": name.to_string(), "image": "x" })).collect()
@@ -389,7 +396,7 @@ fn applied_lists_stand_in_the_order_of_the_configuration() {
 }
 
 #[test]
-fn false_nothing_and_empty_values_are_applied() {
+fn false_zero_and_empty_values_are_applied() {
     let mut live = created();
     live["spec"]["paused"] = true.into();
     live["spec"]["minReadySeconds"] = 5.into();
@@ -405,9 +412,9 @@ fn false_nothing_and_empty_values_are_applied() {
             "nodeSelector": {}, "tolerations": [], "containers": [{ "name": "c", "command": [], "workingDir": "" }],
         } },
     }));
-    let refused = applied(deployments(), Some(&live), &empty, "me").unwrap_err();
+    let conflicts = applied(deployments(), Some(&live), &empty, "me").unwrap_err();
     assert_eq!(
-        refused[0].fields,
+        conflicts[0].fields,
         [
             ".spec.minReadySeconds",
             ".spec.paused",
@@ -425,13 +432,13 @@ fn false_nothing_and_empty_values_are_applied() {
         spec["containers"][0],
         json!({ "name": "c", "image": "nginx", "resources": {}, "ports": before["spec"]["template"]["spec"]["containers"][0]["ports"] })
     );
-    // It is owned, so that nobody else sets it unasked.
+    // The field is owned, so another manager's apply would conflict.
     assert_eq!(fields(&after, "me").unwrap()["f:spec"]["f:paused"], json!({}));
-    assert!(applied(deployments(), Some(&after), &empty, "me").unwrap() == after, "applied again it changes nothing");
+    assert!(applied(deployments(), Some(&after), &empty, "me").unwrap() == after, "apply is idempotent");
 }
 
 #[test]
-fn sets_and_whole_values_are_owned_as_what_they_are() {
+fn sets_are_granular_and_selectors_are_atomic() {
     let kind = kind("", "services");
     let service = |finalizers: Value, selector: Value| {
         json!({
@@ -444,8 +451,8 @@ fn sets_and_whole_values_are_owned_as_what_they_are() {
         *fields(&one, "one").unwrap(),
         json!({ "f:metadata": { "f:finalizers": { "v:\"a/a\"": {}, "v:\"b/b\"": {} } }, "f:spec": { "f:selector": {} } })
     );
-    let refused = applied(kind, Some(&one), &service(json!(["c/c"]), json!({ "c": "d" })), "two").unwrap_err();
-    assert_eq!(refused[0].fields, [".spec.selector"]);
+    let conflicts = applied(kind, Some(&one), &service(json!(["c/c"]), json!({ "c": "d" })), "two").unwrap_err();
+    assert_eq!(conflicts[0].fields, [".spec.selector"]);
     let two = forced(kind, &one, &service(json!(["c/c", "a/a"]), json!({ "c": "d" })), "two");
     assert_eq!(two["spec"]["selector"], json!({ "c": "d" }), "a selector is one value");
     assert_eq!(two["metadata"]["finalizers"], json!(["c/c", "a/a", "b/b"]));
@@ -454,7 +461,7 @@ fn sets_and_whole_values_are_owned_as_what_they_are() {
 }
 
 #[test]
-fn a_key_that_is_not_given_is_its_default() {
+fn omitted_list_key_uses_its_default() {
     let kind = kind("", "services");
     let wanted = json!({
         "apiVersion": "v1", "kind": "Service", "metadata": { "name": "s", "namespace": "default" },
@@ -472,12 +479,12 @@ fn a_key_that_is_not_given_is_its_default() {
 }
 
 #[test]
-fn configurations_that_do_not_fit_are_refused_in_upstreams_words() {
-    let faults = |spec: Value| check(deployments(), &config(spec));
-    assert_eq!(faults(json!({ "replicas": null, "template": { "spec": { "nodeSelector": {} } } })), [""; 0]);
+fn invalid_configurations_get_upstream_errors() {
+    let errors = |spec: Value| validate_config(deployments(), &config(spec));
+    assert_eq!(errors(json!({ "replicas": null, "template": { "spec": { "nodeSelector": {} } } })), [""; 0]);
     let containers = json!([{ "name": "c" }, { "name": "c", "foo": 1 }, { "name": "d", "args": "x" }]);
     assert_eq!(
-        faults(json!({ "replicas": "1", "template": { "spec": { "containers": containers } } })),
+        errors(json!({ "replicas": "1", "template": { "spec": { "containers": containers } } })),
         [
             ".spec.replicas: expected numeric (int or float), got \"1\"",
             ".spec.template.spec.containers: duplicate entries for key [name=\"c\"]",
@@ -486,15 +493,15 @@ fn configurations_that_do_not_fit_are_refused_in_upstreams_words() {
         ]
     );
     assert_eq!(
-        faults(json!({ "template": { "spec": { "containers": [{ "image": "x" }], "tolerations": [{ "key": 1 }] } } })),
+        errors(json!({ "template": { "spec": { "containers": [{ "image": "x" }], "tolerations": [{ "key": 1 }] } } })),
         [
             ".spec.template.spec.containers: element 0: associative list with keys has an element that omits all key fields [\"name\"] (and doesn't have default values for any key fields)",
             ".spec.template.spec.tolerations[0].key: expected string, got 1",
         ]
     );
-    // Nobody reads a hundred thousand of them.
+    // The number of errors is capped.
     let many: Vec<Value> = (0..100_000).map(|_| json!("a")).collect();
-    assert!(faults(json!({ "template": { "spec": { "tolerations": many } } })).len() <= 100);
+    assert!(errors(json!({ "template": { "spec": { "tolerations": many } } })).len() <= 100);
 }
 
 mod sets {
@@ -504,11 +511,11 @@ mod sets {
 
     type Paths = BTreeSet<Vec<u8>>;
 
-    fn set(paths: &Paths) -> Fields {
-        let mut out = Fields::default();
+    fn set(paths: &Paths) -> FieldSet {
+        let mut out = FieldSet::default();
         for path in paths {
             let node = path.iter().rev().fold(json!({}), |below, step| json!({ format!("f:{step}"): below }));
-            out.add(Fields::read(node).unwrap());
+            out.add(FieldSet::parse(node).unwrap());
         }
         out
     }
@@ -519,27 +526,27 @@ mod sets {
 
     proptest! {
         #[test]
-        fn are_those_of_their_paths(left in paths(), right in paths()) {
+        fn operations_match_btree_set(left in paths(), right in paths()) {
             let mut both = set(&left);
             both.add(set(&right));
             prop_assert_eq!(&both, &set(&(&left | &right)));
             let mut less = set(&left);
             less.subtract(&set(&right));
             prop_assert_eq!(&less, &set(&(&left - &right)));
-            prop_assert_eq!(set(&left).common(&set(&right)), set(&(&left & &right)));
+            prop_assert_eq!(set(&left).intersection(&set(&right)), set(&(&left & &right)));
             prop_assert_eq!(both.paths().len(), (&left | &right).len());
-            prop_assert_eq!(Fields::read(both.clone().into_json()), Some(both));
+            prop_assert_eq!(FieldSet::parse(both.clone().into_json()), Some(both));
         }
     }
 
     #[test]
-    fn are_written_as_people_read_them() {
+    fn paths_are_human_readable() {
         let text = json!({ "f:a": { ".": {}, "k:{\"x\":1}": { ".": {}, "f:x": {} }, "v:\"s\"": {} }, "f:b": {} });
-        let set = Fields::read(text.clone()).unwrap();
+        let set = FieldSet::parse(text.clone()).unwrap();
         assert_eq!(set.paths(), [".a", ".b", ".a[x=1]", ".a[=\"s\"]", ".a[x=1].x"]);
         assert_eq!(set.into_json(), text);
-        for wrong in [json!(null), json!({ "a": {} }), json!({ "x:a": {} }), json!({ "f:a": { "f:b": 1 } })] {
-            assert_eq!(Fields::read(wrong.clone()), None, "{wrong}");
+        for invalid in [json!(null), json!({ "a": {} }), json!({ "x:a": {} }), json!({ "f:a": { "f:b": 1 } })] {
+            assert_eq!(FieldSet::parse(invalid.clone()), None, "{invalid}");
         }
     }
 }
@@ -556,7 +563,7 @@ fn an_apply_keeps_what_is_owned_in_another_version() {
     let stored = forced(v2, &stored, &config("autoscaling/v2", json!({ "name": "h" }), behavior), "second");
 
     // In v1 the behavior is an annotation, and the first manager gives up the only annotation that has an owner.
-    let live = v1.shown(stored.to_string().as_bytes(), 1).unwrap();
+    let live = v1.convert_stored(stored.to_string().as_bytes(), 1).unwrap();
     let stored = v1.to_stored(forced(v1, &live, &config("autoscaling/v1", json!({ "name": "h" }), spec), "first"));
     assert_eq!(stored.text("spec.behavior.scaleDown.selectPolicy"), "Disabled");
     assert!(!stored.has("metadata.annotations.a"));
@@ -567,7 +574,7 @@ fn updates_in_two_versions_have_an_entry_each() {
     let mut old = json!({ "metadata": { "name": "e" }, "message": "a" });
     update(kind("", "events"), &mut old, None, "m", "", T1);
     let events = kind("events.k8s.io", "events");
-    let old = events.shown(old.to_string().as_bytes(), 1).unwrap();
+    let old = events.convert_stored(old.to_string().as_bytes(), 1).unwrap();
     let mut new = old.clone();
     new["reason"] = "b".into();
     update(events, &mut new, Some(&old), "m", "", T2);

@@ -1,17 +1,17 @@
-//! The types' descriptions, which `k8s-openapi` brings.
+//! Type descriptions, taken from `k8s-openapi`.
 
 use k8s_openapi::api::{authentication, autoscaling, core, policy};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use k8s_openapi::schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value};
 
-/// Collects the types that descriptions are needed of.
+/// Collects the types whose descriptions are needed.
 pub(crate) struct Descriptions {
     generator: SchemaGenerator,
 }
 
 impl Default for Descriptions {
-    /// Begins with the types that paths name besides the kinds themselves.
+    /// Starts with the types that paths refer to besides the kinds themselves.
     fn default() -> Self {
         let settings = SchemaSettings::openapi3().with(|settings| settings.transforms.clear());
         let mut this = Self { generator: SchemaGenerator::new(settings) };
@@ -28,12 +28,12 @@ impl Default for Descriptions {
 }
 
 impl Descriptions {
-    /// Adds a type and all that it refers to.
+    /// Adds a type and every type that it refers to.
     pub fn add<T: JsonSchema>(&mut self) {
         self.generator.subschema_for::<T>();
     }
 
-    /// JSON schemas by definition name. Their descriptions are all that is used of them.
+    /// Returns JSON schemas by definition name. Only their descriptions are used.
     pub fn schemas(mut self) -> Map<String, Value> {
         self.generator.take_definitions(false)
     }

@@ -1,7 +1,7 @@
-//! The documents and their index.
+//! OpenAPI v3 documents and their index.
 
 use super::paths;
-use super::schemas::Schemas;
+use super::schemas::SchemaBuilder;
 use crate::kind::{KindInfo, Strategy};
 use crate::registry;
 use crate::reviews::REVIEWS;
@@ -13,14 +13,13 @@ use std::collections::BTreeSet;
 pub struct Document {
     /// Its path below `/openapi/v3/`: `api/v1`, `apis/apps/v1`.
     pub path: String,
-    /// Changes with its contents.
+    /// Content hash.
     pub hash: String,
-    /// The document.
     pub value: Value,
 }
 
 /// `api/v1` or `apis/apps/v1`.
-pub(super) fn path(info: &KindInfo) -> String {
+pub(super) fn group_version_path(info: &KindInfo) -> String {
     if info.group.is_empty() {
         format!("api/{}", info.version)
     } else {
@@ -29,19 +28,19 @@ pub(super) fn path(info: &KindInfo) -> String {
 }
 
 pub(super) fn hash(text: &str) -> String {
-    // FNV-1a, 64 bits: names a version of a document, guards nothing.
+    // 64-bit FNV-1a. It only identifies a document version and is not security-relevant.
     let hash = text
         .bytes()
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     format!("{hash:016X}")
 }
 
-/// All documents. `version` is the server's (`v1.36.0`); `server_side_apply` says whether `PATCH` takes apply patches.
-/// Worth keeping: making them takes long.
+/// Builds the documents of all built-in kinds. This is slow, so cache the result. `version` is the server version
+/// (`v1.36.0`); `server_side_apply` advertises apply patches.
 pub fn documents(version: &str, server_side_apply: bool) -> Vec<Document> {
     let kinds = registry::all().iter().map(|strategy| strategy.info()).chain(REVIEWS);
-    let paths: BTreeSet<String> = kinds.map(path).collect();
-    let schemas = Schemas::new();
+    let paths: BTreeSet<String> = kinds.map(group_version_path).collect();
+    let schemas = SchemaBuilder::new();
     paths
         .into_iter()
         .map(|path| {
@@ -51,14 +50,17 @@ pub fn documents(version: &str, server_side_apply: bool) -> Vec<Document> {
         .collect()
 }
 
-fn document(schemas: &Schemas, at: &str, version: &str, server_side_apply: bool) -> Value {
-    let kinds: Vec<&dyn Strategy> =
-        registry::all().iter().map(|strategy| &**strategy).filter(|strategy| path(strategy.info()) == at).collect();
+fn document(schemas: &SchemaBuilder, at: &str, version: &str, server_side_apply: bool) -> Value {
+    let kinds: Vec<&dyn Strategy> = registry::all()
+        .iter()
+        .map(|strategy| &**strategy)
+        .filter(|strategy| group_version_path(strategy.info()) == at)
+        .collect();
     let mut all = Map::new();
     for strategy in &kinds {
         paths::add(&mut all, &format!("/{at}"), *strategy, server_side_apply);
     }
-    for review in REVIEWS.iter().filter(|review| path(review) == at) {
+    for review in REVIEWS.iter().filter(|review| group_version_path(review) == at) {
         paths::add_review(&mut all, &format!("/{at}"), review);
     }
     let all = Value::Object(all);
@@ -71,7 +73,7 @@ fn document(schemas: &Schemas, at: &str, version: &str, server_side_apply: bool)
     })
 }
 
-/// What `/openapi/v3` answers.
+/// The response body of `/openapi/v3`.
 pub fn index(documents: &[Document]) -> Value {
     let paths: Map<String, Value> = documents
         .iter()
@@ -116,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn schemas_carry_what_clients_patch_by() {
+    fn schemas_have_patch_metadata() {
         let apps = apps();
         let schemas = &apps["components"]["schemas"];
         let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn schemas_say_what_upstreams_say() {
+    fn schemas_match_upstream() {
         let apps = apps();
         let schemas = &apps["components"]["schemas"];
         let required = |name: &str| schemas[name].get("required").cloned().unwrap_or_default();
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_tell_kubectl_that_the_server_validates() {
+    fn paths_advertise_field_validation() {
         let apps = apps();
         let patch = &apps["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         assert_eq!(patch["x-kubernetes-group-version-kind"]["kind"], "Deployment");
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn reviews_can_be_explained() {
+    fn reviews_have_paths_and_schemas() {
         let all = documents("v1.36.0", true);
         let found = &all.iter().find(|document| document.path == "apis/authorization.k8s.io/v1").unwrap().value;
         let local = &found["paths"]["/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"];

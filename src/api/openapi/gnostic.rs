@@ -1,43 +1,41 @@
-//! The v2 document as protobuf (`openapi.v2.Document` of gnostic): what clients written in Go ask for.
+//! Encodes the OpenAPI v2 document as protobuf (gnostic's `openapi.v2.Document`), which Go clients request.
 
 use serde_json::Value;
 
-/// How a member of the document's JSON is written.
-enum Form {
+/// The protobuf encoding of a JSON member.
+enum Encoding {
     Text,
     Flag,
-    /// `int64`.
-    Whole,
-    /// `double`.
-    Number,
-    /// gnostic's `Any`: JSON is YAML too.
+    Int64,
+    Double,
+    /// gnostic's `Any`, which holds YAML. JSON is valid YAML.
     Any,
     /// A repeated field; one value counts as a list of one.
-    List(&'static Form),
+    List(&'static Encoding),
     /// A message with one field.
-    Within(u32, &'static Form),
+    Wrapper(u32, &'static Encoding),
     /// A map: a message with one repeated field of pairs.
-    Named(u32, &'static Form),
+    Named(u32, &'static Encoding),
     Message(&'static Message),
-    /// A parameter, whose type depends on what it is in.
+    /// A parameter, whose message type depends on its `in` member.
     Parameter,
 }
 
-/// The numbers of a message's fields by their members' names.
+/// Maps JSON member names to protobuf field numbers.
 struct Message {
-    fields: &'static [(&'static str, u32, Form)],
-    /// The field of members that begin with `x-`.
+    fields: &'static [(&'static str, u32, Encoding)],
+    /// The field number for `x-` extensions.
     extensions: u32,
 }
 
-use Form::{Any, Flag, List, Named, Number, Parameter, Text, Whole, Within};
+use Encoding::{Any, Double, Flag, Int64, List, Named, Parameter, Text, Wrapper};
 
 static DOCUMENT: Message = Message {
     fields: &[
         ("swagger", 1, Text),
-        ("info", 2, Form::Message(&INFO)),
-        ("paths", 8, Named(2, &Form::Message(&PATH_ITEM))),
-        ("definitions", 9, Named(1, &Form::Message(&SCHEMA))),
+        ("info", 2, Encoding::Message(&INFO)),
+        ("paths", 8, Named(2, &Encoding::Message(&PATH_ITEM))),
+        ("definitions", 9, Named(1, &Encoding::Message(&SCHEMA))),
     ],
     extensions: 16,
 };
@@ -46,11 +44,11 @@ static INFO: Message = Message { fields: &[("title", 1, Text), ("version", 2, Te
 
 static PATH_ITEM: Message = Message {
     fields: &[
-        ("get", 2, Form::Message(&OPERATION)),
-        ("put", 3, Form::Message(&OPERATION)),
-        ("post", 4, Form::Message(&OPERATION)),
-        ("delete", 5, Form::Message(&OPERATION)),
-        ("patch", 8, Form::Message(&OPERATION)),
+        ("get", 2, Encoding::Message(&OPERATION)),
+        ("put", 3, Encoding::Message(&OPERATION)),
+        ("post", 4, Encoding::Message(&OPERATION)),
+        ("delete", 5, Encoding::Message(&OPERATION)),
+        ("patch", 8, Encoding::Message(&OPERATION)),
         ("parameters", 9, List(&Parameter)),
     ],
     extensions: 10,
@@ -64,13 +62,15 @@ static OPERATION: Message = Message {
         ("produces", 6, List(&Text)),
         ("consumes", 7, List(&Text)),
         ("parameters", 8, List(&Parameter)),
-        ("responses", 9, Named(1, &Within(1, &Form::Message(&RESPONSE)))),
+        ("responses", 9, Named(1, &Wrapper(1, &Encoding::Message(&RESPONSE)))),
     ],
     extensions: 13,
 };
 
-static RESPONSE: Message =
-    Message { fields: &[("description", 1, Text), ("schema", 2, Within(1, &Form::Message(&SCHEMA)))], extensions: 5 };
+static RESPONSE: Message = Message {
+    fields: &[("description", 1, Text), ("schema", 2, Wrapper(1, &Encoding::Message(&SCHEMA)))],
+    extensions: 5,
+};
 
 static BODY: Message = Message {
     fields: &[
@@ -78,7 +78,7 @@ static BODY: Message = Message {
         ("name", 2, Text),
         ("in", 3, Text),
         ("required", 4, Flag),
-        ("schema", 5, Form::Message(&SCHEMA)),
+        ("schema", 5, Encoding::Message(&SCHEMA)),
     ],
     extensions: 6,
 };
@@ -113,26 +113,26 @@ static SCHEMA: Message = Message {
         ("format", 2, Text),
         ("title", 3, Text),
         ("description", 4, Text),
-        ("maximum", 7, Number),
-        ("minimum", 9, Number),
-        ("maxLength", 11, Whole),
-        ("minLength", 12, Whole),
+        ("maximum", 7, Double),
+        ("minimum", 9, Double),
+        ("maxLength", 11, Int64),
+        ("minLength", 12, Int64),
         ("pattern", 13, Text),
-        ("maxItems", 14, Whole),
-        ("minItems", 15, Whole),
+        ("maxItems", 14, Int64),
+        ("minItems", 15, Int64),
         ("uniqueItems", 16, Flag),
         ("required", 19, List(&Text)),
         ("enum", 20, List(&Any)),
-        ("additionalProperties", 21, Within(1, &Form::Message(&SCHEMA))),
-        ("type", 22, Within(1, &List(&Text))),
-        ("items", 23, Within(1, &Form::Message(&SCHEMA))),
-        ("properties", 25, Named(1, &Form::Message(&SCHEMA))),
+        ("additionalProperties", 21, Wrapper(1, &Encoding::Message(&SCHEMA))),
+        ("type", 22, Wrapper(1, &List(&Text))),
+        ("items", 23, Wrapper(1, &Encoding::Message(&SCHEMA))),
+        ("properties", 25, Named(1, &Encoding::Message(&SCHEMA))),
     ],
     extensions: 31,
 };
 
-/// Where a parameter's fields stand in `ParametersItem`, from without to within, and which they are.
-fn parameter(value: &Value) -> Option<(&'static [u32], &'static Message)> {
+/// Returns the field numbers that wrap a parameter in `ParametersItem`, outermost first, and its message type.
+fn parameter_layout(value: &Value) -> Option<(&'static [u32], &'static Message)> {
     match value.get("in").and_then(Value::as_str)? {
         "body" => Some((&[1, 1], &BODY)),
         "query" => Some((&[1, 2, 3], &QUERY)),
@@ -141,78 +141,80 @@ fn parameter(value: &Value) -> Option<(&'static [u32], &'static Message)> {
     }
 }
 
-/// The document that [`super::swagger`] makes, as protobuf.
-pub fn protobuf(document: &Value) -> Vec<u8> {
-    message(&DOCUMENT, document)
+/// Encodes the result of [`super::swagger`] as protobuf.
+pub fn to_protobuf(document: &Value) -> Vec<u8> {
+    encode_message(&DOCUMENT, document)
 }
 
-fn message(message: &Message, value: &Value) -> Vec<u8> {
+fn encode_message(message: &Message, value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in value.as_object().into_iter().flatten() {
         if name.starts_with("x-") {
-            bytes(&mut out, message.extensions, &pair(name, &Any, value));
-        } else if let Some((_, number, form)) = message.fields.iter().find(|(own, ..)| own == name) {
-            field(&mut out, *number, form, value);
+            write_bytes(&mut out, message.extensions, &encode_pair(name, &Any, value));
+        } else if let Some((_, number, encoding)) = message.fields.iter().find(|(field_name, ..)| field_name == name) {
+            write_field(&mut out, *number, encoding, value);
         }
     }
     out
 }
 
-fn pair(name: &str, form: &Form, value: &Value) -> Vec<u8> {
+fn encode_pair(name: &str, encoding: &Encoding, value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
-    bytes(&mut out, 1, name.as_bytes());
-    field(&mut out, 2, form, value);
+    write_bytes(&mut out, 1, name.as_bytes());
+    write_field(&mut out, 2, encoding, value);
     out
 }
 
-fn field(out: &mut Vec<u8>, number: u32, form: &Form, value: &Value) {
+fn write_field(out: &mut Vec<u8>, number: u32, encoding: &Encoding, value: &Value) {
     let mut inner = Vec::new();
-    match (form, value) {
-        (Text, Value::String(text)) => return bytes(out, number, text.as_bytes()),
+    match (encoding, value) {
+        (Text, Value::String(text)) => return write_bytes(out, number, text.as_bytes()),
         (Flag, Value::Bool(flag)) => {
-            varint(out, u64::from(number) << 3);
-            return varint(out, u64::from(*flag));
+            write_varint(out, u64::from(number) << 3);
+            return write_varint(out, u64::from(*flag));
         }
-        (Whole, value) => {
-            varint(out, u64::from(number) << 3);
-            return varint(out, value.as_i64().unwrap_or_default().cast_unsigned());
+        (Int64, value) => {
+            write_varint(out, u64::from(number) << 3);
+            return write_varint(out, value.as_i64().unwrap_or_default().cast_unsigned());
         }
-        (Number, value) => {
-            varint(out, u64::from(number) << 3 | 1);
+        (Double, value) => {
+            write_varint(out, u64::from(number) << 3 | 1);
             return out.extend(value.as_f64().unwrap_or_default().to_le_bytes());
         }
-        (List(form), Value::Array(items)) => return items.iter().for_each(|item| field(out, number, form, item)),
-        (List(form), value) => return field(out, number, form, value),
-        (Any, value) => bytes(&mut inner, 2, value.to_string().as_bytes()),
-        (Within(own, form), value) => field(&mut inner, *own, form, value),
-        (Named(own, form), value) => {
+        (List(encoding), Value::Array(items)) => {
+            return items.iter().for_each(|item| write_field(out, number, encoding, item));
+        }
+        (List(encoding), value) => return write_field(out, number, encoding, value),
+        (Any, value) => write_bytes(&mut inner, 2, value.to_string().as_bytes()),
+        (Wrapper(inner_number, encoding), value) => write_field(&mut inner, *inner_number, encoding, value),
+        (Named(inner_number, encoding), value) => {
             for (name, value) in value.as_object().into_iter().flatten() {
-                bytes(&mut inner, *own, &pair(name, form, value));
+                write_bytes(&mut inner, *inner_number, &encode_pair(name, encoding, value));
             }
         }
-        (Form::Message(kind), value) => inner = message(kind, value),
+        (Encoding::Message(kind), value) => inner = encode_message(kind, value),
         (Parameter, value) => {
-            let Some((path, kind)) = parameter(value) else {
+            let Some((path, kind)) = parameter_layout(value) else {
                 return;
             };
-            inner = path.iter().rev().fold(message(kind, value), |content, own| {
+            inner = path.iter().rev().fold(encode_message(kind, value), |content, inner_number| {
                 let mut outer = Vec::new();
-                bytes(&mut outer, *own, &content);
+                write_bytes(&mut outer, *inner_number, &content);
                 outer
             });
         }
         (Text | Flag, _) => return,
     }
-    bytes(out, number, &inner);
+    write_bytes(out, number, &inner);
 }
 
-fn bytes(out: &mut Vec<u8>, number: u32, content: &[u8]) {
-    varint(out, u64::from(number) << 3 | 2);
-    varint(out, content.len() as u64);
+fn write_bytes(out: &mut Vec<u8>, number: u32, content: &[u8]) {
+    write_varint(out, u64::from(number) << 3 | 2);
+    write_varint(out, content.len() as u64);
     out.extend_from_slice(content);
 }
 
-fn varint(out: &mut Vec<u8>, mut value: u64) {
+fn write_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;

@@ -17,7 +17,7 @@ fn read_varint(rest: &mut &[u8]) -> u64 {
     value
 }
 
-/// Fields by their numbers: what their bytes are, or for numbers the number as bytes.
+/// Splits a message into field numbers and contents. Numeric values are returned as little-endian bytes.
 fn fields(mut rest: &[u8]) -> Vec<(u32, Vec<u8>)> {
     let mut found = Vec::new();
     while !rest.is_empty() {
@@ -40,7 +40,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-fn only(bytes: &[u8], number: u32) -> Vec<u8> {
+fn only_field(bytes: &[u8], number: u32) -> Vec<u8> {
     let mut all = fields(bytes);
     assert_eq!((all.len(), all[0].0), (1, number));
     all.remove(0).1
@@ -54,38 +54,38 @@ fn read(kind: &Message, bytes: &[u8]) -> Value {
             out.insert(text(&pair[0].1), value(&Any, &pair[1].1));
             continue;
         }
-        let (name, _, form) = kind.fields.iter().find(|(_, own, _)| *own == number).unwrap();
-        match form {
-            List(form) => {
+        let (name, _, encoding) = kind.fields.iter().find(|(_, field_number, _)| *field_number == number).unwrap();
+        match encoding {
+            List(encoding) => {
                 let list = out.entry(*name).or_insert_with(|| json!([]));
-                list.as_array_mut().unwrap().push(value(form, &content));
+                list.as_array_mut().unwrap().push(value(encoding, &content));
             }
-            form => drop(out.insert((*name).to_owned(), value(form, &content))),
+            encoding => drop(out.insert((*name).to_owned(), value(encoding, &content))),
         }
     }
     out.into()
 }
 
-fn value(form: &Form, bytes: &[u8]) -> Value {
-    match form {
+fn value(encoding: &Encoding, bytes: &[u8]) -> Value {
+    match encoding {
         Text => text(bytes).into(),
         Flag => (bytes[0] == 1).into(),
-        Whole => i64::from_le_bytes(bytes.try_into().unwrap()).into(),
-        Number => f64::from_le_bytes(bytes.try_into().unwrap()).into(),
-        Any => serde_json::from_slice(&only(bytes, 2)).unwrap(),
-        List(form) => value(form, bytes),
-        Within(own, form) => value(form, &only(bytes, *own)),
-        Named(own, form) => {
+        Int64 => i64::from_le_bytes(bytes.try_into().unwrap()).into(),
+        Double => f64::from_le_bytes(bytes.try_into().unwrap()).into(),
+        Any => serde_json::from_slice(&only_field(bytes, 2)).unwrap(),
+        List(encoding) => value(encoding, bytes),
+        Wrapper(field_number, encoding) => value(encoding, &only_field(bytes, *field_number)),
+        Named(field_number, encoding) => {
             let entry = |(number, content): (u32, Vec<u8>)| {
-                assert_eq!(number, *own);
+                assert_eq!(number, *field_number);
                 let pair = fields(&content);
-                (text(&pair[0].1), value(form, &pair[1].1))
+                (text(&pair[0].1), value(encoding, &pair[1].1))
             };
             Value::Object(fields(bytes).into_iter().map(entry).collect())
         }
-        Form::Message(kind) => read(kind, bytes),
+        Encoding::Message(kind) => read(kind, bytes),
         Parameter => {
-            let item = only(bytes, 1);
+            let item = only_field(bytes, 1);
             let (at, inner) = fields(&item).remove(0);
             if at == 1 {
                 return read(&BODY, &inner);
@@ -96,7 +96,7 @@ fn value(form: &Form, bytes: &[u8]) -> Value {
     }
 }
 
-/// Empty lists and maps are not told from none.
+/// Protobuf does not distinguish an empty list from an absent one.
 fn without_empty_lists(value: &mut Value) {
     if let Value::Object(map) = value {
         map.retain(|_, value| !value.as_array().is_some_and(Vec::is_empty));
@@ -105,25 +105,25 @@ fn without_empty_lists(value: &mut Value) {
 }
 
 #[test]
-fn the_whole_document_is_written_and_nothing_is_left_out() {
+fn document_round_trips() {
     let mut document = swagger(&documents("v1.36.0", true), "v1.36.0");
-    let read = read(&DOCUMENT, &protobuf(&document));
+    let read = read(&DOCUMENT, &to_protobuf(&document));
     without_empty_lists(&mut document);
-    for part in ["paths", "definitions"] {
-        for (name, wanted) in document[part].as_object().unwrap() {
-            assert_eq!(&read[part][name], wanted, "{part} {name}");
+    for section in ["paths", "definitions"] {
+        for (name, expected) in document[section].as_object().unwrap() {
+            assert_eq!(&read[section][name], expected, "{section} {name}");
         }
     }
     assert_eq!(read, document);
 }
 
 #[test]
-fn fields_have_gnostics_numbers() {
+fn uses_gnostic_field_numbers() {
     let document = json!({ "swagger": "2.0", "definitions": { "a": { "type": "string", "x-y": [1] } } });
     let any = [&[0x12, 3][..], b"[1]"].concat();
     let extension = [&[0x0a, 3][..], b"x-y", &[0x12, 5], &any].concat();
     let schema = [&[0xb2, 1, 8, 0x0a, 6][..], b"string", &[0xfa, 1, 12], &extension].concat();
     let pair = [&[0x0a, 1][..], b"a", &[0x12, 26], &schema].concat();
     let definitions = [&[0x0a, 31][..], &pair].concat();
-    assert_eq!(protobuf(&document), [&[0x4a, 33][..], &definitions, &[0x0a, 3], b"2.0"].concat());
+    assert_eq!(to_protobuf(&document), [&[0x4a, 33][..], &definitions, &[0x0a, 3], b"2.0"].concat());
 }

@@ -1,7 +1,7 @@
-//! OpenAPI, made from the facts of the types: v3, a document for each group and version, and of these v2, one document, in JSON
-//! and in protobuf.
+//! OpenAPI generation from the type schemas: a v3 document per group version, and from those a single v2 document in
+//! JSON and protobuf.
 
-mod custom;
+mod crd;
 mod descriptions;
 mod document;
 mod gnostic;
@@ -10,8 +10,8 @@ mod paths;
 mod schemas;
 mod swagger;
 
-pub use custom::custom_documents;
+pub use crd::crd_documents;
 pub(crate) use descriptions::Descriptions;
 pub use document::{Document, documents, index};
-pub use gnostic::protobuf;
+pub use gnostic::to_protobuf;
 pub use swagger::swagger;

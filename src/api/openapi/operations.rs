@@ -1,32 +1,32 @@
-//! Operations of the documents: what a method of a path takes and answers.
+//! OpenAPI operations: the parameters, request body and responses of each method.
 
 use crate::kind::KindInfo;
 use serde_json::{Map, Value, json};
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
-/// The forms of an object in answers.
-const FORMS: &[&str] = &["application/json", "application/vnd.kubernetes.protobuf", "application/yaml"];
-const STREAMS: &[&str] = &["application/json;stream=watch", "application/vnd.kubernetes.protobuf;stream=watch"];
+/// Response media types.
+const MEDIA_TYPES: &[&str] = &["application/json", "application/vnd.kubernetes.protobuf", "application/yaml"];
+const WATCH_MEDIA_TYPES: &[&str] =
+    &["application/json;stream=watch", "application/vnd.kubernetes.protobuf;stream=watch"];
 
-/// What a path's operations are about.
-pub(super) struct About<'a> {
+pub(super) struct OperationBuilder<'a> {
     pub info: &'a KindInfo,
-    /// Group, version and kind of bodies and answers.
-    pub identity: [&'a str; 3],
-    /// Definition of bodies and answers; empty for a stream of bytes.
+    /// Group, version and kind of request and response bodies.
+    pub gvk: [&'a str; 3],
+    /// Schema name of request and response bodies; empty for a byte stream.
     pub definition: String,
-    /// The name of the kind and its part in operation ids: `NamespacedPodStatus`.
+    /// The kind and subresource as they appear in operation IDs: `NamespacedPodStatus`.
     pub name: String,
-    /// What a description calls it: `status of the specified Pod`.
-    pub words: String,
+    /// The subject of descriptions: `status of the specified Pod`.
+    pub subject: String,
     pub server_side_apply: bool,
-    /// Its schema says how lists are merged: those of custom kinds do not.
+    /// Whether strategic merge patch is supported. False for custom resources.
     pub merges_lists: bool,
-    /// The answer to a delete is the object.
+    /// Whether a delete returns the object instead of a Status.
     pub returns_deleted: bool,
 }
 
-/// `RbacAuthorization` of `rbac.authorization.k8s.io`.
+/// Converts `rbac.authorization.k8s.io` to `RbacAuthorization`.
 fn group_name(info: &KindInfo) -> String {
     let group = if info.group.is_empty() { "core" } else { info.group.trim_end_matches(".k8s.io") };
     group.split('.').map(capitalized).collect()
@@ -50,61 +50,76 @@ fn content(types: &[&str], definition: &str) -> Value {
     types.iter().map(|kind| ((*kind).to_owned(), json!({ "schema": schema }))).collect::<Map<_, _>>().into()
 }
 
-impl About<'_> {
-    /// `answers` are codes and what they say of the definition `answer`.
-    fn operation(&self, action: &str, id: &str, answers: &[u16], answer: &str, words: String) -> Value {
+impl OperationBuilder<'_> {
+    /// `codes` are the success status codes; each returns `response_definition`.
+    fn operation(
+        &self,
+        action: &str,
+        id: &str,
+        codes: &[u16],
+        response_definition: &str,
+        description: String,
+    ) -> Value {
         let (group, version) = (group_name(self.info), capitalized(self.info.version));
         let tag = group.chars().take(1).flat_map(char::to_lowercase).chain(group.chars().skip(1)).collect::<String>();
         let types: Vec<&str> = match action {
             "connect" => vec!["*/*"],
-            "list" => FORMS.iter().chain(STREAMS).copied().collect(),
-            _ => FORMS.to_vec(),
+            "list" => MEDIA_TYPES.iter().chain(WATCH_MEDIA_TYPES).copied().collect(),
+            _ => MEDIA_TYPES.to_vec(),
         };
         let mut responses = json!({ "401": { "description": "Unauthorized" } });
-        for code in answers {
-            let words = match code {
+        for code in codes {
+            let description = match code {
                 201 => "Created",
                 202 => "Accepted",
                 _ => "OK",
             };
-            responses[code.to_string()] = json!({ "description": words, "content": content(&types, answer) });
+            responses[code.to_string()] =
+                json!({ "description": description, "content": content(&types, response_definition) });
         }
-        let [own, number, kind] = self.identity;
+        let [body_group, body_version, kind] = self.gvk;
         json!({
             "operationId": id.replacen('*', &format!("{group}{version}"), 1),
             "tags": [format!("{tag}_{}", self.info.version)],
-            "description": words,
+            "description": description,
             "responses": responses,
             "x-kubernetes-action": action,
-            "x-kubernetes-group-version-kind": { "group": own, "version": number, "kind": kind },
+            "x-kubernetes-group-version-kind": { "group": body_group, "version": body_version, "kind": kind },
         })
     }
 
-    pub fn list(&self, everywhere: &str) -> Value {
-        let words = format!("list or watch objects of kind {}", self.info.kind);
-        let id = format!("list*{}{everywhere}", self.name);
-        let answer = format!("{}List", self.definition);
-        with_queries(self.operation("list", &id, &[200], &answer, words), &[LIST, WATCH])
+    pub fn list(&self, id_suffix: &str) -> Value {
+        let description = format!("list or watch objects of kind {}", self.info.kind);
+        let id = format!("list*{}{id_suffix}", self.name);
+        let response_definition = format!("{}List", self.definition);
+        with_query_params(self.operation("list", &id, &[200], &response_definition, description), &[LIST, WATCH])
     }
 
     pub fn get(&self) -> Value {
-        self.operation("get", &format!("read*{}", self.name), &[200], &self.definition, format!("read {}", self.words))
+        self.operation(
+            "get",
+            &format!("read*{}", self.name),
+            &[200],
+            &self.definition,
+            format!("read {}", self.subject),
+        )
     }
 
     pub fn post(&self) -> Value {
-        let words = match self.words.split_once(" of the specified ") {
-            Some((part, kind)) => format!("create {part} of a {kind}"),
+        let description = match self.subject.split_once(" of the specified ") {
+            Some((subresource, kind)) => format!("create {subresource} of a {kind}"),
             None => format!("create {}", with_article(self.info.kind)),
         };
         let id = format!("create*{}", self.name);
-        let operation = self.operation("post", &id, &[200, 201, 202], &self.definition, words);
-        with_body(with_queries(operation, &[WRITE]), &["*/*"], &self.definition, true)
+        let operation = self.operation("post", &id, &[200, 201, 202], &self.definition, description);
+        with_body(with_query_params(operation, &[WRITE]), &["*/*"], &self.definition, true)
     }
 
     pub fn put(&self) -> Value {
-        let words = format!("replace {}", self.words);
-        let operation = self.operation("put", &format!("replace*{}", self.name), &[200, 201], &self.definition, words);
-        with_body(with_queries(operation, &[WRITE]), &["*/*"], &self.definition, true)
+        let description = format!("replace {}", self.subject);
+        let operation =
+            self.operation("put", &format!("replace*{}", self.name), &[200, 201], &self.definition, description);
+        with_body(with_query_params(operation, &[WRITE]), &["*/*"], &self.definition, true)
     }
 
     pub fn patch(&self) -> Value {
@@ -117,29 +132,30 @@ impl About<'_> {
             types.push("application/apply-patch+yaml");
             queries.push(FORCE);
         }
-        let words = format!("partially update {}", self.words);
-        let operation = self.operation("patch", &format!("patch*{}", self.name), &[200, 201], &self.definition, words);
-        with_body(with_queries(operation, &queries), &types, &format!("{META}.Patch"), true)
+        let description = format!("partially update {}", self.subject);
+        let operation =
+            self.operation("patch", &format!("patch*{}", self.name), &[200, 201], &self.definition, description);
+        with_body(with_query_params(operation, &queries), &types, &format!("{META}.Patch"), true)
     }
 
     pub fn delete(&self) -> Value {
-        let (id, words) = (format!("delete*{}", self.name), format!("delete {}", with_article(self.info.kind)));
-        let answer = if self.returns_deleted { self.definition.clone() } else { format!("{META}.Status") };
-        let operation = self.operation("delete", &id, &[200, 202], &answer, words);
-        with_body(with_queries(operation, &[DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
+        let (id, description) = (format!("delete*{}", self.name), format!("delete {}", with_article(self.info.kind)));
+        let response_definition = if self.returns_deleted { self.definition.clone() } else { format!("{META}.Status") };
+        let operation = self.operation("delete", &id, &[200, 202], &response_definition, description);
+        with_body(with_query_params(operation, &[DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
     }
 
     pub fn delete_collection(&self) -> Value {
-        let (id, words) =
+        let (id, description) =
             (format!("delete*Collection{}", self.name), format!("delete collection of {}", self.info.kind));
-        let operation = self.operation("deletecollection", &id, &[200], &format!("{META}.Status"), words);
-        with_body(with_queries(operation, &[LIST, DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
+        let operation = self.operation("deletecollection", &id, &[200], &format!("{META}.Status"), description);
+        with_body(with_query_params(operation, &[LIST, DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
     }
 
     pub fn connect(&self, method: &str) -> Value {
-        let words =
-            format!("connect {} requests to {}", method.to_uppercase(), self.words.replace("the specified ", ""));
-        self.operation("connect", &format!("connect*{}{}", capitalized(method), self.name), &[200], "", words)
+        let description =
+            format!("connect {} requests to {}", method.to_uppercase(), self.subject.replace("the specified ", ""));
+        self.operation("connect", &format!("connect*{}{}", capitalized(method), self.name), &[200], "", description)
     }
 }
 
@@ -151,10 +167,10 @@ fn with_body(mut operation: Value, types: &[&str], definition: &str, required: b
     operation
 }
 
-/// A parameter: name, type, description.
-type Query = (&'static str, &'static str, &'static str);
+/// Name, type and description.
+type QueryParam = (&'static str, &'static str, &'static str);
 
-fn with_queries(mut operation: Value, queries: &[&[Query]]) -> Value {
+fn with_query_params(mut operation: Value, queries: &[&[QueryParam]]) -> Value {
     let all = queries.iter().copied().flatten().map(|(name, kind, description)| {
         json!({
             "name": name, "in": "query", "description": description,
@@ -165,37 +181,37 @@ fn with_queries(mut operation: Value, queries: &[&[Query]]) -> Value {
     operation
 }
 
-const WRITE: &[Query] = &[
-    ("dryRun", "string", "All: the request is carried out up to where it would be stored."),
-    ("fieldManager", "string", "The name of who changes the fields, of at most 128 printable characters."),
+const WRITE: &[QueryParam] = &[
+    ("dryRun", "string", "If set to All, the request is processed but not persisted."),
+    ("fieldManager", "string", "The name of the actor making the changes, at most 128 printable characters."),
+    ("fieldValidation", "string", "How to handle unknown and duplicate fields: Ignore, Warn (the default) or Strict."),
+];
+
+const FORCE: &[QueryParam] = &[("force", "boolean", "Force an apply request to take ownership of conflicting fields.")];
+
+const DELETE: &[QueryParam] = &[
+    ("dryRun", "string", "If set to All, the request is processed but not persisted."),
     (
-        "fieldValidation",
-        "string",
-        "What becomes of unknown and duplicate fields: Ignore, Warn (the default) or Strict.",
+        "gracePeriodSeconds",
+        "integer",
+        "Seconds before the object is deleted; 0 deletes immediately. The default depends on the kind.",
     ),
-];
-
-const FORCE: &[Query] = &[("force", "boolean", "An apply takes over fields that others own with other values.")];
-
-const DELETE: &[Query] = &[
-    ("dryRun", "string", "All: the request is carried out up to where it would be stored."),
-    ("gracePeriodSeconds", "integer", "Seconds before the object is removed; 0 is at once. The kind has a default."),
     ("orphanDependents", "boolean", "Deprecated: use propagationPolicy."),
-    ("propagationPolicy", "string", "What becomes of dependents: Orphan, Background or Foreground."),
+    ("propagationPolicy", "string", "How dependents are garbage collected: Orphan, Background or Foreground."),
 ];
 
-const LIST: &[Query] = &[
-    ("continue", "string", "The token of the page before."),
+const LIST: &[QueryParam] = &[
+    ("continue", "string", "The continue token from the previous page."),
     ("fieldSelector", "string", "Selects objects by their fields."),
     ("labelSelector", "string", "Selects objects by their labels."),
-    ("limit", "integer", "The most objects of one page."),
-    ("resourceVersion", "string", "The version that the answer is of, as resourceVersionMatch says."),
-    ("resourceVersionMatch", "string", "How resourceVersion is meant: Exact or NotOlderThan."),
-    ("timeoutSeconds", "integer", "Seconds after which the answer ends."),
+    ("limit", "integer", "The maximum number of objects to return in one page."),
+    ("resourceVersion", "string", "The resource version to serve the request from; see resourceVersionMatch."),
+    ("resourceVersionMatch", "string", "How resourceVersion is applied: Exact or NotOlderThan."),
+    ("timeoutSeconds", "integer", "Timeout for the request, in seconds."),
 ];
 
-const WATCH: &[Query] = &[
-    ("allowWatchBookmarks", "boolean", "The watch may have events of type BOOKMARK."),
-    ("sendInitialEvents", "boolean", "The watch begins with the objects that there are, and a bookmark after them."),
-    ("watch", "boolean", "Answers with the changes as they come."),
+const WATCH: &[QueryParam] = &[
+    ("allowWatchBookmarks", "boolean", "Request watch events of type BOOKMARK."),
+    ("sendInitialEvents", "boolean", "Start the watch with events for the existing objects, followed by a bookmark."),
+    ("watch", "boolean", "Watch for changes and return them as a stream."),
 ];

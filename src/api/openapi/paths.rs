@@ -1,93 +1,102 @@
-//! Paths: every resource and its parts, with the operations that are served.
+//! OpenAPI paths of every resource and subresource, with their operations.
 
-use super::operations::{About, capitalized};
+use super::operations::{OperationBuilder, capitalized};
 use crate::kind::{KindInfo, Schema, Strategy, Subresource};
 use serde_json::{Map, Value, json};
 
-fn segment(name: &str, description: &str) -> Value {
+fn path_parameter(name: &str, description: &str) -> Value {
     json!({
         "name": name, "in": "path", "required": true, "description": description,
         "schema": { "type": "string", "uniqueItems": true },
     })
 }
 
-fn item(segments: &[Value], operations: Vec<(&str, Value)>) -> Value {
-    let mut item: Map<String, Value> =
+fn path_item(path_parameters: &[Value], operations: Vec<(&str, Value)>) -> Value {
+    let mut path_item: Map<String, Value> =
         operations.into_iter().map(|(method, operation)| (method.to_owned(), operation)).collect();
-    let mut parameters = segments.to_vec();
+    let mut parameters = path_parameters.to_vec();
     parameters.push(json!({
-        "name": "pretty", "in": "query", "description": "Anything but false: the answer has line breaks.",
+        "name": "pretty", "in": "query", "description": "Pretty-print the response, unless the value is false.",
         "schema": { "type": "string", "uniqueItems": true },
     }));
-    item.insert("parameters".to_owned(), parameters.into());
-    Value::Object(item)
+    path_item.insert("parameters".to_owned(), parameters.into());
+    Value::Object(path_item)
 }
 
 /// Adds a kind's paths below `base` (`/apis/apps/v1`).
 pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strategy, server_side_apply: bool) {
     let info = kind.info();
-    let about = |name: String| About {
+    let builder = |name: String| OperationBuilder {
         info,
-        identity: [info.group, info.version, info.kind],
-        definition: info.definition(),
+        gvk: [info.group, info.version, info.kind],
+        definition: info.schema_name(),
         name,
-        words: format!("the specified {}", info.kind),
+        subject: format!("the specified {}", info.kind),
         server_side_apply,
         merges_lists: matches!(kind.schema(), Schema::BuiltIn(_)),
         returns_deleted: kind.returns_deleted(),
     };
-    let mut segments = Vec::new();
+    let mut path_parameters = Vec::new();
     let mut collection = format!("{base}/{}", info.plural);
-    let mut own = about(info.kind.to_owned());
+    let mut resource = builder(info.kind.to_owned());
     if info.namespaced {
-        paths.insert(collection, item(&[], vec![("get", own.list("ForAllNamespaces"))]));
+        paths.insert(collection, path_item(&[], vec![("get", resource.list("ForAllNamespaces"))]));
         collection = format!("{base}/namespaces/{{namespace}}/{}", info.plural);
-        segments.push(namespace());
-        own = about(format!("Namespaced{}", info.kind));
+        path_parameters.push(namespace_parameter());
+        resource = builder(format!("Namespaced{}", info.kind));
     }
-    let mut operations = vec![("get", own.list("")), ("post", own.post())];
-    // With a namespace goes everything in it: they are deleted one by one.
-    if own.definition != "io.k8s.api.core.v1.Namespace" {
-        operations.push(("delete", own.delete_collection()));
+    let mut operations = vec![("get", resource.list("")), ("post", resource.post())];
+    // Deleting a namespace deletes its content, so namespaces have no deletecollection.
+    if resource.definition != "io.k8s.api.core.v1.Namespace" {
+        operations.push(("delete", resource.delete_collection()));
     }
-    paths.insert(collection.clone(), item(&segments, operations));
-    segments.push(segment("name", &format!("name of the {}", info.kind)));
-    let operations = vec![("get", own.get()), ("put", own.put()), ("patch", own.patch()), ("delete", own.delete())];
-    paths.insert(format!("{collection}/{{name}}"), item(&segments, operations));
-    for part in info.subresources {
-        let path = part.path();
-        let mut about = about(format!("{}{}", own.name, capitalized(path)));
-        about.words = format!("{path} of the specified {}", info.kind);
-        paths.insert(format!("{collection}/{{name}}/{path}"), item(&segments, operations_of(*part, about)));
+    paths.insert(collection.clone(), path_item(&path_parameters, operations));
+    path_parameters.push(path_parameter("name", &format!("name of the {}", info.kind)));
+    let operations = vec![
+        ("get", resource.get()),
+        ("put", resource.put()),
+        ("patch", resource.patch()),
+        ("delete", resource.delete()),
+    ];
+    paths.insert(format!("{collection}/{{name}}"), path_item(&path_parameters, operations));
+    for subresource in info.subresources {
+        let path = subresource.path();
+        let mut builder = builder(format!("{}{}", resource.name, capitalized(path)));
+        builder.subject = format!("{path} of the specified {}", info.kind);
+        paths.insert(
+            format!("{collection}/{{name}}/{path}"),
+            path_item(&path_parameters, subresource_operations(*subresource, builder)),
+        );
     }
 }
 
-/// Adds the one path of a kind that is only ever created.
+/// Adds the single path of a create-only review kind.
 pub(super) fn add_review(paths: &mut Map<String, Value>, base: &str, info: &KindInfo) {
-    let (scope, within, segments) = match info.namespaced {
-        true => ("Namespaced", "/namespaces/{namespace}", vec![namespace()]),
+    let (scope, prefix, path_parameters) = match info.namespaced {
+        true => ("Namespaced", "/namespaces/{namespace}", vec![namespace_parameter()]),
         false => ("", "", Vec::new()),
     };
-    let about = About {
+    let builder = OperationBuilder {
         info,
-        identity: [info.group, info.version, info.kind],
-        definition: info.definition(),
+        gvk: [info.group, info.version, info.kind],
+        definition: info.schema_name(),
         name: format!("{scope}{}", info.kind),
-        words: String::new(),
+        subject: String::new(),
         server_side_apply: false,
         merges_lists: false,
         returns_deleted: false,
     };
-    paths.insert(format!("{base}{within}/{}", info.plural), item(&segments, vec![("post", about.post())]));
+    paths
+        .insert(format!("{base}{prefix}/{}", info.plural), path_item(&path_parameters, vec![("post", builder.post())]));
 }
 
-fn namespace() -> Value {
-    segment("namespace", "object name and auth scope, such as for teams and projects")
+fn namespace_parameter() -> Value {
+    path_parameter("namespace", "object name and auth scope, such as for teams and projects")
 }
 
-/// The methods of a part, and what they are about.
-fn operations_of(part: Subresource, mut about: About<'_>) -> Vec<(&'static str, Value)> {
-    let other = match part {
+/// Returns the HTTP methods of a subresource with their operations.
+fn subresource_operations(subresource: Subresource, mut builder: OperationBuilder<'_>) -> Vec<(&'static str, Value)> {
+    let other = match subresource {
         Subresource::Scale => Some((["autoscaling", "v1", "Scale"], "io.k8s.api.autoscaling.v1.Scale")),
         Subresource::Binding => Some((["", "v1", "Binding"], "io.k8s.api.core.v1.Binding")),
         Subresource::Eviction => Some((["policy", "v1", "Eviction"], "io.k8s.api.policy.v1.Eviction")),
@@ -97,29 +106,29 @@ fn operations_of(part: Subresource, mut about: About<'_>) -> Vec<(&'static str, 
         Subresource::Exec => Some((["", "v1", "PodExecOptions"], "")),
         Subresource::Attach => Some((["", "v1", "PodAttachOptions"], "")),
         Subresource::PortForward => Some((["", "v1", "PodPortForwardOptions"], "")),
-        Subresource::Proxy => Some((["", "v1", about.info.proxy_options()], "")),
-        Subresource::Log => Some((about.identity, "")),
+        Subresource::Proxy => Some((["", "v1", builder.info.proxy_options()], "")),
+        Subresource::Log => Some((builder.gvk, "")),
         _ => None,
     };
-    if let Some((identity, definition)) = other {
-        (about.identity, about.definition) = (identity, definition.to_owned());
+    if let Some((gvk, definition)) = other {
+        (builder.gvk, builder.definition) = (gvk, definition.to_owned());
     }
-    match part {
+    match subresource {
         Subresource::Status
         | Subresource::Scale
         | Subresource::EphemeralContainers
         | Subresource::Resize
         | Subresource::Approval => {
-            vec![("get", about.get()), ("put", about.put()), ("patch", about.patch())]
+            vec![("get", builder.get()), ("put", builder.put()), ("patch", builder.patch())]
         }
-        Subresource::Finalize => vec![("put", about.put())],
-        Subresource::Binding | Subresource::Eviction | Subresource::Token => vec![("post", about.post())],
-        Subresource::Log => vec![("get", about.get())],
+        Subresource::Finalize => vec![("put", builder.put())],
+        Subresource::Binding | Subresource::Eviction | Subresource::Token => vec![("post", builder.post())],
+        Subresource::Log => vec![("get", builder.get())],
         Subresource::Proxy => {
-            ["get", "post", "put", "patch", "delete"].map(|method| (method, about.connect(method))).into()
+            ["get", "post", "put", "patch", "delete"].map(|method| (method, builder.connect(method))).into()
         }
         Subresource::Exec | Subresource::Attach | Subresource::PortForward => {
-            vec![("get", about.connect("get")), ("post", about.connect("post"))]
+            vec![("get", builder.connect("get")), ("post", builder.connect("post"))]
         }
     }
 }

@@ -1,19 +1,19 @@
-//! OpenAPI v2 (Swagger): the paths and schemas of all v3 documents in one, in the words of that version.
+//! OpenAPI v2 (Swagger): converts and merges all v3 documents into one.
 
 use super::Document;
 use serde_json::{Map, Value, json};
 
-const IDENTITY: &str = "x-kubernetes-group-version-kind";
+const GVK_EXTENSION: &str = "x-kubernetes-group-version-kind";
 
-/// One document of all that [`super::documents`] made; `version` is the server's.
+/// Merges the result of [`super::documents`]. `version` is the server version.
 pub fn swagger(documents: &[Document], version: &str) -> Value {
     let (mut paths, mut definitions) = (Map::new(), Map::new());
     for Document { value, .. } in documents {
         for (path, item) in members(value.pointer("/paths")) {
-            paths.insert(path.clone(), path_item(item));
+            paths.insert(path.clone(), convert_path_item(item));
         }
         for (name, component) in members(value.pointer("/components/schemas")) {
-            definitions.entry(name.clone()).or_insert_with(|| schema(component));
+            definitions.entry(name.clone()).or_insert_with(|| convert_schema(component));
         }
     }
     json!({
@@ -28,42 +28,44 @@ fn members(value: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
     value.and_then(Value::as_object).into_iter().flatten()
 }
 
-/// A schema, whose members alone are walked: a property may have the name of a keyword.
+/// Converts a schema keyword by keyword, because a property may have the name of a keyword.
 ///
-/// Clients of this version refuse what they do not find as soon as they find something, and know neither alternatives nor `null`: where a
-/// custom kind has these, less is said.
-fn schema(given: &Value) -> Value {
-    let says = |word: &str| given[word] == true;
-    let (free, nullable) = (says("x-kubernetes-preserve-unknown-fields"), says("nullable"));
-    if free && let Some(identity) = given.get(IDENTITY) {
-        return json!({ "type": "object", IDENTITY: identity });
+/// v2 clients reject unknown fields as soon as a schema lists any, and support neither `oneOf`/`anyOf` nor `nullable`.
+/// CRD schemas that use these features are loosened.
+fn convert_schema(source: &Value) -> Value {
+    let is_set = |keyword: &str| source[keyword] == true;
+    let (preserves_unknown, nullable) = (is_set("x-kubernetes-preserve-unknown-fields"), is_set("nullable"));
+    if preserves_unknown && let Some(gvk) = source.get(GVK_EXTENSION) {
+        return json!({ "type": "object", GVK_EXTENSION: gvk });
     }
     let mut out = Map::new();
-    for (key, value) in members(Some(given)) {
+    for (key, value) in members(Some(source)) {
         match key.as_str() {
-            "type" if nullable || free && matches!(value.as_str(), Some("object" | "array")) => {}
-            "properties" | "items" if nullable || free => {}
-            "$ref" => drop(out.insert(key.clone(), reference(value))),
-            // In v3 it stands so where something stands beside it.
+            "type" if nullable || preserves_unknown && matches!(value.as_str(), Some("object" | "array")) => {}
+            "properties" | "items" if nullable || preserves_unknown => {}
+            "$ref" => drop(out.insert(key.clone(), convert_ref(value))),
+            // v3 wraps a reference that has siblings in `allOf`.
             "allOf" if value[0]["$ref"].is_string() => {
-                out.insert("$ref".to_owned(), reference(&value[0]["$ref"]));
+                out.insert("$ref".to_owned(), convert_ref(&value[0]["$ref"]));
             }
             "properties" => {
                 let properties: Map<String, Value> =
-                    members(Some(value)).map(|(name, value)| (name.clone(), schema(value))).collect();
+                    members(Some(value)).map(|(name, value)| (name.clone(), convert_schema(value))).collect();
                 out.insert(key.clone(), properties.into());
             }
             "required" => {
                 let nullable =
-                    |name: &Value| given["properties"][name.as_str().unwrap_or_default()]["nullable"] == true;
+                    |name: &Value| source["properties"][name.as_str().unwrap_or_default()]["nullable"] == true;
                 let left: Vec<&Value> = value.as_array().into_iter().flatten().filter(|name| !nullable(name)).collect();
                 if !left.is_empty() {
                     out.insert(key.clone(), json!(left));
                 }
             }
-            "items" | "additionalProperties" if value.is_object() => drop(out.insert(key.clone(), schema(value))),
-            // Integer or string, quantity: version 2 has one type.
-            "oneOf" if given.get("type").is_none() && value[0]["type"].is_string() => {
+            "items" | "additionalProperties" if value.is_object() => {
+                drop(out.insert(key.clone(), convert_schema(value)))
+            }
+            // IntOrString and Quantity: v2 allows only one type.
+            "oneOf" if source.get("type").is_none() && value[0]["type"].is_string() => {
                 out.insert("type".to_owned(), "string".into());
             }
             "allOf" | "anyOf" | "oneOf" | "not" | "default" | "nullable" | "additionalProperties" => {}
@@ -73,46 +75,48 @@ fn schema(given: &Value) -> Value {
     out.into()
 }
 
-fn reference(to: &Value) -> Value {
+fn convert_ref(to: &Value) -> Value {
     to.as_str().unwrap_or_default().replacen("#/components/schemas/", "#/definitions/", 1).into()
 }
 
-fn path_item(given: &Value) -> Value {
-    let part = |key: &str, value: &Value| match key {
-        "parameters" => parameters(value).into(),
-        _ => operation(value),
+fn convert_path_item(source: &Value) -> Value {
+    let convert = |key: &str, value: &Value| match key {
+        "parameters" => convert_parameters(value).into(),
+        _ => convert_operation(value),
     };
-    Value::Object(members(Some(given)).map(|(key, value)| (key.clone(), part(key, value))).collect())
+    Value::Object(members(Some(source)).map(|(key, value)| (key.clone(), convert(key, value))).collect())
 }
 
-/// A parameter says itself what in v3 its schema says.
-fn parameters(given: &Value) -> Vec<Value> {
+/// v2 inlines the members of a parameter's schema into the parameter.
+fn convert_parameters(source: &Value) -> Vec<Value> {
     let flat = |parameter: &Value| {
         let own = members(Some(parameter)).filter(|(key, _)| *key != "schema");
         let all: Map<String, Value> =
             own.chain(members(parameter.get("schema"))).map(|(k, v)| (k.clone(), v.clone())).collect();
         Value::Object(all)
     };
-    given.as_array().into_iter().flatten().map(flat).collect()
+    source.as_array().into_iter().flatten().map(flat).collect()
 }
 
-fn operation(given: &Value) -> Value {
-    let mut out = given.clone();
-    let mut all = parameters(&given["parameters"]);
+fn convert_operation(source: &Value) -> Value {
+    let mut out = source.clone();
+    let mut all = convert_parameters(&source["parameters"]);
     let types =
         |content: Option<&Value>| -> Vec<Value> { members(content).map(|(kind, _)| kind.as_str().into()).collect() };
-    let body = given.pointer("/requestBody/content");
+    let body = source.pointer("/requestBody/content");
     if let Some((_, content)) = members(body).next() {
         out["consumes"] = types(body).into();
-        all.push(json!({ "name": "body", "in": "body", "required": true, "schema": schema(&content["schema"]) }));
+        all.push(
+            json!({ "name": "body", "in": "body", "required": true, "schema": convert_schema(&content["schema"]) }),
+        );
     }
-    out["produces"] = types(given.pointer("/responses/200/content")).into();
+    out["produces"] = types(source.pointer("/responses/200/content")).into();
     out["parameters"] = all.into();
     let mut responses = Map::new();
-    for (code, response) in members(given.get("responses")) {
+    for (code, response) in members(source.get("responses")) {
         let mut flat = json!({ "description": response["description"] });
         if let Some((_, content)) = members(response.get("content")).next() {
-            flat["schema"] = schema(&content["schema"]);
+            flat["schema"] = convert_schema(&content["schema"]);
         }
         responses.insert(code.clone(), flat);
     }
@@ -128,12 +132,12 @@ mod tests {
     use super::super::documents;
     use super::*;
 
-    fn made() -> Value {
+    fn v2_document() -> Value {
         swagger(&documents("v1.36.0", true), "v1.36.0")
     }
 
     #[test]
-    fn nothing_of_version_3_is_left() {
+    fn contains_no_v3_keywords() {
         fn walk(value: &Value, definitions: &Value, at: &str) {
             for (key, value) in members(Some(value)) {
                 let at = format!("{at}/{key}");
@@ -143,10 +147,10 @@ mod tests {
                     let name = name.strip_prefix("#/definitions/");
                     assert!(name.is_some_and(|name| definitions.get(name).is_some()), "{at}: {value}");
                 }
-                // Some of these words are names of properties too.
-                let word = !at.ends_with(&format!("properties/{key}"));
+                // Some keywords are also property names.
+                let is_keyword = !at.ends_with(&format!("properties/{key}"));
                 assert!(
-                    !word || !["allOf", "oneOf", "nullable", "content", "requestBody"].contains(&key.as_str()),
+                    !is_keyword || !["allOf", "oneOf", "nullable", "content", "requestBody"].contains(&key.as_str()),
                     "{at}"
                 );
                 walk(value, definitions, &at);
@@ -155,52 +159,59 @@ mod tests {
                 walk(value, definitions, at);
             }
         }
-        let made = made();
-        walk(&made, &made["definitions"], "");
-        for word in ["swagger", "info", "paths", "definitions"] {
-            assert!(made.get(word).is_some(), "{word}");
+        let document = v2_document();
+        walk(&document, &document["definitions"], "");
+        for is_keyword in ["swagger", "info", "paths", "definitions"] {
+            assert!(document.get(is_keyword).is_some(), "{is_keyword}");
         }
     }
 
     #[test]
-    fn schemas_and_operations_say_what_old_clients_look_for() {
-        let made = made();
-        let spec = &made["definitions"]["io.k8s.api.core.v1.PodSpec"]["properties"];
+    fn has_the_members_that_v2_clients_need() {
+        let document = v2_document();
+        let spec = &document["definitions"]["io.k8s.api.core.v1.PodSpec"]["properties"];
         assert_eq!(spec["containers"]["items"]["$ref"], "#/definitions/io.k8s.api.core.v1.Container");
         assert_eq!(spec["containers"]["x-kubernetes-patch-merge-key"], "name");
         assert_eq!(spec["affinity"]["$ref"], "#/definitions/io.k8s.api.core.v1.Affinity");
         assert!(spec["affinity"]["description"].is_string());
-        let either = &made["definitions"]["io.k8s.apimachinery.pkg.util.intstr.IntOrString"];
+        let either = &document["definitions"]["io.k8s.apimachinery.pkg.util.intstr.IntOrString"];
         assert_eq!((&either["type"], &either["format"]), (&json!("string"), &json!("int-or-string")));
-        let quantity = &made["definitions"]["io.k8s.apimachinery.pkg.api.resource.Quantity"];
+        let quantity = &document["definitions"]["io.k8s.apimachinery.pkg.api.resource.Quantity"];
         assert_eq!(quantity["type"], "string");
-        let patch = &made["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
+        let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         assert_eq!(patch["x-kubernetes-group-version-kind"]["kind"], "Deployment");
         let parameters = patch["parameters"].as_array().map(Vec::as_slice).unwrap_or_default();
-        assert!(parameters.iter().any(|one| one["name"] == "fieldValidation" && one["type"] == "string"));
-        assert!(parameters.iter().any(|one| one["in"] == "body" && one["schema"]["$ref"].is_string()));
+        assert!(
+            parameters.iter().any(|parameter| parameter["name"] == "fieldValidation" && parameter["type"] == "string")
+        );
+        assert!(
+            parameters.iter().any(|parameter| parameter["in"] == "body" && parameter["schema"]["$ref"].is_string())
+        );
     }
 
     #[test]
-    fn of_free_and_alternative_schemas_only_what_old_clients_take_is_said() {
-        let identity = json!([{ "group": "example.com", "version": "v1", "kind": "Sla" }]);
-        let free = json!({
-            "type": "object", "x-kubernetes-preserve-unknown-fields": true, "x-kubernetes-group-version-kind": identity,
+    fn drops_schema_features_unsupported_in_v2() {
+        let gvk = json!([{ "group": "example.com", "version": "v1", "kind": "Sla" }]);
+        let preserves_unknown = json!({
+            "type": "object", "x-kubernetes-preserve-unknown-fields": true, "x-kubernetes-group-version-kind": gvk,
             "properties": { "metadata": {} },
         });
-        assert_eq!(schema(&free), json!({ "type": "object", "x-kubernetes-group-version-kind": identity }));
-        let given = json!({ "type": "object", "required": ["free", "maybe"], "properties": {
+        assert_eq!(
+            convert_schema(&preserves_unknown),
+            json!({ "type": "object", "x-kubernetes-group-version-kind": gvk })
+        );
+        let source = json!({ "type": "object", "required": ["free", "maybe"], "properties": {
             "free": { "type": "object", "x-kubernetes-preserve-unknown-fields": true, "properties": { "a": {} } },
             "maybe": { "type": "array", "nullable": true, "items": {} },
             "both": { "type": "object", "allOf": [{ "required": ["a"] }], "oneOf": [{ "required": ["b"] }], "not": {} },
             "port": { "x-kubernetes-int-or-string": true, "anyOf": [{ "type": "integer" }, { "type": "string" }] },
         } });
-        let said = json!({ "type": "object", "required": ["free"], "properties": {
+        let expected = json!({ "type": "object", "required": ["free"], "properties": {
             "free": { "x-kubernetes-preserve-unknown-fields": true },
             "maybe": {},
             "both": { "type": "object" },
             "port": { "x-kubernetes-int-or-string": true },
         } });
-        assert_eq!(schema(&given), said);
+        assert_eq!(convert_schema(&source), expected);
     }
 }

@@ -7,17 +7,16 @@ mod strategic;
 
 pub use strategic::strategic;
 
-use crate::value::{DEEPEST, depth_within};
+use crate::value::{MAX_DEPTH, depth_within};
 use budget::{Budget, too_deep};
 use serde_json::{Map, Value};
 
-/// A patch does not fit. `code` is the HTTP status that upstream answers with.
+/// A patch could not be applied. `code` is the HTTP status that upstream returns.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct PatchError {
-    /// 400 for a patch that is none, 413 for one of too many operations, 422 for one that does not apply to this object.
+    /// 400 for a malformed patch, 413 for too many operations, 422 if the patch does not apply to the object.
     pub code: u16,
-    /// What is wrong.
     pub message: String,
 }
 
@@ -26,54 +25,55 @@ impl PatchError {
         Self { code: 400, message: message.into() }
     }
 
-    fn unfit(message: impl Into<String>) -> Self {
+    fn unprocessable(message: impl Into<String>) -> Self {
         Self { code: 422, message: message.into() }
     }
 }
 
-/// Most operations in one JSON patch, as upstream.
-const OPERATIONS_MOST: usize = 10_000;
+/// Upstream's limit on the operations in one JSON patch.
+const MAX_OPERATIONS: usize = 10_000;
 
 /// Applies a JSON patch.
 ///
 /// # Errors
-/// 400 if it is no list of operations, 413 if it has too many, 422 if one does not apply, or copies too much or nests too
-/// deep.
+///
+/// 400 if the patch is not a list of operations; 413 if it has too many; 422 if an operation fails, copies too much or
+/// nests too deeply.
 pub fn json(object: &Value, patch: &Value) -> Result<Value, PatchError> {
-    let operations = operations(patch)?;
-    if operations.len() > OPERATIONS_MOST {
+    let operations = parse_operations(patch)?;
+    if operations.len() > MAX_OPERATIONS {
         let count = operations.len();
-        let message = format!("The allowed maximum operations in a JSON patch is {OPERATIONS_MOST}, got {count}");
+        let message = format!("The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {count}");
         return Err(PatchError { code: 413, message });
     }
     let mut patched = object.clone();
     let mut budget = Budget::new(object, patch);
     for (index, operation) in operations.into_iter().enumerate() {
-        let Some(operation) = operation::read(&patched, operation)? else {
+        let Some(operation) = operation::parsed(&patched, operation)? else {
             continue;
         };
-        budget.admit(&patched, &operation)?;
-        // The object is a copy: a patch that fails half way leaves nothing to undo.
+        budget.charge(&patched, &operation)?;
+        // `patched` is a copy, so a failure midway needs no rollback.
         json_patch::patch_unsafe(&mut patched, std::slice::from_ref(&operation))
-            .map_err(|error| operation::refused(index, &error))?;
+            .map_err(|error| operation::failed(index, &error))?;
     }
     Ok(patched)
 }
 
-/// The operations of a patch, in upstream's words if it is none.
-fn operations(patch: &Value) -> Result<Vec<&Map<String, Value>>, PatchError> {
+/// Checks the structure of a JSON patch, failing with upstream's messages.
+fn parse_operations(patch: &Value) -> Result<Vec<&Map<String, Value>>, PatchError> {
     let malformed =
-        |what: String| PatchError::malformed(format!("error decoding patch: json: cannot unmarshal {what}"));
+        |detail: String| PatchError::malformed(format!("error decoding patch: json: cannot unmarshal {detail}"));
     let Value::Array(operations) = patch else {
-        return Err(malformed(format!("{} into Go value of type []handlers.jsonPatchOp", go_name(patch))));
+        return Err(malformed(format!("{} into Go value of type []handlers.jsonPatchOp", go_type_name(patch))));
     };
     for operation in operations {
         let Value::Object(operation) = operation else {
-            return Err(malformed(format!("{} into Go value of type handlers.jsonPatchOp", go_name(operation))));
+            return Err(malformed(format!("{} into Go value of type handlers.jsonPatchOp", go_type_name(operation))));
         };
         for field in ["op", "path", "from"] {
             if let Some(value) = operation.get(field).filter(|value| !value.is_string() && !value.is_null()) {
-                let value = go_name(value);
+                let value = go_type_name(value);
                 return Err(malformed(format!("{value} into Go struct field jsonPatchOp.{field} of type string")));
             }
         }
@@ -81,8 +81,8 @@ fn operations(patch: &Value) -> Result<Vec<&Map<String, Value>>, PatchError> {
     Ok(operations.iter().filter_map(Value::as_object).collect())
 }
 
-/// How upstream's errors name a value of JSON.
-fn go_name(value: &Value) -> &'static str {
+/// The name of a JSON type in Go's unmarshal errors.
+fn go_type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
         Value::Bool(_) => "bool",
@@ -93,29 +93,30 @@ fn go_name(value: &Value) -> &'static str {
     }
 }
 
-/// The fields of a patch that merges.
-fn fields(patch: &Value) -> Result<&Map<String, Value>, PatchError> {
+/// A merge patch must be a JSON object.
+fn as_patch_object(patch: &Value) -> Result<&Map<String, Value>, PatchError> {
     patch.as_object().ok_or_else(|| {
-        let name = go_name(patch);
+        let name = go_type_name(patch);
         PatchError::malformed(format!("json: cannot unmarshal {name} into Go value of type map[string]interface {{}}"))
     })
 }
 
-/// Applies a merge patch: null removes, objects merge, everything else replaces.
+/// Applies a JSON merge patch: null removes, objects merge and all other values replace.
 ///
 /// # Errors
-/// 400 if it is no object, 422 if it nests too deep.
+///
+/// 400 if the patch is not an object; 422 if it nests too deeply.
 pub fn merge(object: &Value, patch: &Value) -> Result<Value, PatchError> {
-    fields(patch)?;
-    shallow(patch)?;
+    as_patch_object(patch)?;
+    check_depth(patch)?;
     let mut patched = object.clone();
     json_patch::merge(&mut patched, patch);
     Ok(patched)
 }
 
-/// A patch that merges makes nothing deeper than itself or the object.
-fn shallow(patch: &Value) -> Result<(), PatchError> {
-    depth_within(patch, DEEPEST).map(drop).ok_or_else(too_deep)
+/// Checking the patch suffices: a merge result is no deeper than the patch or the object.
+fn check_depth(patch: &Value) -> Result<(), PatchError> {
+    depth_within(patch, MAX_DEPTH).map(drop).ok_or_else(too_deep)
 }
 
 #[cfg(test)]
@@ -145,15 +146,15 @@ mod tests {
     }
 
     #[test]
-    fn json_patches_may_ask_for_what_upstream_lets_them_ask() {
+    fn json_patch_is_as_lenient_as_upstream() {
         let object = json!({ "spec": { "args": ["1", "2"] } });
         let patched = |op: &str, path: &str, value: serde_json::Value| {
             super::json(&object, &json!([{ "op": op, "path": path, "value": value }])).map(|mut new| new["spec"].take())
         };
-        // A field that is not there is set, and nothing is null.
+        // `replace` sets a missing field, and a missing field tests as null.
         assert_eq!(patched("replace", "/spec/a~1b", json!(1)).unwrap(), json!({ "args": ["1", "2"], "a/b": 1 }));
         assert_eq!(patched("test", "/spec/mine", json!(null)).unwrap(), object["spec"]);
-        // Lists are counted from their end, too.
+        // Negative indices count from the end.
         assert_eq!(patched("replace", "/spec/args/-1", json!("3")).unwrap(), json!({ "args": ["1", "3"] }));
         assert_eq!(patched("add", "/spec/args/-1", json!("3")).unwrap(), json!({ "args": ["1", "2", "3"] }));
         assert_eq!(patched("add", "/spec/args/-2", json!("3")).unwrap(), json!({ "args": ["1", "3", "2"] }));
@@ -171,28 +172,28 @@ mod tests {
     }
 
     #[test]
-    fn json_patches_copy_and_nest_no_more_than_they_may() {
+    fn json_patch_limits_copying_and_nesting() {
         let copy = |from: &str, path: &str| json!({ "op": "copy", "from": from, "path": path });
-        // Each doubles the object: without a limit it would be 2 to the power of 64.
+        // Each operation doubles the object, which would grow by a factor of 2^64.
         let doubling: Vec<_> = (0..64).map(|n| copy("", &format!("/x{n}"))).collect();
-        let refused = super::json(&json!({ "a": "b" }), &doubling.into()).unwrap_err();
-        assert_eq!(refused.code, 422);
-        assert!(refused.message.contains("copy and move"), "{refused}");
-        // Each makes it one level deeper.
+        let error = super::json(&json!({ "a": "b" }), &doubling.into()).unwrap_err();
+        assert_eq!(error.code, 422);
+        assert!(error.message.contains("copy and move"), "{error}");
+        // Each operation adds one nesting level.
         let deepening: Vec<_> = (0..9_000).map(|_| copy("", "/a")).collect();
-        let refused = super::json(&json!({}), &deepening.into()).unwrap_err();
-        assert_eq!(refused.code, 422);
+        let error = super::json(&json!({}), &deepening.into()).unwrap_err();
+        assert_eq!(error.code, 422);
         let nested = || (0..100).fold(json!({}), |inner, _| json!({ "a": inner }));
-        let tower = json!([{ "op": "move", "from": "/y", "path": format!("/x{}", "/a".repeat(100)) }]);
-        let refused = super::json(&json!({ "x": nested(), "y": nested() }), &tower).unwrap_err();
-        assert!(refused.code == 422 && refused.message.contains("levels deep"), "{refused}");
-        // What people write is far from it.
+        let stacking = json!([{ "op": "move", "from": "/y", "path": format!("/x{}", "/a".repeat(100)) }]);
+        let error = super::json(&json!({ "x": nested(), "y": nested() }), &stacking).unwrap_err();
+        assert!(error.code == 422 && error.message.contains("levels deep"), "{error}");
+        // Ordinary patches are far below the limits.
         let some = json!([copy("/a", "/b"), { "op": "move", "from": "/b", "path": "/c" }]);
         assert_eq!(super::json(&json!({ "a": [1] }), &some).unwrap(), json!({ "a": [1], "c": [1] }));
     }
 
     #[test]
-    fn merging_patches_nest_no_deeper_than_what_is_read() {
+    fn merge_patches_limit_nesting() {
         let deep = (0..200).fold(json!({}), |inner, _| json!({ "a": inner }));
         assert_eq!(super::merge(&json!({}), &deep).unwrap_err().code, 422);
         let (definitions, any) = (crate::registry::definitions(), crate::schema::Shape::Any);
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn json_patches_do_not_shift_long_lists_without_limit() {
+    fn json_patch_limits_list_shifting() {
         let removals = |index: usize| vec![json!({ "op": "remove", "path": format!("/l/{index}") }); 5000].into();
         let object = json!({ "l": vec![0; 30_000] });
         assert!(super::json(&object, &removals(0)).unwrap_err().message.contains("replace the whole list"));

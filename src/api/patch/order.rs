@@ -1,9 +1,9 @@
-//! Where the items of a merged list stand.
+//! Item order of lists merged by a strategic merge patch.
 
 use serde_json::Value;
 use std::collections::HashMap;
 
-/// What tells an item from the others: its merge key, or the whole of a scalar.
+/// An item's identity: its merge key, or the scalar itself.
 fn id<'a>(item: &'a Value, key: &str) -> Option<&'a Value> {
     if key.is_empty() { Some(item) } else { item.get(key) }
 }
@@ -13,15 +13,15 @@ pub(super) fn positions<'a>(list: &'a [Value], key: &str) -> HashMap<&'a Value, 
     list.iter().enumerate().rev().filter_map(|(at, item)| Some((id(item, key)?, at))).collect()
 }
 
-/// A merged list in its order: the items that `wanted` lists in that one's, the others in the server's. The two stand
-/// interleaved: an item of the server's own goes before the first listed one that it preceded on the server.
-pub(super) fn interleaved(merged: Vec<Value>, wanted: &[Value], server: &[Value], key: &str) -> Vec<Value> {
-    let (wanted, server) = (positions(wanted, key), positions(server, key));
+/// Orders a merged list. Items in `order` follow that order; the others keep the server's. A server-only item goes
+/// before the first listed item that it preceded on the server.
+pub(super) fn interleave(merged: Vec<Value>, order: &[Value], server: &[Value], key: &str) -> Vec<Value> {
+    let (order, server) = (positions(order, key), positions(server, key));
     let mut out = Vec::with_capacity(merged.len());
     let (mut listed, mut others) = (Vec::new(), Vec::new());
     for item in merged {
-        let [in_wanted, on_server] = [&wanted, &server].map(|list| list.get(id(&item, key)?).copied());
-        match in_wanted {
+        let [in_order, on_server] = [&order, &server].map(|list| list.get(id(&item, key)?).copied());
+        match in_order {
             Some(at) => listed.push((at, on_server, item)),
             None => others.push((on_server.unwrap_or(usize::MAX), item)),
         }
@@ -30,7 +30,7 @@ pub(super) fn interleaved(merged: Vec<Value>, wanted: &[Value], server: &[Value]
     others.sort_by_key(|(at, _)| *at);
     let mut others = others.into_iter().peekable();
     for (_, on_server, item) in listed {
-        while let Some((_, other)) = others.next_if(|(at, _)| on_server.is_some_and(|own| *at < own)) {
+        while let Some((_, other)) = others.next_if(|(at, _)| on_server.is_some_and(|position| *at < position)) {
             out.push(other);
         }
         out.push(item);
@@ -39,10 +39,10 @@ pub(super) fn interleaved(merged: Vec<Value>, wanted: &[Value], server: &[Value]
     out
 }
 
-/// Whether every item stands in `order`, and in that order.
-pub(super) fn follows(items: &[Value], order: &[Value], key: &str) -> bool {
+/// Whether all `items` appear in `order`, in the same order.
+pub(super) fn is_subsequence(items: &[Value], order: &[Value], key: &str) -> bool {
     let mut order = order.iter();
-    items.iter().all(|item| order.any(|have| id(have, key) == id(item, key)))
+    items.iter().all(|item| order.any(|existing| id(existing, key) == id(item, key)))
 }
 
 #[cfg(test)]
@@ -57,37 +57,37 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_side_keeps_its_order_and_a_place_that_both_know_is_kept(
+        fn interleave_preserves_both_orders(
             server in Just((0..8_u8).collect::<Vec<_>>()).prop_shuffle(),
-            wanted in Just((4..12_u8).collect::<Vec<_>>()).prop_shuffle(), take in 0..8_usize,
+            order in Just((4..12_u8).collect::<Vec<_>>()).prop_shuffle(), take in 0..8_usize,
         ) {
-            let wanted = &wanted[..take];
-            let added: Vec<u8> = wanted.iter().filter(|item| !server.contains(item)).copied().collect();
+            let order = &order[..take];
+            let added: Vec<u8> = order.iter().filter(|item| !server.contains(item)).copied().collect();
             let merged = numbers(&[server.clone(), added].concat());
-            let out = interleaved(merged.clone(), &numbers(wanted), &numbers(&server), "name");
+            let out = interleave(merged.clone(), &numbers(order), &numbers(&server), "name");
             let names: Vec<u8> = out.iter().map(|item| u8::try_from(item["name"].as_u64().unwrap_or(99)).unwrap_or(99)).collect();
             let mut sorted = names.clone();
             sorted.sort_unstable();
-            let mut all: Vec<u8> = server.iter().chain(wanted).copied().collect();
+            let mut all: Vec<u8> = server.iter().chain(order).copied().collect();
             all.sort_unstable();
             all.dedup();
-            prop_assert_eq!(sorted, all, "nothing is lost and nothing comes twice");
-            let listed: Vec<u8> = names.iter().filter(|item| wanted.contains(item)).copied().collect();
-            prop_assert_eq!(listed, wanted);
-            let others: Vec<u8> = names.iter().filter(|item| !wanted.contains(item)).copied().collect();
-            let expected: Vec<u8> = server.iter().filter(|item| !wanted.contains(item)).copied().collect();
+            prop_assert_eq!(sorted, all, "no item is lost or duplicated");
+            let listed: Vec<u8> = names.iter().filter(|item| order.contains(item)).copied().collect();
+            prop_assert_eq!(listed, order);
+            let others: Vec<u8> = names.iter().filter(|item| !order.contains(item)).copied().collect();
+            let expected: Vec<u8> = server.iter().filter(|item| !order.contains(item)).copied().collect();
             prop_assert_eq!(others, expected);
-            // A list in the server's own order moves nothing.
-            let agreed: Vec<u8> = server.iter().filter(|item| wanted.contains(item)).copied().collect();
-            let unmoved = interleaved(numbers(&server), &numbers(&agreed), &numbers(&server), "name");
+            // An order that matches the server's moves nothing.
+            let agreed: Vec<u8> = server.iter().filter(|item| order.contains(item)).copied().collect();
+            let unmoved = interleave(numbers(&server), &numbers(&agreed), &numbers(&server), "name");
             prop_assert_eq!(unmoved, numbers(&server));
         }
     }
 
     #[test]
-    fn a_patch_must_stand_in_the_order_that_it_sets() {
-        assert!(follows(&numbers(&[1, 3]), &numbers(&[1, 2, 3]), "name"));
-        assert!(!follows(&numbers(&[3, 1]), &numbers(&[1, 2, 3]), "name"));
-        assert!(!follows(&numbers(&[4]), &numbers(&[1, 2, 3]), "name"));
+    fn patch_items_must_follow_set_element_order() {
+        assert!(is_subsequence(&numbers(&[1, 3]), &numbers(&[1, 2, 3]), "name"));
+        assert!(!is_subsequence(&numbers(&[3, 1]), &numbers(&[1, 2, 3]), "name"));
+        assert!(!is_subsequence(&numbers(&[4]), &numbers(&[1, 2, 3]), "name"));
     }
 }

@@ -1,9 +1,10 @@
-//! Strategic merge patch: lists merge by the keys of their types, directives say the rest.
+//! Strategic merge patch: lists are merged by their merge keys, as modified by `$` directives.
 //!
-//! Upstream's `strategicpatch`: <https://kubernetes.io/docs/tasks/manage-kubernetes-objects/update-api-object-kubectl-patch/>.
+//! Upstream's `strategicpatch`:
+//! <https://kubernetes.io/docs/tasks/manage-kubernetes-objects/update-api-object-kubectl-patch/>.
 
-use super::order::{follows, interleaved, positions};
-use super::{PatchError, fields, shallow};
+use super::order::{interleave, is_subsequence, positions};
+use super::{PatchError, as_patch_object, check_depth};
 use crate::schema::{Definitions, Field, PatchStrategy, Shape};
 use crate::value::size_within;
 use serde_json::{Map, Value, json};
@@ -14,19 +15,20 @@ const DIRECTIVE: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 const ORDER: &str = "$setElementOrder/";
-/// Most bytes of list items that are merged again because the patch repeats their merge key.
+/// The maximum bytes of list items that are merged again because the patch repeats their merge key.
 const MAX_REPEATED_BYTES: usize = 256 * 1024;
 
-/// Applies `patch` to `object`, which has this shape.
+/// Applies `patch` to `object`, whose type is `shape`.
 ///
 /// # Errors
-/// 400 for a malformed directive or an item without its merge key, 422 if the patch nests too deep.
+///
+/// 400 for a malformed directive or an item without its merge key; 422 if the patch nests too deeply.
 pub fn strategic(definitions: &Definitions, shape: &Shape, object: &Value, patch: &Value) -> Result<Value, PatchError> {
-    shallow(patch)?;
-    let patch = fields(patch)?;
+    check_depth(patch)?;
+    let patch = as_patch_object(patch)?;
     let merger = Merger { definitions, repeat_budget: Cell::new(MAX_REPEATED_BYTES) };
     let original = object.as_object().cloned().unwrap_or_default();
-    Ok(Value::Object(merger.maps(shape, original, patch)?))
+    Ok(Value::Object(merger.merge_map(shape, original, patch)?))
 }
 
 struct Merger<'a> {
@@ -34,7 +36,7 @@ struct Merger<'a> {
     repeat_budget: Cell<usize>,
 }
 
-/// How one field's list merges.
+/// The patch strategy of a list field.
 struct ListRule {
     merges: bool,
     key: &'static str,
@@ -68,7 +70,7 @@ impl<'a> Merger<'a> {
     }
 
     /// Merges `patch` into `original`.
-    fn maps(
+    fn merge_map(
         &self,
         shape: &Shape,
         mut original: Map<String, Value>,
@@ -85,7 +87,7 @@ impl<'a> Merger<'a> {
             let kept: HashSet<&str> = kept.iter().filter_map(Value::as_str).collect();
             let keeps = |name: &str| kept.contains(name);
             if let Some(name) = patch.iter().find_map(|(name, value)| {
-                // What a null takes away is not kept, and need not be listed.
+                // A field that is set to null is removed and need not be listed.
                 (!value.is_null() && !is_directive(name) && !keeps(name)).then_some(name)
             }) {
                 let message = format!("$retainKeys must list every field of its patch, but {name} is missing");
@@ -97,18 +99,18 @@ impl<'a> Merger<'a> {
             if let Some(field) = name.strip_prefix(DELETE_FROM) {
                 delete_scalars(&mut original, field, value)?;
             } else if let Some(field) = name.strip_prefix(ORDER) {
-                if let (None, Some(Value::Array(here))) = (patch.get(field), original.get(field)) {
-                    let sorted = self.ordered(shape, field, here.clone(), (&[], value), here)?;
+                if let (None, Some(Value::Array(current))) = (patch.get(field), original.get(field)) {
+                    let sorted = self.apply_element_order(shape, field, current.clone(), (&[], value), current)?;
                     original.insert(field.to_owned(), Value::Array(sorted));
                 }
             } else if !matches!(name.as_str(), DIRECTIVE | RETAIN_KEYS) {
-                self.set(shape, &mut original, patch, name, value)?;
+                self.merge_field(shape, &mut original, patch, name, value)?;
             }
         }
         Ok(original)
     }
 
-    fn set(
+    fn merge_field(
         &self,
         shape: &Shape,
         original: &mut Map<String, Value>,
@@ -121,24 +123,24 @@ impl<'a> Merger<'a> {
                 original.remove(name);
             }
             Value::Object(patch) => {
-                let here = match original.remove(name) {
+                let current = match original.remove(name) {
                     Some(Value::Object(map)) => map,
                     _ => Map::new(),
                 };
                 if patch.get(DIRECTIVE).and_then(Value::as_str) == Some("delete") {
                     return Ok(());
                 }
-                let merged = self.maps(self.child(shape, name), here, patch)?;
+                let merged = self.merge_map(self.child(shape, name), current, patch)?;
                 original.insert(name.to_owned(), Value::Object(merged));
             }
             Value::Array(items) => {
-                let here = match original.remove(name) {
+                let current = match original.remove(name) {
                     Some(Value::Array(list)) => list,
                     _ => Vec::new(),
                 };
-                let mut merged = self.list(shape, name, here.clone(), items)?;
+                let mut merged = self.merge_list(shape, name, current.clone(), items)?;
                 if let Some(order) = patch.get(&format!("{ORDER}{name}")) {
-                    merged = self.ordered(shape, name, merged, (items, order), &here)?;
+                    merged = self.apply_element_order(shape, name, merged, (items, order), &current)?;
                 }
                 original.insert(name.to_owned(), Value::Array(merged));
             }
@@ -149,22 +151,28 @@ impl<'a> Merger<'a> {
         Ok(())
     }
 
-    fn list(&self, shape: &Shape, name: &str, original: Vec<Value>, patch: &[Value]) -> Result<Vec<Value>, PatchError> {
+    fn merge_list(
+        &self,
+        shape: &Shape,
+        name: &str,
+        original: Vec<Value>,
+        patch: &[Value],
+    ) -> Result<Vec<Value>, PatchError> {
         let rule = self.list_rule(shape, name);
         if !rule.merges {
-            return Ok(patch.iter().filter(|item| item.get(DIRECTIVE).is_none()).map(clean).collect());
+            return Ok(patch.iter().filter(|item| item.get(DIRECTIVE).is_none()).map(strip_directives).collect());
         }
         if rule.key.is_empty() {
-            return Ok(interleaved(union(&original, patch), patch, &original, ""));
+            return Ok(interleave(union(&original, patch), patch, &original, ""));
         }
         let item_shape = match self.child(shape, name) {
             Shape::List(items) => items,
             _ => &Shape::Any,
         };
-        self.keyed(item_shape, rule.key, original, patch)
+        self.merge_keyed_list(item_shape, rule.key, original, patch)
     }
 
-    fn keyed(
+    fn merge_keyed_list(
         &self,
         shape: &Shape,
         key: &str,
@@ -173,18 +181,18 @@ impl<'a> Merger<'a> {
     ) -> Result<Vec<Value>, PatchError> {
         let is_replace = |item: &&Value| item.get(DIRECTIVE).and_then(Value::as_str) == Some("replace");
         if patch.iter().any(|item| is_replace(&item)) {
-            // The rest of the patch is the list now.
-            return Ok(patch.iter().filter(|item| !is_replace(item)).map(clean).collect());
+            // The remaining patch items replace the list.
+            return Ok(patch.iter().filter(|item| !is_replace(item)).map(strip_directives).collect());
         }
-        // What goes has gone before anything is merged.
+        // Deletions are applied before merges.
         let (mut merges, mut deleted) = (Vec::new(), HashSet::new());
         for item in patch {
             let Some(map) = item.as_object() else {
                 return Err(PatchError::malformed(format!("a list merged by {key} must hold objects only")));
             };
             let Some(id) = map.get(key) else {
-                let shown = Value::Object(map.clone());
-                return Err(PatchError::malformed(format!("map: {shown} does not contain declared merge key: {key}")));
+                let text = Value::Object(map.clone());
+                return Err(PatchError::malformed(format!("map: {text} does not contain declared merge key: {key}")));
             };
             match map.get(DIRECTIVE).map(Value::as_str) {
                 None | Some(Some("merge")) => merges.push((id, map)),
@@ -194,7 +202,7 @@ impl<'a> Merger<'a> {
                 Some(other) => return Err(unknown_directive(other, map.get(DIRECTIVE))),
             }
         }
-        original.retain(|have| have.get(key).is_none_or(|id| !deleted.contains(id)));
+        original.retain(|existing| existing.get(key).is_none_or(|id| !deleted.contains(id)));
         let mut merged = original.clone();
         let mut index: HashMap<&Value, usize> = positions(&original, key);
         let mut merged_before = HashSet::new();
@@ -203,29 +211,29 @@ impl<'a> Merger<'a> {
             if at == merged.len() {
                 merged.push(Value::Null);
             }
-            let Some(have) = merged.get_mut(at) else { continue };
+            let Some(existing) = merged.get_mut(at) else { continue };
             if !merged_before.insert(at) {
-                self.charge_repeat(have)?;
+                self.charge_repeat(existing)?;
             }
-            let here = if let Value::Object(here) = have.take() { here } else { Map::new() };
-            *have = Value::Object(self.maps(shape, here, map)?);
+            let current = if let Value::Object(current) = existing.take() { current } else { Map::new() };
+            *existing = Value::Object(self.merge_map(shape, current, map)?);
         }
-        let wanted: Vec<Value> = merges.iter().map(|(id, _)| json!({ key: id })).collect();
-        Ok(interleaved(merged, &wanted, &original, key))
+        let order: Vec<Value> = merges.iter().map(|(id, _)| json!({ key: id })).collect();
+        Ok(interleave(merged, &order, &original, key))
     }
 
     /// A patch may name one item many times, and each merge costs up to the size of that item.
     fn charge_repeat(&self, item: &Value) -> Result<(), PatchError> {
         let left = self.repeat_budget.get();
         let size = size_within(item, left);
-        let size =
-            size.ok_or_else(|| PatchError::unfit("the patch repeats merge keys too often: list each item once"))?;
+        let size = size
+            .ok_or_else(|| PatchError::unprocessable("the patch repeats merge keys too often: list each item once"))?;
         self.repeat_budget.set(left - size);
         Ok(())
     }
 
-    /// `$setElementOrder`: the items that it lists stand in that order; the others keep theirs, and their places if they can.
-    fn ordered(
+    /// Applies `$setElementOrder`. Unlisted items keep their relative order and, where possible, their positions.
+    fn apply_element_order(
         &self,
         shape: &Shape,
         name: &str,
@@ -239,13 +247,13 @@ impl<'a> Merger<'a> {
             return Ok(merged);
         }
         let kept: Vec<Value> = patch.iter().filter(|item| item.get(DIRECTIVE).is_none()).cloned().collect();
-        if !order.is_empty() && !follows(&kept, order, rule.key) {
+        if !order.is_empty() && !is_subsequence(&kept, order, rule.key) {
             let (patch, order) = (Value::from(kept), Value::from(order.clone()));
             let message =
                 format!("the order in the patch's list {name}, {patch}, does not match {ORDER}{name}, {order}");
             return Err(PatchError::malformed(message));
         }
-        Ok(interleaved(merged, order, original, rule.key))
+        Ok(interleave(merged, order, original, rule.key))
     }
 }
 
@@ -255,8 +263,8 @@ fn is_directive(name: &str) -> bool {
 }
 
 fn unknown_directive(directive: Option<&str>, value: Option<&Value>) -> PatchError {
-    let shown = directive.map_or_else(|| value.unwrap_or(&Value::Null).to_string(), str::to_owned);
-    PatchError::malformed(format!("unknown patch type found: {shown}"))
+    let text = directive.map_or_else(|| value.unwrap_or(&Value::Null).to_string(), str::to_owned);
+    PatchError::malformed(format!("unknown patch type found: {text}"))
 }
 
 fn delete_scalars(original: &mut Map<String, Value>, field: &str, values: &Value) -> Result<(), PatchError> {
@@ -264,7 +272,7 @@ fn delete_scalars(original: &mut Map<String, Value>, field: &str, values: &Value
         values.as_array().ok_or_else(|| PatchError::malformed(format!("{DELETE_FROM}{field} must be a list")))?;
     if let Some(Value::Array(list)) = original.get_mut(field) {
         let values: HashSet<&Value> = values.iter().collect();
-        list.retain(|have| !values.contains(have));
+        list.retain(|existing| !values.contains(existing));
         if list.is_empty() {
             original.remove(field);
         }
@@ -280,15 +288,15 @@ fn union(original: &[Value], patch: &[Value]) -> Vec<Value> {
 fn without_nulls(map: &Map<String, Value>) -> Map<String, Value> {
     map.iter()
         .filter(|(name, value)| !value.is_null() && !is_directive(name))
-        .map(|(name, value)| (name.clone(), clean(value)))
+        .map(|(name, value)| (name.clone(), strip_directives(value)))
         .collect()
 }
 
-/// A value of a patch as it stands in an object: nulls and directives gone.
-fn clean(value: &Value) -> Value {
+/// Removes nulls and directives from a patch value.
+fn strip_directives(value: &Value) -> Value {
     match value {
         Value::Object(map) => Value::Object(without_nulls(map)),
-        Value::Array(items) => Value::Array(items.iter().map(clean).collect()),
+        Value::Array(items) => Value::Array(items.iter().map(strip_directives).collect()),
         other => other.clone(),
     }
 }

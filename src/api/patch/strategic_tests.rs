@@ -50,7 +50,7 @@ fn a_list_is_replaced_by_directive() {
 }
 
 #[test]
-fn maps_merge_replace_and_go() {
+fn maps_are_merged_replaced_and_deleted() {
     let object = json!({ "metadata": { "labels": { "a": "1", "b": "2" }, "annotations": { "x": "y" } } });
     check(
         POD,
@@ -73,7 +73,7 @@ fn maps_merge_replace_and_go() {
 }
 
 #[test]
-fn atomic_lists_are_replaced_and_scalar_lists_joined() {
+fn atomic_lists_are_replaced_and_scalar_lists_merged() {
     check(
         POD,
         json!({ "metadata": { "finalizers": ["a/a"] }, "spec": { "tolerations": [{ "key": "x" }] } }),
@@ -105,7 +105,7 @@ fn volumes_keep_only_the_keys_they_retain() {
 }
 
 #[test]
-fn element_order_sorts_and_leaves_strangers_in_place() {
+fn element_order_leaves_unlisted_items_in_place() {
     check(
         POD,
         json!({ "spec": { "containers": [{ "name": "a" }, { "name": "sidecar" }, { "name": "b" }] } }),
@@ -129,7 +129,7 @@ fn element_order_sorts_and_leaves_strangers_in_place() {
 }
 
 #[test]
-fn an_item_deleted_and_given_anew_by_one_patch_is_new() {
+fn deleting_and_adding_an_item_replaces_it() {
     check(
         POD,
         json!({ "spec": { "containers": [{ "name": "a", "image": "1", "tty": true }] } }),
@@ -151,7 +151,7 @@ fn service_ports_merge_by_port() {
 }
 
 #[test]
-fn malformed_patches_are_refused_with_their_reason() {
+fn rejects_malformed_patches() {
     let object = json!({ "spec": { "containers": [{ "name": "a" }] } });
     for (patch, message) in [
         (json!({ "spec": { "containers": [{ "image": "x" }] } }), "does not contain declared merge key: name"),
@@ -167,7 +167,7 @@ fn malformed_patches_are_refused_with_their_reason() {
 }
 
 #[test]
-fn dollar_keys_that_are_no_directives_are_data() {
+fn other_dollar_keys_are_data() {
     let class = json!({ "spec": { "config": [{ "opaque": { "driver": "d", "parameters": { "$schema": "s" } } }] } });
     check("io.k8s.api.resource.v1.DeviceClass", json!({}), class.clone(), class);
 }

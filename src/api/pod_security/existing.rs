@@ -1,36 +1,36 @@
-//! What pods that are there already have against a stricter standard.
+//! Warnings about existing pods when a namespace's enforce level is tightened.
 
-use super::{Standard, violations};
+use super::{LevelVersion, violations};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Pods that are looked at, at most.
-const MOST: usize = 3000;
+const MAX_PODS_CHECKED: usize = 3000;
 
-/// The warnings for a namespace's pods, each given by its name, the uid of its controller, and how to read it.
-pub fn existing<'a, R: FnOnce() -> Option<Value>>(
+/// Returns warnings for the pods of a namespace. Each pod is given as its name, its controller's UID and a function
+/// that decodes it.
+pub fn check_existing_pods<'a, R: FnOnce() -> Option<Value>>(
     namespace: &str,
-    standard: Standard,
+    standard: LevelVersion,
     pods: impl Iterator<Item = (&'a str, Option<&'a str>, R)>,
 ) -> Vec<String> {
-    // One pod of each controller first: the others are like it.
-    let (mut first, mut alike, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    // Check one pod per controller first, because its siblings are similar.
+    let (mut first, mut siblings, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for pod in pods {
-        let known = pod.1.is_some_and(|controller| !seen.insert(controller));
-        if known { alike.push(pod) } else { first.push(pod) }
+        let is_sibling = pod.1.is_some_and(|controller| !seen.insert(controller));
+        if is_sibling { siblings.push(pod) } else { first.push(pod) }
     }
-    let total = first.len() + alike.len();
+    let total = first.len() + siblings.len();
     let mut found: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (name, _, read) in first.into_iter().chain(alike).take(MOST) {
+    for (name, _, read) in first.into_iter().chain(siblings).take(MAX_PODS_CHECKED) {
         let violations = read().map(|pod| violations(standard, &pod)).unwrap_or_default();
         if !violations.is_empty() {
             found.entry(violations.reasons()).or_default().push(name);
         }
     }
     let mut warnings = Vec::new();
-    if total > MOST {
+    if total > MAX_PODS_CHECKED {
         warnings.push(format!(
-            "new PodSecurity enforce level only checked against the first {MOST} of {total} existing pods"
+            "new PodSecurity enforce level only checked against the first {MAX_PODS_CHECKED} of {total} existing pods"
         ));
     }
     if !found.is_empty() {
@@ -38,7 +38,7 @@ pub fn existing<'a, R: FnOnce() -> Option<Value>>(
             "existing pods in namespace {namespace:?} violate the new PodSecurity enforce level \"{standard}\""
         ));
     }
-    let mut listed: Vec<String> = found
+    let mut lines: Vec<String> = found
         .into_iter()
         .map(|(reasons, pods)| {
             let name = pods.iter().min().copied().unwrap_or("");
@@ -49,7 +49,7 @@ pub fn existing<'a, R: FnOnce() -> Option<Value>>(
             }
         })
         .collect();
-    listed.sort();
-    warnings.extend(listed);
+    lines.sort();
+    warnings.extend(lines);
     warnings
 }

@@ -1,4 +1,4 @@
-//! The Pod Security Standards: what pods of a namespace may have, by its labels.
+//! Pod Security Standards, selected by namespace labels (Pod Security Admission).
 
 mod checks;
 mod existing;
@@ -7,15 +7,15 @@ mod policy;
 mod tests;
 
 pub use checks::{Violations, violations};
-pub use existing::existing;
-pub use policy::{Level, Policy, Standard};
+pub use existing::check_existing_pods;
+pub use policy::{Level, LevelVersion, Policy};
 
 use crate::value::At;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The pod that objects of a kind describe, by the kind's group and plural: the object itself, or the template in it.
-pub fn described<'a>(group: &str, plural: &str, object: &'a Value) -> Option<&'a Value> {
+/// Returns the pod or pod template in an object of the given resource.
+pub fn extract_pod<'a>(group: &str, plural: &str, object: &'a Value) -> Option<&'a Value> {
     let path = match (group, plural) {
         ("", "pods") => return Some(object),
         ("", "podtemplates") => "template",
@@ -28,9 +28,9 @@ pub fn described<'a>(group: &str, plural: &str, object: &'a Value) -> Option<&'a
     Some(object.at(path)).filter(|template| template.is_object())
 }
 
-/// A changed pod is judged like a new one if it has another container, or another image.
-pub fn is_judged_anew(pod: &Value, old: &Value) -> bool {
+/// Whether a pod update must be evaluated like a create, because it adds a container or changes an image.
+pub fn is_significant_update(pod: &Value, old: &Value) -> bool {
     let images = |pod| checks::containers(pod).map(|container| (container.text("name"), container.text("image")));
-    let known: BTreeSet<(&str, &str)> = images(old).collect();
-    images(pod).any(|image| !known.contains(&image))
+    let old_images: BTreeSet<(&str, &str)> = images(old).collect();
+    images(pod).any(|image| !old_images.contains(&image))
 }

@@ -1,86 +1,87 @@
-//! Whether a write fits its quotas, and what becomes of them.
+//! Quota admission: checks a write against its quotas and computes their new usage.
 
-use super::{Measure, Rules, add};
+use super::{Evaluator, Rules, add};
 use crate::pod::Resources;
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// A quota as a write meets it.
+/// A ResourceQuota as admission sees it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Quota {
-    /// Its name.
     pub name: String,
-    /// What counts.
     pub rules: Rules,
-    /// How much there may be.
+    /// The hard limits.
     pub hard: Resources,
-    /// How much there is.
+    /// The current usage.
     pub used: Resources,
 }
 
-/// A write that is to be counted.
+/// A write to be charged.
 #[derive(Debug, Clone, Copy)]
 pub struct Write<'a> {
-    /// How its kind counts.
-    pub measure: &'a Measure,
-    /// The object after it.
+    pub evaluator: &'a Evaluator,
+    /// The object after the write.
     pub new: &'a Value,
-    /// The object before it, if there was one.
+    /// The object before the write; `None` on creation.
     pub old: Option<&'a Value>,
-    /// When.
     pub now: Timestamp,
-    /// It reports what is there already: that is counted, and never refused.
-    pub reports: bool,
+    /// The write reports usage that already exists, so it is charged but never rejected for exceeding a limit.
+    pub reports_usage: bool,
 }
 
-/// Charges a write to all quotas that mean its object. Gives the places of those that pay, and what is used of them then.
+/// Charges a write to every quota that matches its object. Returns the index and new usage of each charged quota.
 ///
 /// # Errors
-/// Why the write is forbidden, in upstream's words.
+///
+/// The reason why the write is forbidden, in upstream's wording.
 pub fn charge(write: &Write<'_>, quotas: &[Quota]) -> Result<Vec<(usize, Resources)>, String> {
-    let Write { measure, new, old, now, reports } = *write;
-    let usage = measure.usage(new, now);
-    let mut paying = Vec::new();
-    for (place, quota) in quotas.iter().enumerate() {
+    let Write { evaluator, new, old, now, reports_usage } = *write;
+    let usage = evaluator.usage(new, now);
+    let mut affected = Vec::new();
+    for (index, quota) in quotas.iter().enumerate() {
         let rules = &quota.rules;
-        if !rules.concern(measure) || !rules.mean(measure, new) {
+        if !rules.tracks_kind(evaluator) || !rules.matches(evaluator, new) {
             continue;
         }
-        let before = old.filter(|old| rules.mean(measure, old)).map(|old| measure.usage(old, now)).unwrap_or_default();
-        let more = beyond(&usage, &before);
-        if more.is_empty() {
+        let before =
+            old.filter(|old| rules.matches(evaluator, old)).map(|old| evaluator.usage(old, now)).unwrap_or_default();
+        let delta = increase(&usage, &before);
+        if delta.is_empty() {
             continue;
         }
-        if let Some(missing) = measure.missing(new, rules.names(measure)) {
+        if let Some(missing) = evaluator.missing_constraints(new, rules.names(evaluator)) {
             return Err(format!("failed quota: {}: {missing}", quota.name));
         }
-        paying.push((place, quota, rules.own(more)));
+        affected.push((index, quota, rules.mask(delta)));
     }
     let mut charged = Vec::new();
-    for (place, quota, more) in paying.into_iter().filter(|(_, _, more)| !more.is_empty()) {
+    for (index, quota, delta) in affected.into_iter().filter(|(_, _, delta)| !delta.is_empty()) {
         let mut used = quota.used.clone();
-        add(&mut used, &more);
-        let exceeded: Vec<&String> = more.keys().filter(|name| used.get(*name) > quota.hard.get(*name)).collect();
-        if !exceeded.is_empty() && !reports {
-            let shown = |amounts: &Resources| {
-                let of = |name: &&String| format!("{name}={}", amounts.get(*name).copied().unwrap_or_default());
-                exceeded.iter().map(of).collect::<Vec<_>>().join(",")
+        add(&mut used, &delta);
+        let exceeded: Vec<&String> = delta.keys().filter(|name| used.get(*name) > quota.hard.get(*name)).collect();
+        if !exceeded.is_empty() && !reports_usage {
+            let format_amounts = |amounts: &Resources| {
+                let format_amount =
+                    |name: &&String| format!("{name}={}", amounts.get(*name).copied().unwrap_or_default());
+                exceeded.iter().map(format_amount).collect::<Vec<_>>().join(",")
             };
-            let (requested, had, hard) = (shown(&more), shown(&quota.used), shown(&quota.hard));
+            let (requested, previous, hard) =
+                (format_amounts(&delta), format_amounts(&quota.used), format_amounts(&quota.hard));
             return Err(format!(
-                "exceeded quota: {}, requested: {requested}, used: {had}, limited: {hard}",
+                "exceeded quota: {}, requested: {requested}, used: {previous}, limited: {hard}",
                 quota.name
             ));
         }
-        charged.push((place, used));
+        charged.push((index, used));
     }
     Ok(charged)
 }
 
-/// What one has more than the other.
-fn beyond(usage: &Resources, before: &Resources) -> Resources {
-    let more = usage.iter().map(|(name, amount)| (name, *amount - before.get(name).copied().unwrap_or_default()));
-    more.filter(|(_, amount)| !amount.is_zero() && !amount.is_negative())
-        .map(|(name, more)| (name.clone(), more))
+/// The positive differences of `usage` over `before`.
+fn increase(usage: &Resources, before: &Resources) -> Resources {
+    let delta = usage.iter().map(|(name, amount)| (name, *amount - before.get(name).copied().unwrap_or_default()));
+    delta
+        .filter(|(_, amount)| !amount.is_zero() && !amount.is_negative())
+        .map(|(name, delta)| (name.clone(), delta))
         .collect()
 }

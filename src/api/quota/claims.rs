@@ -1,6 +1,6 @@
-//! What a PersistentVolumeClaim uses, of all storage and of its class.
+//! Quota usage of a PersistentVolumeClaim, in total and per storage class.
 
-use super::amount;
+use super::parse_quantity;
 use super::rules::selects;
 use crate::meta;
 use crate::pod::Resources;
@@ -11,42 +11,42 @@ use serde_json::Value;
 
 const CLAIMS: &str = "persistentvolumeclaims";
 const STORAGE: &str = "requests.storage";
-/// Between a class and what is counted of it: `gold.storageclass.storage.k8s.io/requests.storage`.
-const OF_CLASS: &str = ".storageclass.storage.k8s.io/";
-/// Where a claim's class stood before it had a field.
-const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+/// Separates a storage class from the resource name: `gold.storageclass.storage.k8s.io/requests.storage`.
+const STORAGE_CLASS_INFIX: &str = ".storageclass.storage.k8s.io/";
+/// The annotation that preceded `spec.storageClassName`.
+const STORAGE_CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 pub(super) fn covers(name: &str) -> bool {
-    let counted = name.split_once(OF_CLASS).map_or(name, |(_, counted)| counted);
+    let counted = name.split_once(STORAGE_CLASS_INFIX).map_or(name, |(_, counted)| counted);
     matches!(counted, CLAIMS | STORAGE)
 }
 
 pub(super) fn usage(claim: &Value) -> Resources {
-    let class = meta::annotation(claim, CLASS).unwrap_or_else(|| claim.text("spec.storageClassName"));
+    let class =
+        meta::annotation(claim, STORAGE_CLASS_ANNOTATION).unwrap_or_else(|| claim.text("spec.storageClassName"));
     let mut used = Resources::new();
     let mut count = |name: &str, amount: Quantity| {
         used.insert(name.to_owned(), amount);
         if !class.is_empty() {
-            used.insert(format!("{class}{OF_CLASS}{name}"), amount);
+            used.insert(format!("{class}{STORAGE_CLASS_INFIX}{name}"), amount);
         }
     };
-    count(CLAIMS, Quantity::units(1));
-    let asked = claim["spec"]["resources"]["requests"].get("storage");
-    if asked.is_some() {
-        let given = amount(claim["status"]["allocatedResources"].get("storage"));
-        count(STORAGE, whole(amount(asked).max(given)));
+    count(CLAIMS, Quantity::from_units(1));
+    let requested = claim["spec"]["resources"]["requests"].get("storage");
+    if requested.is_some() {
+        let allocated = parse_quantity(claim["status"]["allocatedResources"].get("storage"));
+        count(STORAGE, round_up(parse_quantity(requested).max(allocated)));
     }
     used
 }
 
-/// Rounded up to bytes.
-fn whole(amount: Quantity) -> Quantity {
-    let bytes = Quantity::units(amount.value());
+/// Rounds up to whole bytes.
+fn round_up(amount: Quantity) -> Quantity {
+    let bytes = Quantity::from_units(amount.value());
     if bytes > amount { bytes } else { amount }
 }
 
-/// The claim is one of those that a scope means.
-pub(super) fn is_in(scope: &Scope, claim: &Value) -> bool {
+pub(super) fn matches_scope(scope: &Scope, claim: &Value) -> bool {
     let classes = [
         "spec.volumeAttributesClassName",
         "status.currentVolumeAttributesClassName",

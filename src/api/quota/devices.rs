@@ -1,17 +1,16 @@
-//! What a ResourceClaim uses: devices by their class.
+//! Quota usage of a ResourceClaim: devices per device class.
 
 use crate::pod::Resources;
 use crate::quantity::Quantity;
 use crate::value::At;
 use serde_json::Value;
 
-/// What follows a class in the name of its devices.
-const OF_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
-/// As many devices as one claim can get: what a claim for all of them may come to.
-const MOST: i64 = 32;
+const DEVICE_CLASS_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
+/// The most devices that one claim can be allocated. Charged for `allocationMode: All`.
+const MAX_DEVICES_PER_CLAIM: i64 = 32;
 
 pub(super) fn covers(name: &str) -> bool {
-    name.ends_with(OF_CLASS)
+    name.ends_with(DEVICE_CLASS_SUFFIX)
 }
 
 pub(super) fn usage(claim: &Value) -> Resources {
@@ -19,21 +18,21 @@ pub(super) fn usage(claim: &Value) -> Resources {
     for request in claim.list("spec.devices.requests") {
         let alternatives = request.list("firstAvailable");
         let exactly = Some(request.at("exactly")).filter(|exactly| !exactly.is_null());
-        let mut asked = Resources::new();
-        // Of several alternatives, the most that each class may come to.
-        for one in alternatives.iter().chain(exactly.filter(|_| alternatives.is_empty())) {
-            let most = asked.entry(format!("{}{OF_CLASS}", one.text("deviceClassName"))).or_default();
-            *most = devices(one).max(*most);
+        let mut requested = Resources::new();
+        // For alternatives, charge the maximum of each class.
+        for option in alternatives.iter().chain(exactly.filter(|_| alternatives.is_empty())) {
+            let max = requested.entry(format!("{}{DEVICE_CLASS_SUFFIX}", option.text("deviceClassName"))).or_default();
+            *max = device_count(option).max(*max);
         }
-        super::add(&mut used, &asked);
+        super::add(&mut used, &requested);
     }
     used
 }
 
-fn devices(request: &Value) -> Quantity {
-    Quantity::units(match request.text("allocationMode") {
+fn device_count(request: &Value) -> Quantity {
+    Quantity::from_units(match request.text("allocationMode") {
         "ExactCount" => request.int("count").unwrap_or(0),
-        "All" => MOST,
+        "All" => MAX_DEVICES_PER_CLAIM,
         _ => 0,
     })
 }

@@ -1,10 +1,10 @@
-//! What ResourceQuotas count and allow. Pure, for admission, which lets a write pay its quotas in its own transaction, and for the
-//! controller, which counts again when something has gone.
+//! ResourceQuota evaluation, without I/O. Used by admission, which charges a write to its quotas in the same
+//! transaction, and by the quota controller, which recalculates usage after deletions.
 
 mod charge;
 mod claims;
 mod devices;
-mod measure;
+mod evaluator;
 mod pods;
 mod rules;
 mod services;
@@ -12,32 +12,31 @@ mod services;
 mod tests;
 
 pub use charge::{Quota, Write, charge};
-pub use measure::Measure;
+pub use evaluator::Evaluator;
 pub use rules::Rules;
 
 use crate::pod::Resources;
 use crate::quantity::Quantity;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity as Text;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use std::collections::BTreeMap;
 
-/// Amounts as a typed object has them.
-pub fn read(amounts: &Option<BTreeMap<String, Text>>) -> Resources {
+/// Parses the resource list of a typed object.
+pub fn parse_resources(amounts: &Option<BTreeMap<String, ApiQuantity>>) -> Resources {
     amounts.iter().flatten().map(|(name, text)| (name.clone(), text.0.parse().unwrap_or_default())).collect()
 }
 
-/// The same the other way round.
-pub fn write(amounts: &Resources) -> BTreeMap<String, Text> {
-    amounts.iter().map(|(name, amount)| (name.clone(), Text(amount.to_string()))).collect()
+/// The inverse of [`parse_resources`].
+pub fn to_resource_list(amounts: &Resources) -> BTreeMap<String, ApiQuantity> {
+    amounts.iter().map(|(name, quantity)| (name.clone(), ApiQuantity(quantity.to_string()))).collect()
 }
 
-/// Adds amounts to others.
-pub fn add(total: &mut Resources, more: &Resources) {
-    for (name, amount) in more {
-        *total.entry(name.clone()).or_default() += *amount;
+pub fn add(total: &mut Resources, extra: &Resources) {
+    for (name, quantity) in extra {
+        *total.entry(name.clone()).or_default() += *quantity;
     }
 }
 
-/// The amount that a text in an object says; what is absent is nothing.
-fn amount(text: Option<&serde_json::Value>) -> Quantity {
+/// Parses a JSON quantity. A missing or invalid value is zero.
+fn parse_quantity(text: Option<&serde_json::Value>) -> Quantity {
     text.and_then(serde_json::Value::as_str).and_then(|text| text.parse().ok()).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
-//! What a pod uses.
+//! Quota usage of a pod.
 
-use super::amount;
+use super::parse_quantity;
 use super::rules::selects;
 use crate::pod::{self, Resources};
 use crate::quantity::Quantity;
@@ -12,51 +12,53 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Resources of nodes that are counted as asked for and as limited.
-const BOTH: &[&str] = &["cpu", "ephemeral-storage", "memory"];
-/// Where a quota counts one of these, each container must say it.
+/// Resources for which both requests and limits are counted.
+const COMPUTE_RESOURCES: &[&str] = &["cpu", "ephemeral-storage", "memory"];
+/// A quota on one of these requires every container to specify it.
 const REQUIRED: &[&str] = &["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
-/// A device or the like, which nodes offer under a name of somebody's own.
+/// Whether `name` is an extended resource, such as a device.
 fn is_extended(name: &str) -> bool {
     name.contains('/') && !name.contains("kubernetes.io/") || name.starts_with("deviceclass.resource.kubernetes.io/")
 }
 
-fn is_pages(name: &str) -> bool {
+fn is_huge_pages(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
 pub(super) fn covers(name: &str) -> bool {
     match (name.strip_prefix("requests."), name.strip_prefix("limits.")) {
-        (Some(asked), _) => BOTH.contains(&asked) || is_pages(asked) || is_extended(asked),
-        (_, Some(limited)) => BOTH.contains(&limited),
-        _ => name == "pods" || BOTH.contains(&name) || is_pages(name),
+        (Some(requested), _) => {
+            COMPUTE_RESOURCES.contains(&requested) || is_huge_pages(requested) || is_extended(requested)
+        }
+        (_, Some(limited)) => COMPUTE_RESOURCES.contains(&limited),
+        _ => name == "pods" || COMPUTE_RESOURCES.contains(&name) || is_huge_pages(name),
     }
 }
 
-/// A pod that has ended uses nothing, nor does one that should be gone and whose node does not say so.
+/// A terminal pod uses nothing. Nor does a deleted pod past its grace period whose node has not confirmed the deletion.
 pub(super) fn usage(pod: &Value, now: Timestamp) -> Resources {
     let mut used = Resources::new();
-    if pod::is_terminal(pod) || lapses(pod).is_some_and(|at| now > at) {
+    if pod::is_terminal(pod) || expires_at(pod).is_some_and(|at| now > at) {
         return used;
     }
-    used.insert("pods".to_owned(), Quantity::units(1));
-    let spec = held(pod);
+    used.insert("pods".to_owned(), Quantity::from_units(1));
+    let spec = spec(pod);
     for (name, amount) in pod::requests(&spec) {
-        if BOTH.contains(&name.as_str()) || is_pages(&name) {
+        if COMPUTE_RESOURCES.contains(&name.as_str()) || is_huge_pages(&name) {
             used.insert(format!("requests.{name}"), amount);
             used.insert(name, amount);
         } else if is_extended(&name) {
             used.insert(format!("requests.{name}"), amount);
         }
     }
-    let limits = pod::limits(&spec).into_iter().filter(|(name, _)| BOTH.contains(&name.as_str()));
+    let limits = pod::limits(&spec).into_iter().filter(|(name, _)| COMPUTE_RESOURCES.contains(&name.as_str()));
     used.extend(limits.map(|(name, amount)| (format!("limits.{name}"), amount)));
     used
 }
 
-/// When a pod that is being deleted should be gone at the latest: the time it was given, and once more as much.
-pub(super) fn lapses(pod: &Value) -> Option<Timestamp> {
+/// When a terminating pod stops counting: its deletion timestamp plus another grace period.
+pub(super) fn expires_at(pod: &Value) -> Option<Timestamp> {
     if pod::is_terminal(pod) {
         return None;
     }
@@ -64,30 +66,31 @@ pub(super) fn lapses(pod: &Value) -> Option<Timestamp> {
     time::parse(meta::deletion_timestamp(pod)?)?.checked_add(SignedDuration::from_secs(grace)).ok()
 }
 
-/// The spec with what the containers have, where that is more than they ask for: a pod that is to become smaller holds what it has
-/// until its node says otherwise, and one that cannot become larger holds no more than that.
-fn held(pod: &Value) -> Cow<'_, Value> {
-    let mut held = Cow::Borrowed(pod.at("spec"));
+/// The spec with the containers' actual resources where these exceed the desired ones. A pod being resized down is
+/// charged its actual size until the node reports the change; after an infeasible resize it is charged only its actual
+/// size.
+fn spec(pod: &Value) -> Cow<'_, Value> {
+    let mut spec = Cow::Borrowed(pod.at("spec"));
     let pending = meta::condition(pod, "PodResizePending");
-    let refused = pending.is_some_and(|pending| pending.text("reason") == "Infeasible");
+    let infeasible = pending.is_some_and(|pending| pending.text("reason") == "Infeasible");
     for (list, statuses) in
         [("containers", "status.containerStatuses"), ("initContainers", "status.initContainerStatuses")]
     {
         for (index, container) in pod.at("spec").list(list).iter().enumerate() {
             let name = container.text("name");
             let Some(status) = pod.list(statuses).iter().find(|status| status.text("name") == name) else { continue };
-            for (field, has) in
+            for (field, status_field) in
                 [("requests", "resources.requests"), ("limits", "resources.limits"), ("requests", "allocatedResources")]
             {
-                for (name, text) in status.map(has).into_iter().flatten() {
-                    let now =
-                        held.list(list).get(index).and_then(|container| container["resources"].get(field)?.get(name));
-                    let more = amount(Some(text)) > amount(now);
-                    let stays = refused && has != "allocatedResources" && now != Some(text);
-                    if !more && !stays {
+                for (name, text) in status.map(status_field).into_iter().flatten() {
+                    let current =
+                        spec.list(list).get(index).and_then(|container| container["resources"].get(field)?.get(name));
+                    let is_larger = parse_quantity(Some(text)) > parse_quantity(current);
+                    let use_actual = infeasible && status_field != "allocatedResources" && current != Some(text);
+                    if !is_larger && !use_actual {
                         continue;
                     }
-                    let container = list_mut(held.to_mut(), list).get_mut(index);
+                    let container = list_mut(spec.to_mut(), list).get_mut(index);
                     let all = container.and_then(|container| ensure(container, &format!("resources.{field}")));
                     all.into_iter().for_each(|all| {
                         all.insert(name.clone(), text.clone());
@@ -96,29 +99,27 @@ fn held(pod: &Value) -> Cow<'_, Value> {
             }
         }
     }
-    held
+    spec
 }
 
-/// The pod is one of those that a scope means.
-pub(super) fn is_in(scope: &Scope, pod: &Value) -> bool {
+pub(super) fn matches_scope(scope: &Scope, pod: &Value) -> bool {
     let spec = pod.at("spec");
-    let ends = || spec.int("activeDeadlineSeconds").is_some_and(|seconds| seconds >= 0);
+    let is_terminating = || spec.int("activeDeadlineSeconds").is_some_and(|seconds| seconds >= 0);
     match scope.scope_name.as_str() {
-        "Terminating" => ends(),
-        "NotTerminating" => !ends(),
+        "Terminating" => is_terminating(),
+        "NotTerminating" => !is_terminating(),
         "BestEffort" => pod::qos_class(spec) == "BestEffort",
         "NotBestEffort" => pod::qos_class(spec) != "BestEffort",
         "PriorityClass" => match spec.text("priorityClassName") {
             "" => selects(scope, &[]),
             class => selects(scope, &[class]),
         },
-        "CrossNamespacePodAffinity" => looks_elsewhere(spec),
+        "CrossNamespacePodAffinity" => has_cross_namespace_affinity(spec),
         _ => false,
     }
 }
 
-/// Where the pod runs depends on pods of other namespaces.
-fn looks_elsewhere(spec: &Value) -> bool {
+fn has_cross_namespace_affinity(spec: &Value) -> bool {
     ["affinity.podAffinity", "affinity.podAntiAffinity"].iter().any(|kind| {
         let rules = spec.at(kind);
         let required = rules.list("requiredDuringSchedulingIgnoredDuringExecution").iter();
@@ -128,12 +129,13 @@ fn looks_elsewhere(spec: &Value) -> bool {
     })
 }
 
-/// What containers must say for these names, and do not: `must specify cpu for: a,b; memory for: a`.
-pub(super) fn missing<'a>(pod: &Value, names: impl Iterator<Item = &'a str>) -> Option<String> {
+/// Lists the resources in `names` that containers fail to specify: `must specify cpu for: a,b; memory for: a`.
+pub(super) fn missing_constraints<'a>(pod: &Value, names: impl Iterator<Item = &'a str>) -> Option<String> {
     let spec = pod.at("spec");
-    let says = |holder: &Value, field: &str| holder["resources"][field].as_object().is_some_and(|all| !all.is_empty());
-    if says(spec, "requests") || says(spec, "limits") {
-        // The pod says it as a whole.
+    let specifies =
+        |owner: &Value, field: &str| owner["resources"][field].as_object().is_some_and(|all| !all.is_empty());
+    if specifies(spec, "requests") || specifies(spec, "limits") {
+        // Pod-level resources are set.
         return None;
     }
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

@@ -1,7 +1,7 @@
-//! Which resources a quota counts, and of which objects.
+//! Which resources and objects a quota tracks.
 
-use super::Measure;
-use super::measure::is_counted;
+use super::Evaluator;
+use super::evaluator::is_counted;
 use crate::pod::Resources;
 use crate::quantity::Quantity;
 use jiff::Timestamp;
@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{ResourceQuotaSpec, ScopedResourceSelectorRequir
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The part of a quota's spec that says what counts, not how much there may be.
+/// The resource names and scopes of a quota's spec, without its limits.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Rules {
     names: BTreeSet<String>,
@@ -17,60 +17,58 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// The rules of a quota.
-    pub fn of(spec: &ResourceQuotaSpec) -> Self {
+    pub fn from_spec(spec: &ResourceQuotaSpec) -> Self {
         let plain = spec.scopes.iter().flatten();
         let plain =
             plain.map(|name| Scope { scope_name: name.clone(), operator: "Exists".to_owned(), ..Scope::default() });
-        let chosen = spec.scope_selector.iter().flat_map(|selector| selector.match_expressions.iter().flatten());
+        let selected = spec.scope_selector.iter().flat_map(|selector| selector.match_expressions.iter().flatten());
         let names = spec.hard.iter().flat_map(|hard| hard.keys());
-        Self { names: names.cloned().collect(), scopes: plain.chain(chosen.cloned()).collect() }
+        Self { names: names.cloned().collect(), scopes: plain.chain(selected.cloned()).collect() }
     }
 
-    /// Names under which objects of a kind count here.
-    pub fn names<'a>(&'a self, measure: &'a Measure) -> impl Iterator<Item = &'a str> {
-        self.names.iter().map(String::as_str).filter(|name| measure.covers(name))
+    /// The quota's resource names that apply to this kind.
+    pub fn names<'a>(&'a self, evaluator: &'a Evaluator) -> impl Iterator<Item = &'a str> {
+        self.names.iter().map(String::as_str).filter(|name| evaluator.covers(name))
     }
 
-    /// Objects of this kind count here.
-    pub fn concern(&self, measure: &Measure) -> bool {
-        self.names(measure).next().is_some()
+    pub fn tracks_kind(&self, evaluator: &Evaluator) -> bool {
+        self.names(evaluator).next().is_some()
     }
 
-    /// The quota means this object: all of its scopes do.
-    pub fn mean(&self, measure: &Measure, object: &Value) -> bool {
-        self.scopes.iter().all(|scope| measure.is_in(scope, object))
+    /// Whether the object matches all scopes of the quota.
+    pub fn matches(&self, evaluator: &Evaluator, object: &Value) -> bool {
+        self.scopes.iter().all(|scope| evaluator.matches_scope(scope, object))
     }
 
-    /// What an object uses of the quota.
-    pub fn usage(&self, measure: &Measure, object: &Value, now: Timestamp) -> Resources {
-        if !self.concern(measure) || !self.mean(measure, object) {
+    /// The object's usage of this quota.
+    pub fn usage(&self, evaluator: &Evaluator, object: &Value, now: Timestamp) -> Resources {
+        if !self.tracks_kind(evaluator) || !self.matches(evaluator, object) {
             return Resources::new();
         }
-        self.own(measure.usage(object, now))
+        self.mask(evaluator.usage(object, now))
     }
 
-    /// The amounts that this quota counts.
-    pub(super) fn own(&self, mut amounts: Resources) -> Resources {
+    /// Keeps only the resources that this quota tracks.
+    pub(super) fn mask(&self, mut amounts: Resources) -> Resources {
         amounts.retain(|name, _| self.names.contains(name));
         amounts
     }
 
-    /// What is used where there is nothing: 0 of everything that can be counted.
-    pub fn nothing(&self) -> Resources {
+    /// Zero usage for every tracked resource that can be counted.
+    pub fn zero_usage(&self) -> Resources {
         let counted = self.names.iter().filter(|name| is_counted(name));
         counted.map(|name| (name.clone(), Quantity::default())).collect()
     }
 }
 
-/// A scope with an operator means an object that refers to these classes.
+/// Whether a scope selector matches an object that refers to `classes`.
 pub(super) fn selects(scope: &Scope, classes: &[&str]) -> bool {
-    let named = |class: &&str| scope.values.iter().flatten().any(|value| value == class);
+    let is_listed = |class: &&str| scope.values.iter().flatten().any(|value| value == class);
     match scope.operator.as_str() {
         "Exists" => !classes.is_empty(),
         "DoesNotExist" => classes.is_empty(),
-        "In" => classes.iter().any(named),
-        "NotIn" => classes.is_empty() || classes.iter().any(|class| !named(class)),
+        "In" => classes.iter().any(is_listed),
+        "NotIn" => classes.is_empty() || classes.iter().any(|class| !is_listed(class)),
         _ => false,
     }
 }

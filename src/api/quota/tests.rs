@@ -12,21 +12,21 @@ fn now() -> Timestamp {
     NOW.parse().unwrap()
 }
 
-fn measure(group: &str, plural: &str) -> Measure {
-    Measure::of(group, plural).unwrap()
+fn evaluator(group: &str, plural: &str) -> Evaluator {
+    Evaluator::for_resource(group, plural).unwrap()
 }
 
-fn used(measure: &Measure, object: &Value) -> String {
-    let all = measure.usage(object, now());
+fn used(evaluator: &Evaluator, object: &Value) -> String {
+    let all = evaluator.usage(object, now());
     all.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(" ")
 }
 
 fn quota(name: &str, used: Value, spec: Value) -> Quota {
     let spec: ResourceQuotaSpec = serde_json::from_value(spec).unwrap();
-    let rules = Rules::of(&spec);
-    let mut all = rules.nothing();
-    all.extend(read(&serde_json::from_value(used).unwrap()));
-    Quota { name: name.to_owned(), rules, hard: read(&spec.hard), used: all }
+    let rules = Rules::from_spec(&spec);
+    let mut all = rules.zero_usage();
+    all.extend(parse_resources(&serde_json::from_value(used).unwrap()));
+    Quota { name: name.to_owned(), rules, hard: parse_resources(&spec.hard), used: all }
 }
 
 fn pod(requests: Value, limits: Value) -> Value {
@@ -35,8 +35,8 @@ fn pod(requests: Value, limits: Value) -> Value {
 }
 
 #[test]
-fn a_pod_uses_what_it_asks_for_until_it_ends() {
-    let pods = measure("", "pods");
+fn pod_is_charged_its_requests_until_it_terminates() {
+    let pods = evaluator("", "pods");
     let mut pod = pod(
         json!({ "cpu": "100m", "memory": "1Gi", "hugepages-2Mi": "4Mi", "x.io/gpu": "2" }),
         json!({ "memory": "2Gi", "x.io/gpu": "2" }),
@@ -52,29 +52,29 @@ fn a_pod_uses_what_it_asks_for_until_it_ends() {
     for name in ["requests.storage", "limits.hugepages-2Mi", "x.io/gpu", "count/podtemplates", "services"] {
         assert!(!pods.covers(name), "{name}");
     }
-    // On its way out it counts for the time that it was given, twice.
+    // A terminating pod counts until its deletion timestamp plus the grace period.
     set(&mut pod, "metadata.deletionTimestamp", "2026-01-02T03:04:00Z");
     set(&mut pod, "metadata.deletionGracePeriodSeconds", 5);
     assert!(used(&pods, &pod).contains(" pods=1"));
     set(&mut pod, "metadata.deletionGracePeriodSeconds", 4);
     assert_eq!(used(&pods, &pod), "count/pods=1");
     set(&mut pod, "metadata.deletionGracePeriodSeconds", i64::MAX);
-    assert_eq!(pods.lapses(&pod), None);
+    assert_eq!(pods.expires_at(&pod), None);
     set(&mut pod, "status.phase", "Succeeded");
     assert_eq!(used(&pods, &pod), "count/pods=1");
 }
 
 #[test]
-fn a_resized_pod_uses_what_it_has() {
-    let pods = measure("", "pods");
+fn resized_pod_is_charged_its_actual_resources() {
+    let pods = evaluator("", "pods");
     let mut pod = pod(json!({ "cpu": "1" }), json!({}));
     let cpu = |pod: &Value| pods.usage(pod, now())["cpu"].to_string();
-    let has = |cpu: &str| json!([{ "name": "c", "resources": { "requests": { "cpu": cpu } } }]);
-    for (has_now, uses) in [("500m", "1"), ("2", "2")] {
-        set(&mut pod, "status.containerStatuses", has(has_now));
+    let statuses = |cpu: &str| json!([{ "name": "c", "resources": { "requests": { "cpu": cpu } } }]);
+    for (actual, uses) in [("500m", "1"), ("2", "2")] {
+        set(&mut pod, "status.containerStatuses", statuses(actual));
         assert_eq!(cpu(&pod), uses);
     }
-    set(&mut pod, "status.containerStatuses", has("500m"));
+    set(&mut pod, "status.containerStatuses", statuses("500m"));
     set(
         &mut pod,
         "status.conditions",
@@ -85,9 +85,9 @@ fn a_resized_pod_uses_what_it_has() {
 
 #[test]
 fn services_claims_and_devices() {
-    let services = measure("", "services");
+    let services = evaluator("", "services");
     let ports = json!([{ "port": 80, "nodePort": 30080 }, { "port": 81 }]);
-    for (spec, balancers, on_nodes) in [
+    for (spec, balancers, node_ports) in [
         (json!({ "type": "ClusterIP" }), 0, 0),
         (json!({ "type": "NodePort" }), 0, 2),
         (json!({ "type": "LoadBalancer" }), 1, 2),
@@ -95,13 +95,13 @@ fn services_claims_and_devices() {
     ] {
         let mut service = json!({ "spec": spec });
         service["spec"]["ports"] = ports.clone();
-        let wanted =
-            format!("count/services=1 services=1 services.loadbalancers={balancers} services.nodeports={on_nodes}");
-        assert_eq!(used(&services, &service), wanted, "{service}");
+        let expected =
+            format!("count/services=1 services=1 services.loadbalancers={balancers} services.nodeports={node_ports}");
+        assert_eq!(used(&services, &service), expected, "{service}");
     }
     let mut claim =
         json!({ "spec": { "storageClassName": "gold", "resources": { "requests": { "storage": "1500m" } } } });
-    let claims = measure("", "persistentvolumeclaims");
+    let claims = evaluator("", "persistentvolumeclaims");
     let gold = "gold.storageclass.storage.k8s.io/";
     assert_eq!(
         used(&claims, &claim),
@@ -120,22 +120,22 @@ fn services_claims_and_devices() {
         ] },
     ] } } });
     assert_eq!(
-        used(&measure("resource.k8s.io", "resourceclaims"), &claim),
+        used(&evaluator("resource.k8s.io", "resourceclaims"), &claim),
         "count/resourceclaims.resource.k8s.io=1 gpu.deviceclass.resource.k8s.io/devices=34"
     );
 }
 
 #[test]
-fn all_other_kinds_are_counted_but_events() {
-    assert_eq!(used(&measure("", "secrets"), &Value::Null), "count/secrets=1 secrets=1");
-    assert_eq!(used(&measure("stable.example.com", "crontabs"), &Value::Null), "count/crontabs.stable.example.com=1");
-    assert!(!measure("apps", "secrets").covers("secrets"));
-    assert_eq!((Measure::of("", "events"), Measure::of("raftsman", "nodeports")), (None, None));
+fn other_kinds_are_counted_except_events() {
+    assert_eq!(used(&evaluator("", "secrets"), &Value::Null), "count/secrets=1 secrets=1");
+    assert_eq!(used(&evaluator("stable.example.com", "crontabs"), &Value::Null), "count/crontabs.stable.example.com=1");
+    assert!(!evaluator("apps", "secrets").covers("secrets"));
+    assert_eq!((Evaluator::for_resource("", "events"), Evaluator::for_resource("raftsman", "nodeports")), (None, None));
 }
 
 #[test]
-fn scopes_choose_pods() {
-    let pods = measure("", "pods");
+fn scopes_select_pods() {
+    let pods = evaluator("", "pods");
     let mut pod = pod(json!({}), json!({}));
     set(&mut pod, "spec.activeDeadlineSeconds", 5);
     set(&mut pod, "spec.priorityClassName", "high");
@@ -148,10 +148,10 @@ fn scopes_choose_pods() {
     let other = json!({ "spec": { "containers": [{ "resources": { "limits": { "cpu": "1" } } }] } });
     let plain = |scope: &str| json!({ "hard": { "pods": "1" }, "scopes": [scope] });
     let class = |operator: &str, values: Value| {
-        let chosen = json!([{ "scopeName": "PriorityClass", "operator": operator, "values": values }]);
-        json!({ "hard": { "pods": "1" }, "scopeSelector": { "matchExpressions": chosen } })
+        let expressions = json!([{ "scopeName": "PriorityClass", "operator": operator, "values": values }]);
+        json!({ "hard": { "pods": "1" }, "scopeSelector": { "matchExpressions": expressions } })
     };
-    for (spec, meant) in [
+    for (spec, expected) in [
         (plain("Terminating"), [true, false]),
         (plain("NotTerminating"), [false, true]),
         (plain("BestEffort"), [true, false]),
@@ -163,16 +163,16 @@ fn scopes_choose_pods() {
         (class("DoesNotExist", json!([])), [false, true]),
     ] {
         let rules = quota("q", json!({}), spec.clone()).rules;
-        assert_eq!([&pod, &other].map(|pod| rules.mean(&pods, pod)), meant, "{spec}");
-        assert!(!rules.mean(&measure("", "services"), &json!({})), "{spec}");
+        assert_eq!([&pod, &other].map(|pod| rules.matches(&pods, pod)), expected, "{spec}");
+        assert!(!rules.matches(&evaluator("", "services"), &json!({})), "{spec}");
     }
 }
 
 #[test]
-fn what_does_not_fit_is_forbidden_in_upstreams_words() {
-    let pods = measure("", "pods");
+fn exceeding_a_quota_is_forbidden_with_upstream_messages() {
+    let pods = evaluator("", "pods");
     let small = pod(json!({ "cpu": "500m", "memory": "1Gi" }), json!({}));
-    let write = |new| Write { measure: &pods, new, old: None, now: now(), reports: false };
+    let write = |new| Write { evaluator: &pods, new, old: None, now: now(), reports_usage: false };
     let all = quota("all", json!({ "cpu": "600m" }), json!({ "hard": { "cpu": "1", "pods": "5", "memory": "8Gi" } }));
     let ending = quota("ending", json!({}), json!({ "hard": { "pods": "0" }, "scopes": ["Terminating"] }));
     let quotas = [ending, all];
@@ -180,15 +180,15 @@ fn what_does_not_fit_is_forbidden_in_upstreams_words() {
         charge(&write(&small), &quotas).unwrap_err(),
         "exceeded quota: all, requested: cpu=500m, used: cpu=600m, limited: cpu=1"
     );
-    let silent = pod(json!({ "memory": "1Gi" }), json!({}));
-    assert_eq!(charge(&write(&silent), &quotas).unwrap_err(), "failed quota: all: must specify cpu for: c");
+    let unset = pod(json!({ "memory": "1Gi" }), json!({}));
+    assert_eq!(charge(&write(&unset), &quotas).unwrap_err(), "failed quota: all: must specify cpu for: c");
     let smaller = pod(json!({ "cpu": "400m", "memory": "1Gi" }), json!({}));
     let charged = charge(&write(&smaller), &quotas).unwrap();
     assert_eq!(charged.len(), 1);
-    assert_eq!((charged[0].0, write_out(&charged[0].1)), (1, "cpu=1 memory=1Gi pods=1".to_owned()));
-    // A change costs what it adds, and all of the object where it comes under a quota only now.
+    assert_eq!((charged[0].0, format_resources(&charged[0].1)), (1, "cpu=1 memory=1Gi pods=1".to_owned()));
+    // An update is charged its increase, or the full usage if the object newly matches the quota.
     let change = Write { old: Some(&smaller), ..write(&small) };
-    assert_eq!(write_out(&charge(&change, &quotas[1..]).unwrap_or_default()[0].1), "cpu=700m memory=0 pods=0");
+    assert_eq!(format_resources(&charge(&change, &quotas[1..]).unwrap_or_default()[0].1), "cpu=700m memory=0 pods=0");
     assert_eq!(charge(&Write { old: Some(&small), ..write(&smaller) }, &quotas).unwrap(), []);
     let mut ends = small.clone();
     set(&mut ends, "spec.activeDeadlineSeconds", 5);
@@ -197,9 +197,9 @@ fn what_does_not_fit_is_forbidden_in_upstreams_words() {
         charge(&change, &quotas).unwrap_err(),
         "exceeded quota: ending, requested: pods=1, used: pods=0, limited: pods=0"
     );
-    assert_eq!(charge(&Write { reports: true, ..change }, &quotas).unwrap().len(), 1);
+    assert_eq!(charge(&Write { reports_usage: true, ..change }, &quotas).unwrap().len(), 1);
 }
 
-fn write_out(amounts: &Resources) -> String {
+fn format_resources(amounts: &Resources) -> String {
     amounts.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(" ")
 }

@@ -1,4 +1,4 @@
-//! From the facts of the types to [`Shape`]s, each type when it is first asked for.
+//! Lazily compiles type metadata into [`Shape`]s.
 
 use super::facts::{self, FieldFacts, TypeFacts};
 use super::{Field, FieldRule, Fields, Shape, Struct};
@@ -11,66 +11,65 @@ pub struct Definitions {
 }
 
 impl Definitions {
-    /// The definitions, made once in a process.
-    pub fn known() -> &'static Self {
-        static KNOWN: OnceLock<Definitions> = OnceLock::new();
-        KNOWN.get_or_init(|| {
+    /// Returns the process-wide instance.
+    pub fn global() -> &'static Self {
+        static DEFINITIONS: OnceLock<Definitions> = OnceLock::new();
+        DEFINITIONS.get_or_init(|| {
             let types = facts::all().iter().enumerate();
-            let shape = |(index, found)| (special(found).unwrap_or(Shape::Struct(index)), OnceLock::new());
+            let shape = |(index, found)| (special_shape(found).unwrap_or(Shape::Struct(index)), OnceLock::new());
             Self { types: types.map(shape).collect() }
         })
     }
 
-    /// The struct at an index.
     pub fn get(&self, index: usize) -> Option<&Struct> {
-        let (shape, known) = self.types.get(index)?;
+        let (shape, compiled) = self.types.get(index)?;
         let found = facts::all().get(index).filter(|_| matches!(shape, Shape::Struct(_)))?;
-        Some(known.get_or_init(|| self.compile(found)))
+        Some(compiled.get_or_init(|| self.compile(found)))
     }
 
-    /// The shape of a definition.
     pub fn by_name(&self, name: &str) -> Option<&Shape> {
-        self.types.get(facts::place(name)?).map(|(shape, _)| shape)
+        self.types.get(facts::index_of(name)?).map(|(shape, _)| shape)
     }
 
-    /// The shape of a kind's objects.
     pub fn by_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Shape> {
-        self.types.get(facts::place_of_kind(group, version, kind)?).map(|(shape, _)| shape)
+        self.types.get(facts::index_of_kind(group, version, kind)?).map(|(shape, _)| shape)
     }
 
     fn compile(&self, found: &TypeFacts) -> Struct {
         let fields = found.fields().map(|facts| Field {
             name: facts.name,
             shape: self.shape(found.package, facts.shape),
-            required: facts.required(),
-            keeps_zero: facts.pointer() || facts.written_empty(),
-            by_value: !facts.pointer(),
+            required: facts.is_required(),
+            keeps_zero: facts.is_pointer() || facts.is_written_when_empty(),
+            by_value: !facts.is_pointer(),
             always_written: is_always_written(&facts),
-            rule: FieldRule::of(&facts),
+            rule: FieldRule::from_facts(&facts),
             facts,
         });
         Struct {
             name: found.definition(),
             fields: Fields::new(fields.collect()),
-            atomic: found.word("map-type") == Some("atomic"),
+            atomic: found.attribute("map-type") == Some("atomic"),
         }
     }
 
-    fn shape(&self, package: &str, word: &str) -> Shape {
-        if let Some(items) = word.strip_prefix("[]") {
+    fn shape(&self, package: &str, type_expr: &str) -> Shape {
+        if let Some(items) = type_expr.strip_prefix("[]") {
             return Shape::List(Box::new(self.shape(package, items)));
         }
-        if let Some(values) = word.strip_prefix("{}") {
+        if let Some(values) = type_expr.strip_prefix("{}") {
             return Shape::Map(Box::new(self.shape(package, values)));
         }
-        match word {
+        match type_expr {
             "string" => Shape::Text,
             "byte" => Shape::Bytes,
             "boolean" => Shape::Bool,
             "int32" | "integer" => Shape::Int32,
             "int64" => Shape::Int64,
             "double" | "number" => Shape::Number,
-            _ => facts::reference(package, word).and_then(|name| self.by_name(&name)).cloned().unwrap_or(Shape::Any),
+            _ => {
+                facts::reference(package, type_expr).and_then(|name| self.by_name(&name)).cloned().unwrap_or(Shape::Any)
+            }
         }
     }
 }
@@ -79,11 +78,11 @@ impl Definitions {
 /// tagged `omitzero`.
 fn is_always_written(field: &FieldFacts) -> bool {
     let is_struct = !field.shape.starts_with(['[', '{']) && facts::reference("", field.shape).is_some();
-    field.written_empty() || is_struct && !field.pointer() && field.name != "creationTimestamp"
+    field.is_written_when_empty() || is_struct && !field.is_pointer() && field.name != "creationTimestamp"
 }
 
-/// Types that are no objects with known fields.
-fn special(found: &TypeFacts) -> Option<Shape> {
+/// Returns the shape of types that are not structs in JSON.
+fn special_shape(found: &TypeFacts) -> Option<Shape> {
     Some(match found.name {
         "Quantity" => Shape::Quantity,
         "IntOrString" => Shape::IntOrString,

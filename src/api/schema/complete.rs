@@ -26,7 +26,7 @@ pub fn add_zero_values(schema: Schema<'_>, object: &mut Value) {
 fn complete(shape: &Shape, value: &mut Value, nulls: bool) {
     match (shape, value) {
         (Shape::Struct(index), Value::Object(map)) => {
-            let Some(found) = Definitions::known().get(*index).filter(|found| found.name != POD_SPEC) else { return };
+            let Some(found) = Definitions::global().get(*index).filter(|found| found.name != POD_SPEC) else { return };
             for field in found.fields.as_slice().iter().filter(|field| field.always_written) {
                 if map.get(field.name).is_none_or(Value::is_null) {
                     let zero = zero_value(field);

@@ -1,8 +1,8 @@
-//! The fields of a struct by their names.
+//! The fields of a struct, indexed by name.
 
 use super::Field;
 
-/// Fields, ordered by name as the keys of JSON objects are here.
+/// Fields sorted by name, like the keys of JSON objects.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Fields(Vec<Field>);
 
@@ -12,22 +12,19 @@ impl Fields {
         Self(fields)
     }
 
-    /// The field of a name.
     pub fn get(&self, name: &str) -> Option<&Field> {
         self.0.get(self.position(name)?)
     }
 
-    /// Its place among the others.
     pub fn position(&self, name: &str) -> Option<usize> {
         self.0.binary_search_by(|field| field.name.cmp(name)).ok()
     }
 
-    /// The fields by name.
+    /// The fields, sorted by name.
     pub fn as_slice(&self) -> &[Field] {
         &self.0
     }
 
-    /// Their names.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.0.iter().map(|field| field.name)
     }

@@ -1,20 +1,20 @@
-//! How lists and maps merge, and who owns what in them.
+//! Merge and ownership rules of lists and maps.
 
 use super::facts::{self, FieldFacts, TypeFacts};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
-/// Who owns what in a list (`x-kubernetes-list-type`).
+/// The ownership granularity of a list (`x-kubernetes-list-type`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ListKind {
-    /// One value.
+    /// Owned as a single value.
     Atomic,
-    /// Scalars, each owned by itself.
+    /// Scalars, each owned separately.
     Set,
-    /// Items told apart by these fields.
+    /// Items identified by these key fields.
     Map(&'static [&'static str]),
-    /// A map that is one value (`x-kubernetes-map-type: atomic`).
+    /// A map that is owned as a single value (`x-kubernetes-map-type: atomic`).
     AtomicMap,
     /// Not tagged.
     #[default]
@@ -37,28 +37,29 @@ pub enum PatchStrategy {
 /// How one field merges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FieldRule {
-    /// Ownership.
+    /// Used by server-side apply.
     pub list: ListKind,
-    /// Strategic merge.
+    /// Used by strategic merge patch.
     pub strategy: PatchStrategy,
     /// `x-kubernetes-patch-merge-key`, empty for lists of scalars.
     pub merge_key: &'static str,
 }
 
 impl FieldRule {
-    /// What upstream's tags say; `None` if there are none. It lives as long as the process, as the one [`super::Definitions`] does.
-    pub(super) fn of(field: &FieldFacts) -> Option<&'static Self> {
-        let list = match (field.word("list-type"), field.word("map-type")) {
+    /// Builds the rule from upstream's tags, or returns `None` if there are none. The rule is leaked: like
+    /// [`super::Definitions`], it lives as long as the process.
+    pub(super) fn from_facts(field: &FieldFacts) -> Option<&'static Self> {
+        let list = match (field.attribute("list-type"), field.attribute("map-type")) {
             (Some("atomic"), _) => ListKind::Atomic,
             (Some("set"), _) => ListKind::Set,
             (Some("map"), _) => {
-                let keys = field.word("list-map-keys").unwrap_or("");
+                let keys = field.attribute("list-map-keys").unwrap_or("");
                 ListKind::Map(keys.split(',').collect::<Vec<_>>().leak())
             }
             (_, Some("atomic")) => ListKind::AtomicMap,
             _ => ListKind::Untagged,
         };
-        let strategy = match field.word("patch-strategy") {
+        let strategy = match field.attribute("patch-strategy") {
             Some("merge") => PatchStrategy::Merge,
             Some("merge,retainKeys" | "retainKeys,merge") => PatchStrategy::MergeRetainKeys,
             Some("retainKeys") => PatchStrategy::RetainKeys,
@@ -67,13 +68,13 @@ impl FieldRule {
         if list == ListKind::Untagged && strategy == PatchStrategy::Replace {
             return None;
         }
-        let merge_key = field.word("patch-merge-key").unwrap_or("");
+        let merge_key = field.attribute("patch-merge-key").unwrap_or("");
         Some(Box::leak(Box::new(Self { list, strategy, merge_key })))
     }
 }
 
-/// What a key field of a [`ListKind::Map`] is where an item does not say: the default of that field in the items' type, if it is more
-/// than an empty value.
+/// The default for a [`ListKind::Map`] key field that an item omits: the field's default in the item type, unless that
+/// is a zero value.
 pub fn key_default(key: &str) -> Option<&'static Value> {
     static DEFAULTS: OnceLock<HashMap<&str, Value>> = OnceLock::new();
     let defaults = DEFAULTS.get_or_init(|| {
@@ -81,17 +82,18 @@ pub fn key_default(key: &str) -> Option<&'static Value> {
         for found in facts::all() {
             for field in found.fields() {
                 let items = field.shape.strip_prefix("[]").and_then(|word| facts::reference(found.package, word));
-                let (Some(items), Some(keys)) = (items, field.word("list-map-keys")) else {
+                let (Some(items), Some(keys)) = (items, field.attribute("list-map-keys")) else {
                     continue;
                 };
-                let items = facts::place(&items).and_then(|place| facts::all().get(place));
+                let items = facts::index_of(&items).and_then(|index| facts::all().get(index));
                 let keyed = items
                     .into_iter()
                     .flat_map(TypeFacts::fields)
-                    .filter(|own| keys.split(',').any(|key| key == own.name));
-                let told =
-                    keyed.filter_map(|own| Some((own.name, serde_json::from_str::<Value>(own.word("default")?).ok()?)));
-                defaults.extend(told.filter(|(_, value)| value.as_str() != Some("") && value.as_i64() != Some(0)));
+                    .filter(|key_field| keys.split(',').any(|key| key == key_field.name));
+                let declared = keyed.filter_map(|key_field| {
+                    Some((key_field.name, serde_json::from_str::<Value>(key_field.attribute("default")?).ok()?))
+                });
+                defaults.extend(declared.filter(|(_, value)| value.as_str() != Some("") && value.as_i64() != Some(0)));
             }
         }
         defaults

@@ -1,6 +1,7 @@
-//! What is known of every built-in type: one table of facts, made of upstream's published files, and the shapes compiled from it.
+//! Schemas of the built-in types: a metadata table generated from upstream's published files, and the [`Shape`]s
+//! compiled from it.
 //!
-//! Decoding, strategic merge, field ownership, protobuf and OpenAPI all walk this one tree.
+//! Decoding, strategic merge patch, managed fields, protobuf and OpenAPI all use these schemas.
 
 mod compile;
 mod complete;
@@ -19,18 +20,16 @@ pub use decode::decode;
 pub use facts::{FieldFacts, TypeFacts};
 pub use fields::Fields;
 pub use merge::{FieldRule, ListKind, PatchStrategy, key_default};
-pub use unknown::Unknown;
+pub use unknown::UnknownField;
 
-/// What may stand at one place of an object.
+/// The type of a value in an object.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Shape {
     /// An object with known fields: an index into [`Definitions::structs`].
     Struct(usize),
-    /// An object whose keys are free.
+    /// An object with arbitrary keys.
     Map(Box<Shape>),
-    /// A list.
     List(Box<Shape>),
-    /// A string.
     Text,
     /// A base64 string.
     Bytes,
@@ -38,50 +37,42 @@ pub enum Shape {
     Time,
     /// RFC 3339, written with microseconds.
     MicroTime,
-    /// A 32-bit integer.
     Int32,
-    /// A 64-bit integer.
     Int64,
-    /// A number.
     Number,
-    /// A boolean.
     Bool,
-    /// An integer or a string.
     IntOrString,
     /// A resource quantity.
     Quantity,
-    /// Anything.
+    /// Any JSON value.
     Any,
 }
 
 /// A field of a struct.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Field {
-    /// Its name in JSON.
+    /// The JSON name.
     pub name: &'static str,
-    /// What it holds.
     pub shape: Shape,
-    /// The schema requires it.
     pub required: bool,
-    /// An empty string, 0 or false is kept: upstream's type is a pointer or is always written.
+    /// An empty string, 0 or false is kept, because upstream's Go field is a pointer or is always written.
     pub keeps_zero: bool,
-    /// Upstream's type holds it by value: it is there in an empty object too.
+    /// The Go field is not a pointer, so it is present even in an empty object.
     pub by_value: bool,
     /// kube-apiserver writes its key even when it is unset.
     pub always_written: bool,
-    /// How its lists and maps merge.
+    /// The merge rule of a list or map.
     pub rule: Option<&'static FieldRule>,
-    /// The rest of what is known of it.
+    /// The raw metadata from `types.txt`.
     pub facts: FieldFacts,
 }
 
 /// A struct type.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Struct {
-    /// Official definition name: `io.k8s.api.core.v1.PodSpec`.
+    /// The OpenAPI definition name: `io.k8s.api.core.v1.PodSpec`.
     pub name: String,
-    /// Its fields.
     pub fields: Fields,
-    /// It is owned and replaced as one value (`x-kubernetes-map-type: atomic`).
+    /// Owned and replaced as a single value (`x-kubernetes-map-type: atomic`).
     pub atomic: bool,
 }

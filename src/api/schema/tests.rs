@@ -12,31 +12,31 @@ fn find(definition: &str) -> &'static Struct {
     }
 }
 
-/// Every rule is of a field of the right shape, and has keys that the items have.
+/// Every merge rule is on a field of the right shape and names keys that the items have.
 #[test]
-fn rules_fit_their_fields() {
+fn merge_rules_match_their_fields() {
     let definitions = registry::definitions();
     let mut seen = 0;
     for found in (0..facts::all().len()).filter_map(|index| definitions.get(index)) {
         for field in found.fields.as_slice() {
             let Some(rule) = field.rule else { continue };
             seen += 1;
-            let place = format!("{}.{}", found.name, field.name);
+            let path = format!("{}.{}", found.name, field.name);
             let items = match (&field.shape, rule.list) {
                 (Shape::Map(_), ListKind::AtomicMap) | (Shape::Struct(_), ListKind::Untagged | ListKind::AtomicMap) => {
                     continue;
                 }
                 (Shape::Bytes, ListKind::Atomic) => continue,
                 (Shape::List(items), _) => items,
-                other => panic!("{place}: {other:?}"),
+                other => panic!("{path}: {other:?}"),
             };
             let mut keys: Vec<&str> = vec![rule.merge_key];
             if let ListKind::Map(map_keys) = rule.list {
                 keys.extend(map_keys);
             }
             for key in keys.into_iter().filter(|key| !key.is_empty()) {
-                let Shape::Struct(index) = **items else { panic!("{place} has no structs") };
-                assert!(definitions.get(index).unwrap().fields.get(key).is_some(), "{place}: {key}");
+                let Shape::Struct(index) = **items else { panic!("{path} has no structs") };
+                assert!(definitions.get(index).unwrap().fields.get(key).is_some(), "{path}: {key}");
             }
         }
     }
@@ -44,12 +44,12 @@ fn rules_fit_their_fields() {
 }
 
 #[test]
-fn a_key_that_is_not_given_is_its_types_default() {
+fn omitted_list_key_uses_the_type_default() {
     assert_eq!(key_default("protocol"), Some(&Value::from("TCP")));
     assert_eq!(key_default("name"), None);
 }
 
-/// With every list in one order: where items stand is not what is compared.
+/// Sorts every list, because item order is not under test.
 fn sorted(mut value: Value) -> Value {
     match &mut value {
         Value::Array(items) => {
@@ -62,7 +62,7 @@ fn sorted(mut value: Value) -> Value {
     value
 }
 
-/// `DeepMerge` of the generated types knows the same keys.
+/// The generated types' `DeepMerge` uses the same merge keys.
 #[test]
 fn deep_merge_agrees() {
     fn deep<T: DeepMerge + serde::de::DeserializeOwned + serde::Serialize>(a: &Value, b: &Value) -> Value {
@@ -113,7 +113,7 @@ fn deep_merge_agrees() {
 }
 
 #[test]
-fn shapes_are_those_of_the_types() {
+fn shapes_match_upstream_types() {
     let shape = |definition: &str, name: &str| find(definition).fields.get(name).unwrap().shape.clone();
     assert_eq!(shape("io.k8s.api.core.v1.Container", "image"), Shape::Text);
     assert_eq!(shape("io.k8s.api.core.v1.Container", "tty"), Shape::Bool);
@@ -126,12 +126,12 @@ fn shapes_are_those_of_the_types() {
     assert!(find("io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector").atomic);
     assert!(find("io.k8s.api.core.v1.Pod").fields.get("spec").unwrap().by_value);
     assert!(!find("io.k8s.api.core.v1.PodSpec").fields.get("affinity").unwrap().by_value);
-    // Not served here, and known all the same.
+    // Types that are not served have schemas too.
     assert_eq!(shape("io.k8s.api.rbac.v1.PolicyRule", "verbs"), Shape::List(Box::new(Shape::Text)));
 }
 
 #[test]
-fn zeros_that_mean_nothing_are_left_out_and_the_others_stay() {
+fn decode_drops_omitempty_zeros_and_keeps_others() {
     let decoded = |definition: &str, json: Value| {
         let definitions = registry::definitions();
         decode(definitions, definitions.by_name(definition).unwrap(), json).unwrap().object
@@ -166,7 +166,7 @@ fn zeros_that_mean_nothing_are_left_out_and_the_others_stay() {
         decoded("io.k8s.api.apps.v1.DeploymentSpec", deployment),
         json!({ "replicas": 0, "selector": {}, "template": {} })
     );
-    // No class at all is not the default class.
+    // An empty storage class means no class, not the default class.
     let claim = json!({ "storageClassName": "", "volumeName": "", "volumeAttributesClassName": "" });
     assert_eq!(
         decoded("io.k8s.api.core.v1.PersistentVolumeClaimSpec", claim),

@@ -2,37 +2,38 @@
 
 use std::fmt;
 
-/// The text is no field selector of this kind.
+/// The field selector is invalid for this kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FieldSelectorError {
-    /// A part that is no `field=value`.
+    /// A term is not of the form `field=value`.
     #[error("invalid field selector: '{0}'; can't understand '{1}'")]
     Malformed(String, String),
-    /// A field that this kind does not offer.
+    /// The kind does not support selecting on this field.
     #[error("field label not supported: {0}")]
     NotSupported(String),
 }
 
-/// A conjunction over fields. The default matches everything.
+/// A conjunction of field terms. The default matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FieldSelector {
-    /// Field, whether it must be equal, value.
+    /// Field, `true` for `=` or `false` for `!=`, and value.
     terms: Vec<(String, bool, String)>,
 }
 
 impl FieldSelector {
-    /// Reads the text. `selectable` are the kind's fields besides `metadata.name` and `metadata.namespace`.
+    /// `selectable` lists the kind's fields other than `metadata.name` and `metadata.namespace`.
     ///
     /// # Errors
-    /// A part that is no term, or a field that is not selectable.
+    ///
+    /// A term is malformed or a field is not selectable.
     pub fn parse(text: &str, selectable: &[&str]) -> Result<Self, FieldSelectorError> {
         let mut terms = Vec::new();
-        for part in split(text) {
+        for part in split_terms(text) {
             if part.is_empty() {
                 continue;
             }
             let (field, equal, value) =
-                term(&part).ok_or_else(|| FieldSelectorError::Malformed(text.to_owned(), part.clone()))?;
+                parse_term(&part).ok_or_else(|| FieldSelectorError::Malformed(text.to_owned(), part.clone()))?;
             if !matches!(field.as_str(), "metadata.name" | "metadata.namespace")
                 && !selectable.contains(&field.as_str())
             {
@@ -43,47 +44,46 @@ impl FieldSelector {
         Ok(Self { terms })
     }
 
-    /// Two selectors that together ask the same: of the fields that are meant, and of all others.
+    /// Splits the terms into those whose field satisfies `predicate` and the rest.
     #[must_use]
-    pub fn parted(self, meant: impl Fn(&str) -> bool) -> (Self, Self) {
-        let (of_meant, others) = self.terms.into_iter().partition(|(field, ..)| meant(field));
-        (Self { terms: of_meant }, Self { terms: others })
+    pub fn partition(self, predicate: impl Fn(&str) -> bool) -> (Self, Self) {
+        let (matching, others) = self.terms.into_iter().partition(|(field, ..)| predicate(field));
+        (Self { terms: matching }, Self { terms: others })
     }
 
-    /// The same with other names for the fields.
     #[must_use]
-    pub fn renamed(mut self, name: impl Fn(&str) -> &str) -> Self {
+    pub fn map_fields(mut self, name: impl Fn(&str) -> &str) -> Self {
         for (field, ..) in &mut self.terms {
             *field = name(field).to_owned();
         }
         self
     }
 
-    /// Whether an object with these fields does. An absent field reads as empty.
+    /// Matches an object, given a lookup of its fields. An absent field is treated as empty.
     pub fn matches<'a>(&self, field: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.terms.iter().all(|(path, equal, value)| (field(path).unwrap_or("") == value) == *equal)
     }
 
-    /// The value that a field must have, if the selector says so: lets a caller look one object up instead of all.
-    pub fn exact(&self, field: &str) -> Option<&str> {
+    /// The value that `field` must equal, if any. Lets a caller look up one object instead of listing all.
+    pub fn exact_match(&self, field: &str) -> Option<&str> {
         let found = self.terms.iter().find(|(path, equal, _)| *equal && path == field)?;
         Some(&found.2)
     }
 
-    /// It asks nothing.
+    /// Whether the selector is empty and so matches everything.
     pub fn is_everything(&self) -> bool {
         self.terms.is_empty()
     }
 }
 
-/// The one name that a selector leaves, whatever kind of object it is for.
+/// The value that a selector requires of `metadata.name`, regardless of kind.
 pub fn selected_name(text: &str) -> Option<String> {
-    let mut terms = split(text).into_iter().filter_map(|part| term(&part));
+    let mut terms = split_terms(text).into_iter().filter_map(|part| parse_term(&part));
     terms.find_map(|(field, equal, value)| (equal && field == "metadata.name").then_some(value))
 }
 
-/// At commas that no backslash precedes.
-fn split(text: &str) -> Vec<String> {
+/// Splits at unescaped commas.
+fn split_terms(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     let mut escaped = false;
     for c in text.chars() {
@@ -99,7 +99,7 @@ fn split(text: &str) -> Vec<String> {
     parts
 }
 
-fn term(part: &str) -> Option<(String, bool, String)> {
+fn parse_term(part: &str) -> Option<(String, bool, String)> {
     let at = part.find('=')?;
     let (left, right) = part.split_at(at);
     let (field, equal) = match left.strip_suffix('!') {
@@ -122,9 +122,9 @@ fn unescape(text: &str) -> String {
 impl fmt::Display for FieldSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (field, equal, value)) in self.terms.iter().enumerate() {
-            let (comma, sign) = (if index > 0 { "," } else { "" }, if *equal { "=" } else { "!=" });
+            let (comma, operator) = (if index > 0 { "," } else { "" }, if *equal { "=" } else { "!=" });
             let value = value.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
-            write!(f, "{comma}{field}{sign}{value}")?;
+            write!(f, "{comma}{field}{operator}{value}")?;
         }
         Ok(())
     }
@@ -149,8 +149,8 @@ mod tests {
         };
         assert!(selector.matches(object("Running")));
         assert!(!selector.matches(object("Failed")));
-        assert_eq!(selector.exact("metadata.name"), Some("a,b"));
-        assert_eq!(selector.exact("status.phase"), None);
+        assert_eq!(selector.exact_match("metadata.name"), Some("a,b"));
+        assert_eq!(selector.exact_match("status.phase"), None);
         assert_eq!(FieldSelector::parse(&selector.to_string(), fields).unwrap(), selector);
         assert!(FieldSelector::parse("", fields).unwrap().is_everything());
         assert_eq!(

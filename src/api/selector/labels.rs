@@ -8,45 +8,40 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What a requirement asks of one label.
+/// The operator of a label requirement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operator {
-    /// The value is one of these.
+    /// The value is in the set.
     In,
-    /// The label is absent or its value none of these.
+    /// The label is absent or its value is not in the set.
     NotIn,
-    /// The label is there.
     Exists,
-    /// The label is absent.
     DoesNotExist,
-    /// The value is an integer above this one.
+    /// The value is an integer greater than the operand.
     GreaterThan,
-    /// The value is an integer below this one.
+    /// The value is an integer less than the operand.
     LessThan,
 }
 
-/// One requirement.
+/// A condition on one label.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requirement {
-    /// The label.
     pub key: String,
-    /// What is asked.
     pub operator: Operator,
-    /// The values it is asked with, sorted.
+    /// Sorted and deduplicated.
     pub values: Vec<String>,
 }
 
 impl Requirement {
-    /// A requirement as it stands.
     pub fn new(key: impl Into<String>, operator: Operator, mut values: Vec<String>) -> Self {
         values.sort_unstable();
         values.dedup();
         Self { key: key.into(), operator, values }
     }
 
-    /// Whether a label's value (or its absence) does.
+    /// `value` is `None` if the label is absent.
     pub fn matches(&self, value: Option<&str>) -> bool {
-        let listed = |value: &str| self.values.iter().any(|wanted| wanted == value);
+        let listed = |value: &str| self.values.iter().any(|candidate| candidate == value);
         let number = |text: &str| text.parse::<i64>().ok();
         let bound = self.values.first().and_then(|text| number(text));
         match self.operator {
@@ -60,7 +55,7 @@ impl Requirement {
     }
 }
 
-/// All requirements together. The default matches everything.
+/// A conjunction of label requirements. The default matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selector {
     requirements: Vec<Requirement>,
@@ -73,29 +68,30 @@ impl Selector {
         Self { requirements: Vec::new(), nothing: true }
     }
 
-    /// These requirements.
     pub fn new(requirements: Vec<Requirement>) -> Self {
         Self { requirements, nothing: false }
     }
 
-    /// Reads `a=b,c in (d,e),!f`.
+    /// Parses `a=b,c in (d,e),!f`.
     ///
     /// # Errors
-    /// Where the text stops to be a selector.
+    ///
+    /// The text is not a valid selector.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         Ok(Self::new(parse::labels(text)?))
     }
 
-    /// A map of labels, all required (`spec.selector` of services and replication controllers).
+    /// Requires all of `labels` (`spec.selector` of Services and ReplicationControllers).
     pub fn from_map(labels: &BTreeMap<String, String>) -> Self {
         let requirements = labels.iter().map(|(key, value)| equals(key, value)).collect();
         Self::new(requirements)
     }
 
-    /// The typed form. An empty one matches everything.
+    /// An empty `LabelSelector` matches everything.
     ///
     /// # Errors
-    /// An unknown operator.
+    ///
+    /// An operator is unknown.
     pub fn from_label_selector(selector: &LabelSelector) -> Result<Self, SelectorError> {
         let labels = selector.match_labels.iter().flatten();
         let mut requirements: Vec<Requirement> = labels.map(|(key, value)| equals(key, value)).collect();
@@ -105,7 +101,7 @@ impl Selector {
                 "NotIn" => Operator::NotIn,
                 "Exists" => Operator::Exists,
                 "DoesNotExist" => Operator::DoesNotExist,
-                other => return Err(SelectorError::operator(other)),
+                other => return Err(SelectorError::invalid_operator(other)),
             };
             let values = expression.values.clone().unwrap_or_default();
             requirements.push(Requirement::new(expression.key.as_str(), operator, values));
@@ -113,10 +109,11 @@ impl Selector {
         Ok(Self::new(requirements))
     }
 
-    /// The JSON of a selector: a plain map of labels, or a typed `LabelSelector`. Null matches nothing.
+    /// Parses a plain label map or a `LabelSelector`. Null matches nothing.
     ///
     /// # Errors
-    /// It is neither.
+    ///
+    /// The value is neither.
     pub fn from_json(selector: &Value) -> Result<Self, SelectorError> {
         let Some(map) = selector.as_object() else {
             return Ok(Self::nothing());
@@ -129,8 +126,8 @@ impl Selector {
         Ok(Self::new(labels))
     }
 
-    /// As `kubectl get -o wide` shows a selector's JSON; `<none>` if it is empty.
-    pub fn shown(selector: &Value) -> String {
+    /// Formats a selector's JSON like `kubectl get -o wide`; `<none>` if it is empty.
+    pub fn format_json(selector: &Value) -> String {
         let text = Self::from_json(selector).map_or_else(|error| error.to_string(), |found| found.to_string());
         if selector.at("matchLabels").is_null() && selector.at("matchExpressions").is_null() || text.is_empty() {
             return "<none>".to_owned();
@@ -138,22 +135,21 @@ impl Selector {
         text
     }
 
-    /// Whether an object with these labels does.
+    /// Matches an object, given a lookup of its labels.
     pub fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         !self.nothing && self.requirements.iter().all(|requirement| requirement.matches(label(&requirement.key)))
     }
 
-    /// Whether an object's JSON does.
+    /// Matches the labels of a JSON object.
     pub fn matches_object(&self, object: &Value) -> bool {
         self.matches(|key| crate::meta::label(object, key))
     }
 
-    /// It asks nothing.
+    /// Whether the selector is empty and so matches everything.
     pub fn is_everything(&self) -> bool {
         !self.nothing && self.requirements.is_empty()
     }
 
-    /// Its requirements.
     pub fn requirements(&self) -> &[Requirement] {
         &self.requirements
     }

@@ -9,7 +9,7 @@ fn matches(selector: &str, labels: &[(&str, &str)]) -> bool {
 }
 
 #[test]
-fn table() {
+fn matches_labels() {
     let labels = [("app", "web"), ("tier", "front"), ("n", "5")];
     for (selector, expected) in [
         ("", true),
@@ -41,22 +41,22 @@ fn table() {
 }
 
 #[test]
-fn refused() {
+fn rejected() {
     for selector in ["app in web", "app in (web", "=x", "a,,b", "a b", "-x=1", "a=b c", "a=_x", "n>x", ",", "a="] {
-        let refused = Selector::parse(selector).is_err();
-        assert_eq!(refused, selector != "a=", "{selector}");
+        let rejected = Selector::parse(selector).is_err();
+        assert_eq!(rejected, selector != "a=", "{selector}");
     }
 }
 
 #[test]
-fn shown_as_kubectl_shows() {
+fn formats_like_kubectl() {
     let selector = json!({
         "matchLabels": { "app": "web" },
         "matchExpressions": [{ "key": "tier", "operator": "In", "values": ["b", "a"] }, { "key": "x", "operator": "Exists" }],
     });
-    assert_eq!(Selector::shown(&selector), "app=web,tier in (a,b),x");
-    assert_eq!(Selector::shown(&json!(null)), "<none>");
-    assert_eq!(Selector::shown(&json!({})), "<none>");
+    assert_eq!(Selector::format_json(&selector), "app=web,tier in (a,b),x");
+    assert_eq!(Selector::format_json(&json!(null)), "<none>");
+    assert_eq!(Selector::format_json(&json!({})), "<none>");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn requirement() -> impl Strategy<Value = Requirement> {
 
 proptest! {
     #[test]
-    fn text_says_the_same(mut requirements in proptest::collection::vec(requirement(), 0..4)) {
+    fn text_round_trips(mut requirements in proptest::collection::vec(requirement(), 0..4)) {
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         let selector = Selector::new(requirements);
         prop_assert_eq!(Selector::parse(&selector.to_string()).unwrap(), selector);

@@ -1,4 +1,5 @@
-//! Label and field selectors: parsed once, matched against lookups, so that nothing is decoded to select it.
+//! Label and field selectors. They are parsed once and matched through lookup functions, so objects need not be
+//! decoded.
 
 mod fields;
 mod labels;

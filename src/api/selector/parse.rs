@@ -1,9 +1,9 @@
-//! The text of label selectors.
+//! Label selector parser.
 
 use super::{Operator, Requirement};
 use crate::format;
 
-/// The text is no selector.
+/// An invalid label selector.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SelectorError(String);
@@ -13,42 +13,42 @@ impl SelectorError {
         Self(message.into())
     }
 
-    pub(super) fn operator(found: &str) -> Self {
+    pub(super) fn invalid_operator(found: &str) -> Self {
         Self(format!("\"{found}\" is not a valid label selector operator"))
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Token {
-    Word(String),
-    Sign(&'static str),
+    Identifier(String),
+    Symbol(&'static str),
     End,
 }
 
 impl Token {
-    fn shown(&self) -> &str {
+    fn as_str(&self) -> &str {
         match self {
-            Self::Word(word) => word,
-            Self::Sign(sign) => sign,
+            Self::Identifier(identifier) => identifier,
+            Self::Symbol(symbol) => symbol,
             Self::End => "",
         }
     }
 }
 
-/// Longer signs first.
-const SIGNS: &[&str] = &["!=", "==", "=", "!", "(", ")", ",", ">", "<"];
+/// Longer symbols come first.
+const SYMBOLS: &[&str] = &["!=", "==", "=", "!", "(", ")", ",", ">", "<"];
 
-fn tokens(text: &str) -> Vec<Token> {
+fn tokenize(text: &str) -> Vec<Token> {
     let mut out = Vec::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
-        if let Some(sign) = SIGNS.iter().find(|sign| rest.starts_with(**sign)) {
-            out.push(Token::Sign(sign));
-            rest = rest[sign.len()..].trim_start();
+        if let Some(symbol) = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
+            out.push(Token::Symbol(symbol));
+            rest = rest[symbol.len()..].trim_start();
             continue;
         }
         let end = rest.find(|c: char| c.is_whitespace() || "=!(),><".contains(c)).unwrap_or(rest.len());
-        out.push(Token::Word(rest[..end].to_owned()));
+        out.push(Token::Identifier(rest[..end].to_owned()));
         rest = rest[end..].trim_start();
     }
     out
@@ -56,27 +56,27 @@ fn tokens(text: &str) -> Vec<Token> {
 
 struct Parser {
     tokens: Vec<Token>,
-    at: usize,
+    position: usize,
 }
 
 impl Parser {
     fn peek(&self) -> &Token {
-        self.tokens.get(self.at).unwrap_or(&Token::End)
+        self.tokens.get(self.position).unwrap_or(&Token::End)
     }
 
     fn next(&mut self) -> Token {
         let token = self.peek().clone();
-        self.at += 1;
+        self.position += 1;
         token
     }
 
     fn requirement(&mut self) -> Result<Requirement, SelectorError> {
-        let absent = self.peek() == &Token::Sign("!");
+        let absent = self.peek() == &Token::Symbol("!");
         if absent {
-            self.at += 1;
+            self.position += 1;
         }
         let key = match self.next() {
-            Token::Word(word) => word,
+            Token::Identifier(identifier) => identifier,
             other => return Err(unexpected(&other, "identifier")),
         };
         check_key(&key)?;
@@ -84,18 +84,18 @@ impl Parser {
             return Ok(Requirement::new(key, Operator::DoesNotExist, Vec::new()));
         }
         let operator = match self.peek() {
-            Token::End | Token::Sign(",") => {
+            Token::End | Token::Symbol(",") => {
                 return Ok(Requirement::new(key, Operator::Exists, Vec::new()));
             }
             _ => self.next(),
         };
         let (operator, values) = match &operator {
-            Token::Sign("=" | "==") => (Operator::In, vec![self.value()?]),
-            Token::Sign("!=") => (Operator::NotIn, vec![self.value()?]),
-            Token::Sign(">") => (Operator::GreaterThan, vec![self.value()?]),
-            Token::Sign("<") => (Operator::LessThan, vec![self.value()?]),
-            Token::Word(word) if word == "in" => (Operator::In, self.values()?),
-            Token::Word(word) if word == "notin" => (Operator::NotIn, self.values()?),
+            Token::Symbol("=" | "==") => (Operator::In, vec![self.value()?]),
+            Token::Symbol("!=") => (Operator::NotIn, vec![self.value()?]),
+            Token::Symbol(">") => (Operator::GreaterThan, vec![self.value()?]),
+            Token::Symbol("<") => (Operator::LessThan, vec![self.value()?]),
+            Token::Identifier(identifier) if identifier == "in" => (Operator::In, self.values()?),
+            Token::Identifier(identifier) if identifier == "notin" => (Operator::NotIn, self.values()?),
             other => return Err(unexpected(other, "in, notin, =, ==, !=, >, <")),
         };
         if matches!(operator, Operator::GreaterThan | Operator::LessThan)
@@ -113,9 +113,9 @@ impl Parser {
 
     fn value(&mut self) -> Result<String, SelectorError> {
         match self.peek() {
-            Token::End | Token::Sign(",") => Ok(String::new()),
-            Token::Word(_) => match self.next() {
-                Token::Word(word) => Ok(word),
+            Token::End | Token::Symbol(",") => Ok(String::new()),
+            Token::Identifier(_) => match self.next() {
+                Token::Identifier(identifier) => Ok(identifier),
                 other => Err(unexpected(&other, "identifier")),
             },
             other => Err(unexpected(other, "identifier")),
@@ -124,23 +124,23 @@ impl Parser {
 
     fn values(&mut self) -> Result<Vec<String>, SelectorError> {
         match self.next() {
-            Token::Sign("(") => {}
+            Token::Symbol("(") => {}
             other => return Err(unexpected(&other, "'('")),
         }
         let mut values = Vec::new();
         loop {
             match self.next() {
-                Token::Word(word) => {
-                    values.push(word);
+                Token::Identifier(identifier) => {
+                    values.push(identifier);
                     match self.next() {
-                        Token::Sign(",") if self.peek() == &Token::Sign(")") => values.push(String::new()),
-                        Token::Sign(",") => {}
-                        Token::Sign(")") => return Ok(values),
+                        Token::Symbol(",") if self.peek() == &Token::Symbol(")") => values.push(String::new()),
+                        Token::Symbol(",") => {}
+                        Token::Symbol(")") => return Ok(values),
                         other => return Err(unexpected(&other, "',' or ')'")),
                     }
                 }
-                Token::Sign(",") => values.push(String::new()),
-                Token::Sign(")") => {
+                Token::Symbol(",") => values.push(String::new()),
+                Token::Symbol(")") => {
                     if values.is_empty() {
                         values.push(String::new());
                     }
@@ -153,29 +153,29 @@ impl Parser {
 }
 
 fn unexpected(found: &Token, expected: &str) -> SelectorError {
-    SelectorError(format!("unable to parse requirement: found '{}', expected: {expected}", found.shown()))
+    SelectorError(format!("unable to parse requirement: found '{}', expected: {expected}", found.as_str()))
 }
 
 fn check_key(key: &str) -> Result<(), SelectorError> {
-    let wrong = format::qualified_name(key);
-    if wrong.is_empty() {
+    let errors = format::qualified_name(key);
+    if errors.is_empty() {
         return Ok(());
     }
-    let wrong = wrong.join("; ");
-    Err(SelectorError(format!("unable to parse requirement: <nil>: Invalid value: \"{key}\": {wrong}")))
+    let errors = errors.join("; ");
+    Err(SelectorError(format!("unable to parse requirement: <nil>: Invalid value: \"{key}\": {errors}")))
 }
 
 fn check_value(key: &str, value: &str) -> Result<(), SelectorError> {
-    let wrong = format::label_value(value);
-    if wrong.is_empty() {
+    let errors = format::label_value(value);
+    if errors.is_empty() {
         return Ok(());
     }
-    let wrong = wrong.join("; ");
-    Err(SelectorError(format!("unable to parse requirement: values[0][{key}]: Invalid value: \"{value}\": {wrong}")))
+    let errors = errors.join("; ");
+    Err(SelectorError(format!("unable to parse requirement: values[0][{key}]: Invalid value: \"{value}\": {errors}")))
 }
 
 pub(super) fn labels(text: &str) -> Result<Vec<Requirement>, SelectorError> {
-    let mut parser = Parser { tokens: tokens(text), at: 0 };
+    let mut parser = Parser { tokens: tokenize(text), position: 0 };
     let mut out = Vec::new();
     if parser.peek() == &Token::End {
         return Ok(out);
@@ -184,8 +184,8 @@ pub(super) fn labels(text: &str) -> Result<Vec<Requirement>, SelectorError> {
         out.push(parser.requirement()?);
         match parser.next() {
             Token::End => break,
-            Token::Sign(",") => {
-                if !matches!(parser.peek(), Token::Word(_) | Token::Sign("!")) {
+            Token::Symbol(",") => {
+                if !matches!(parser.peek(), Token::Identifier(_) | Token::Symbol("!")) {
                     return Err(unexpected(parser.peek(), "identifier after ','"));
                 }
             }

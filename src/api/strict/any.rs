@@ -1,11 +1,11 @@
-//! Any self-describing value as JSON, with the paths of repeated keys.
+//! Deserializes any self-describing value into JSON, recording the paths of duplicate keys.
 
 use crate::bounds::{MAX_QUOTED_BYTES, MAX_REPORTED, truncated};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 use std::fmt;
 
-/// Where a value stands: written out only for a key that is repeated.
+/// The path to a value. Only formatted for duplicate keys.
 #[derive(Clone, Copy)]
 enum Path<'a> {
     Root,
@@ -14,13 +14,13 @@ enum Path<'a> {
 }
 
 impl Path<'_> {
-    /// Stops adding steps once the text is too long to be read.
+    /// Stops appending elements once the text reaches [`MAX_QUOTED_BYTES`].
     fn text(&self) -> String {
         let (mut text, step) = match self {
             Self::Root => return String::new(),
             Self::Field(Self::Root, name) => return truncated(name).to_owned(),
-            Self::Field(holder, name) => (holder.text(), format!(".{}", truncated(name))),
-            Self::Item(holder, index) => (holder.text(), format!("[{index}]")),
+            Self::Field(parent, name) => (parent.text(), format!(".{}", truncated(name))),
+            Self::Item(parent, index) => (parent.text(), format!("[{index}]")),
         };
         if text.len() < MAX_QUOTED_BYTES {
             text.push_str(&step);
@@ -29,19 +29,19 @@ impl Path<'_> {
     }
 }
 
-/// Reads a value; the paths of the first repeated keys go to `duplicates`.
-pub struct Any<'a> {
+/// Deserializes a value and appends the paths of the first duplicate keys to `duplicates`.
+pub struct ValueSeed<'a> {
     duplicates: &'a mut Vec<String>,
     path: Path<'a>,
 }
 
-impl<'a> Any<'a> {
+impl<'a> ValueSeed<'a> {
     pub fn new(duplicates: &'a mut Vec<String>) -> Self {
         Self { duplicates, path: Path::Root }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Any<'_> {
+impl<'de> DeserializeSeed<'de> for ValueSeed<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -49,11 +49,11 @@ impl<'de> DeserializeSeed<'de> for Any<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Any<'_> {
+impl<'de> Visitor<'de> for ValueSeed<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value that JSON can hold")
+        f.write_str("a value representable in JSON")
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
@@ -69,7 +69,7 @@ impl<'de> Visitor<'de> for Any<'_> {
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<Value, E> {
-        Number::from_f64(value).map(Value::Number).ok_or_else(|| E::custom("JSON has no such number"))
+        Number::from_f64(value).map(Value::Number).ok_or_else(|| E::custom("number is not representable in JSON"))
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Value, E> {
@@ -93,10 +93,10 @@ impl<'de> Visitor<'de> for Any<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {
-        let Any { duplicates, path } = self;
+        let ValueSeed { duplicates, path } = self;
         let mut items = Vec::new();
         while let Some(item) =
-            seq.next_element_seed(Any { duplicates: &mut *duplicates, path: Path::Item(&path, items.len()) })?
+            seq.next_element_seed(ValueSeed { duplicates: &mut *duplicates, path: Path::Item(&path, items.len()) })?
         {
             items.push(item);
         }
@@ -104,11 +104,12 @@ impl<'de> Visitor<'de> for Any<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let Any { duplicates, path } = self;
+        let ValueSeed { duplicates, path } = self;
         let mut out = Map::new();
-        while let Some(key) = map.next_key_seed(Key)? {
+        while let Some(key) = map.next_key_seed(KeySeed)? {
             let before = duplicates.len();
-            let value = map.next_value_seed(Any { duplicates: &mut *duplicates, path: Path::Field(&path, &key) })?;
+            let value =
+                map.next_value_seed(ValueSeed { duplicates: &mut *duplicates, path: Path::Field(&path, &key) })?;
             if duplicates.len() < MAX_REPORTED && out.contains_key(&key) {
                 duplicates.insert(before, Path::Field(&path, &key).text());
             }
@@ -118,10 +119,10 @@ impl<'de> Visitor<'de> for Any<'_> {
     }
 }
 
-/// A key: JSON has strings only, so YAML's other scalars become their text.
-struct Key;
+/// Deserializes a map key. JSON keys are strings, so other YAML scalars are converted to text.
+struct KeySeed;
 
-impl<'de> DeserializeSeed<'de> for Key {
+impl<'de> DeserializeSeed<'de> for KeySeed {
     type Value = String;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<String, D::Error> {
@@ -129,11 +130,11 @@ impl<'de> DeserializeSeed<'de> for Key {
     }
 }
 
-impl Visitor<'_> for Key {
+impl Visitor<'_> for KeySeed {
     type Value = String;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a key that is a string")
+        f.write_str("a string key")
     }
 
     fn visit_str<E>(self, value: &str) -> Result<String, E> {

@@ -1,7 +1,7 @@
-//! One YAML document into JSON.
+//! Parses one YAML document into JSON.
 
+use super::encoding::{NO_BREAK_SPACE_MESSAGE, no_break_space_in_line};
 use super::scalar::{Scalar, resolve};
-use super::text::{ODD_SPACE, odd_space_in};
 use crate::bounds::{MAX_REPORTED, expansion_limit, truncated};
 use crate::value::{depth_within, size_within};
 use base64::Engine as _;
@@ -10,11 +10,11 @@ use granit_parser::{Event, Options, Parser, ScalarStyle, Span, Tag};
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
-/// Deepest nesting of the result, with aliases expanded.
-const DEEPEST: usize = 120;
+/// Maximum nesting depth after alias expansion.
+const MAX_DEPTH: usize = 120;
 
-/// Most memory, by [`memory_of`], for the copies of all anchors, and again for those of all aliases. A limit on bytes of JSON is
-/// not enough: a map of five bytes takes over 600.
+/// The memory limit, as estimated by [`memory_of`], for the copies of all anchors, and separately for those of all
+/// aliases. Limiting JSON bytes is not enough: a five-byte map takes over 600 bytes.
 const MAX_COPY_MEMORY: usize = 32 << 20;
 /// Estimated memory of a value with its key and the spare capacity of its parent.
 const VALUE_MEMORY: usize = 128;
@@ -31,7 +31,8 @@ fn memory_of(value: &Value) -> usize {
         }
 }
 
-/// How much more may be copied for anchors and aliases, as bytes of JSON and as memory. Aliases of aliases grow exponentially.
+/// The remaining allowance for copying anchors and aliases, in JSON bytes and in memory. Nested aliases grow
+/// exponentially ("billion laughs").
 #[derive(Debug)]
 pub struct AliasBudget {
     limit: usize,
@@ -42,14 +43,14 @@ pub struct AliasBudget {
 }
 
 impl AliasBudget {
-    /// The budget of a stream of this many bytes.
+    /// The budget for an input stream of `bytes` bytes.
     pub fn for_input(bytes: usize) -> Self {
         let limit = expansion_limit(bytes);
         Self { limit, anchors: limit, aliases: limit, anchor_memory: MAX_COPY_MEMORY, alias_memory: MAX_COPY_MEMORY }
     }
 
     fn exceeded(&self) -> String {
-        format!("anchors and aliases unfold to more than {} bytes", self.limit)
+        format!("anchors and aliases expand to more than {} bytes", self.limit)
     }
 }
 
@@ -61,62 +62,63 @@ struct Anchor {
     depth: usize,
 }
 
-/// Where a text stops to be YAML, and why.
+/// A YAML error with its position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {problem}")]
-pub struct Unreadable {
-    /// From 1.
+pub struct ParseError {
+    /// 1-based.
     pub line: usize,
-    /// From 1.
+    /// 1-based.
     pub column: usize,
-    /// What is wrong.
     pub problem: String,
 }
 
-/// Reads a document. Plain scalars are YAML 1.1's, quoted ones are strings; keys become strings.
+/// Parses a document. Plain scalars resolve as in YAML 1.1, quoted scalars are strings, and keys become strings.
 ///
 /// # Errors
-/// It is no YAML, holds a key twice or what JSON has no word for, or there are several documents.
-pub fn read(text: &str) -> Result<Value, Unreadable> {
-    let (value, mut twice) = read_leniently(text, &mut AliasBudget::for_input(text.len()))?;
-    if twice.is_empty() { Ok(value) } else { Err(twice.swap_remove(0)) }
+///
+/// The text is invalid YAML, has a duplicate key or a value that JSON cannot represent, or contains several documents.
+pub fn read(text: &str) -> Result<Value, ParseError> {
+    let (value, mut duplicates) = read_leniently(text, &mut AliasBudget::for_input(text.len()))?;
+    if duplicates.is_empty() { Ok(value) } else { Err(duplicates.swap_remove(0)) }
 }
 
-/// Reads a document; of a key that stands there twice the last one counts, and both are told of.
+/// Like [`read`], but for a duplicate key the last value wins, and the duplicates are returned as well.
 ///
 /// # Errors
-/// As [`read`], but for such keys.
-pub fn read_leniently(text: &str, budget: &mut AliasBudget) -> Result<(Value, Vec<Unreadable>), Unreadable> {
+///
+/// As [`read`], except for duplicate keys.
+pub fn read_leniently(text: &str, budget: &mut AliasBudget) -> Result<(Value, Vec<ParseError>), ParseError> {
     let mut options = Options::default();
     options.emit_comments = false;
     let mut reader = Reader::default();
     for next in Parser::new_from_str_with_options(text, options) {
         let (event, span) = next.map_err(|error| {
             let (line, column) = (error.marker().line(), error.marker().col() + 1);
-            // The parser stumbles over an odd space in its line or in the next.
+            // A no-break space makes the parser fail on the same line or the next.
             let mut near = text.lines().enumerate().take(line).skip(line.saturating_sub(2));
-            let odd = near.find_map(|(index, text)| odd_space_in(text, index + 1));
-            odd.unwrap_or_else(|| Unreadable { line, column, problem: error.info() })
+            let nbsp_error = near.find_map(|(index, text)| no_break_space_in_line(text, index + 1));
+            nbsp_error.unwrap_or_else(|| ParseError { line, column, problem: error.info() })
         })?;
-        reader.event(event, budget).map_err(|problem| unreadable(&span, problem))?;
-        if let Some(key) = reader.again.take().filter(|_| reader.twice.len() < MAX_REPORTED) {
-            reader.twice.push(unreadable(&span, format!("key {:?} already set in map", truncated(&key))));
+        reader.handle_event(event, budget).map_err(|problem| error_at(&span, problem))?;
+        if let Some(key) = reader.duplicate_key.take().filter(|_| reader.duplicates.len() < MAX_REPORTED) {
+            reader.duplicates.push(error_at(&span, format!("key {:?} already set in map", truncated(&key))));
         }
     }
-    Ok((reader.root.unwrap_or_default(), reader.twice))
+    Ok((reader.root.unwrap_or_default(), reader.duplicates))
 }
 
-fn unreadable(at: &Span, problem: String) -> Unreadable {
-    Unreadable { line: at.start.line(), column: at.start.col() + 1, problem }
+fn error_at(at: &Span, problem: String) -> ParseError {
+    ParseError { line: at.start.line(), column: at.start.col() + 1, problem }
 }
 
 /// A collection that is not closed yet.
-enum Open {
+enum Collection {
     List(Vec<Value>),
     Map {
         map: Map<String, Value>,
         key: Option<Key>,
-        /// What `<<` named, the first before the others.
+        /// Maps merged with `<<`. Earlier ones take precedence.
         merged: Vec<Map<String, Value>>,
     },
 }
@@ -128,27 +130,27 @@ enum Key {
 
 #[derive(Default)]
 struct Reader {
-    open: Vec<(Open, usize)>,
+    open: Vec<(Collection, usize)>,
     anchors: HashMap<usize, Anchor>,
     root: Option<Value>,
     documents: usize,
-    /// The key whose second value has just been read.
-    again: Option<String>,
-    twice: Vec<Unreadable>,
+    /// The key whose duplicate value was just read.
+    duplicate_key: Option<String>,
+    duplicates: Vec<ParseError>,
 }
 
 impl Reader {
-    fn event(&mut self, event: Event<'_>, budget: &mut AliasBudget) -> Result<(), String> {
+    fn handle_event(&mut self, event: Event<'_>, budget: &mut AliasBudget) -> Result<(), String> {
         match event {
             Event::DocumentStart(..) => {
                 self.documents += 1;
                 if self.documents > 1 {
-                    return Err("another document begins; a line `---` parts them".to_owned());
+                    return Err("unexpected start of another document; separate documents with a `---` line".to_owned());
                 }
             }
             Event::Alias(anchor) => {
-                let anchor = self.anchors.get(&anchor).ok_or("an alias within what it names")?;
-                if self.open.len() + anchor.depth > DEEPEST {
+                let anchor = self.anchors.get(&anchor).ok_or("an alias cannot appear inside its own anchor")?;
+                if self.open.len() + anchor.depth > MAX_DEPTH {
                     return Err(too_deep());
                 }
                 budget.aliases = budget.aliases.checked_sub(anchor.bytes).ok_or_else(|| budget.exceeded())?;
@@ -158,28 +160,28 @@ impl Reader {
             }
             Event::Scalar(text, style, anchor, tag) => {
                 let plain = style == ScalarStyle::Plain;
-                let (value, scalar) = scalar(&text, plain, tag.as_deref())?;
-                self.remember(anchor, &value, budget)?;
+                let (value, scalar) = resolve_scalar(&text, plain, tag.as_deref())?;
+                self.record_anchor(anchor, &value, budget)?;
                 return self.put(value, Some((scalar, text.into_owned())));
             }
-            Event::SequenceStart(_, anchor, _) => self.begin(Open::List(Vec::new()), anchor)?,
+            Event::SequenceStart(_, anchor, _) => self.begin(Collection::List(Vec::new()), anchor)?,
             Event::MappingStart(_, anchor, _) => {
-                self.begin(Open::Map { map: Map::new(), key: None, merged: Vec::new() }, anchor)?;
+                self.begin(Collection::Map { map: Map::new(), key: None, merged: Vec::new() }, anchor)?;
             }
             Event::SequenceEnd | Event::MappingEnd => {
                 let Some((open, anchor)) = self.open.pop() else {
                     return Ok(());
                 };
                 let value = match open {
-                    Open::List(items) => Value::Array(items),
-                    Open::Map { mut map, merged, .. } => {
+                    Collection::List(items) => Value::Array(items),
+                    Collection::Map { mut map, merged, .. } => {
                         for (key, value) in merged.into_iter().flatten() {
                             map.entry(key).or_insert(value);
                         }
                         Value::Object(map)
                     }
                 };
-                self.remember(anchor, &value, budget)?;
+                self.record_anchor(anchor, &value, budget)?;
                 return self.put(value, None);
             }
             _ => {}
@@ -187,11 +189,11 @@ impl Reader {
         Ok(())
     }
 
-    /// Keeps a copy of a value that has an anchor; 0 is no anchor.
-    fn remember(&mut self, anchor: usize, value: &Value, budget: &mut AliasBudget) -> Result<(), String> {
+    /// Stores a copy of an anchored value. `anchor` is 0 if there is none.
+    fn record_anchor(&mut self, anchor: usize, value: &Value, budget: &mut AliasBudget) -> Result<(), String> {
         if anchor > 0 {
             let bytes = size_within(value, budget.anchors).ok_or_else(|| budget.exceeded())?;
-            let depth = depth_within(value, DEEPEST).ok_or_else(too_deep)?;
+            let depth = depth_within(value, MAX_DEPTH).ok_or_else(too_deep)?;
             let memory = memory_of(value);
             budget.anchors -= bytes;
             budget.anchor_memory = budget.anchor_memory.checked_sub(memory).ok_or_else(too_many_values)?;
@@ -200,28 +202,28 @@ impl Reader {
         Ok(())
     }
 
-    fn begin(&mut self, open: Open, anchor: usize) -> Result<(), String> {
-        if self.open.len() >= DEEPEST {
+    fn begin(&mut self, open: Collection, anchor: usize) -> Result<(), String> {
+        if self.open.len() >= MAX_DEPTH {
             return Err(too_deep());
         }
-        if let Some((Open::Map { key: None, .. }, _)) = self.open.last() {
+        if let Some((Collection::Map { key: None, .. }, _)) = self.open.last() {
             return Err("a list or an object cannot be a key".to_owned());
         }
         self.open.push((open, anchor));
         Ok(())
     }
 
-    /// A value that is whole; of a scalar also what it resolved to and its text.
+    /// Adds a complete value to its parent. For a scalar, `scalar` holds its resolved type and text.
     fn put(&mut self, value: Value, scalar: Option<(Scalar, String)>) -> Result<(), String> {
         match self.open.last_mut() {
             None => self.root = Some(value),
-            Some((Open::List(items), _)) => items.push(value),
-            Some((Open::Map { map, key, merged }, _)) => match key.take() {
+            Some((Collection::List(items), _)) => items.push(value),
+            Some((Collection::Map { map, key, merged }, _)) => match key.take() {
                 None => *key = Some(as_key(value, scalar)?),
                 Some(Key::Merge) => merge(merged, value)?,
                 Some(Key::Text(name)) => {
                     if map.contains_key(&name) {
-                        self.again = Some(name.clone());
+                        self.duplicate_key = Some(name.clone());
                     }
                     map.insert(name, value);
                 }
@@ -232,17 +234,17 @@ impl Reader {
 }
 
 fn too_many_values() -> String {
-    format!("anchors and aliases unfold to more values than fit in {} MiB of memory", MAX_COPY_MEMORY >> 20)
+    format!("anchors and aliases expand to more values than fit in {} MiB of memory", MAX_COPY_MEMORY >> 20)
 }
 
 fn too_deep() -> String {
-    format!("nested deeper than {DEEPEST} levels")
+    format!("nested deeper than {MAX_DEPTH} levels")
 }
 
 fn as_key(value: Value, scalar: Option<(Scalar, String)>) -> Result<Key, String> {
     Ok(match (value, scalar) {
         (_, Some((Scalar::Merge, _))) => Key::Merge,
-        (Value::String(text), _) if text.starts_with('\u{a0}') => return Err(ODD_SPACE.to_owned()),
+        (Value::String(text), _) if text.starts_with('\u{a0}') => return Err(NO_BREAK_SPACE_MESSAGE.to_owned()),
         (Value::String(text), _) => Key::Text(text),
         (Value::Bool(flag), _) => Key::Text(flag.to_string()),
         (Value::Number(number), _) => Key::Text(number.to_string()),
@@ -261,8 +263,8 @@ fn merge(merged: &mut Vec<Map<String, Value>>, value: Value) -> Result<(), Strin
     Ok(())
 }
 
-/// A scalar's value, and what it resolved to.
-fn scalar(text: &str, plain: bool, tag: Option<&Tag>) -> Result<(Value, Scalar), String> {
+/// Returns a scalar's value and resolved type.
+fn resolve_scalar(text: &str, plain: bool, tag: Option<&Tag>) -> Result<(Value, Scalar), String> {
     let resolved = match tag {
         None if plain => resolve(text),
         None => Scalar::Text,
@@ -272,7 +274,8 @@ fn scalar(text: &str, plain: bool, tag: Option<&Tag>) -> Result<(Value, Scalar),
             _ => Scalar::Text,
         },
     };
-    let value = resolved.clone().into_value(text).ok_or_else(|| format!("{text} is no number that JSON knows"))?;
+    let value =
+        resolved.clone().into_value(text).ok_or_else(|| format!("the number {text} is not representable in JSON"))?;
     Ok((value, resolved))
 }
 
@@ -285,13 +288,13 @@ fn tagged(kind: &str, text: &str) -> Result<Scalar, String> {
         Scalar::NotFinite => kind == "float",
         Scalar::Merge | Scalar::Text => false,
     };
-    if fits { Ok(resolved) } else { Err(format!("{text:?} is no !!{kind}")) }
+    if fits { Ok(resolved) } else { Err(format!("{text:?} is not a valid !!{kind}")) }
 }
 
 fn binary(text: &str) -> Result<(Value, Scalar), String> {
     let packed: String = text.split_whitespace().collect();
     let bytes = STANDARD.decode(packed).map_err(|error| format!("!!binary: {error}"))?;
-    let text = String::from_utf8(bytes).map_err(|_| "!!binary: JSON holds text only".to_owned())?;
+    let text = String::from_utf8(bytes).map_err(|_| "!!binary: the data is not valid UTF-8".to_owned())?;
     Ok((text.into(), Scalar::Text))
 }
 
@@ -305,37 +308,37 @@ mod tests {
     fn plain_scalars_are_resolved_and_quoted_ones_are_strings() {
         let text = "mode: 0400\nmany: 1_000\na: yes\nb: 'yes'\nc: \"0400\"\nd: |\n  no\ne: >-\n  12\nf: !!str on\ng: !!int \"7\"\nh: !x y\n\
                     on: 1\n1: one\n1.5: x\nt: 2001-01-02\nz:\n";
-        let wanted = json!({
+        let expected = json!({
             "mode": 256, "many": 1000, "a": true, "b": "yes", "c": "0400", "d": "no\n", "e": "12", "f": "on", "g": 7, "h": "y",
             "true": 1, "1": "one", "1.5": "x", "t": "2001-01-02", "z": null,
         });
-        assert_eq!(read(text).unwrap(), wanted);
+        assert_eq!(read(text).unwrap(), expected);
         assert_eq!(read("").unwrap(), Value::Null);
         assert_eq!(read("!!binary aGk=").unwrap(), json!("hi"));
     }
 
     #[test]
-    fn anchors_and_merges_are_unfolded() {
+    fn anchors_and_merges_are_expanded() {
         let text = "base: &b {x: 1, k: 2}\none: {<<: *b, k: 3}\ntwo: {k: 4, <<: [*b, {z: 5, x: 9}]}\nlist: [*b, &s yes, *s]\n'<<': 1\n";
         let b = json!({ "x": 1, "k": 2 });
-        let wanted = json!({
+        let expected = json!({
             "base": b, "one": { "x": 1, "k": 3 }, "two": { "x": 1, "k": 4, "z": 5 }, "list": [b, true, true], "<<": 1,
         });
-        assert_eq!(read(text).unwrap(), wanted);
+        assert_eq!(read(text).unwrap(), expected);
     }
 
     #[test]
-    fn what_cannot_be_read_is_named_with_its_line() {
-        for (text, line, part) in [
+    fn errors_report_their_line() {
+        for (text, line, fragment) in [
             ("a: 1\nb: 2\na: 3\n", 3, "key \"a\" already set"),
             ("yes: 1\ntrue: 2\n", 2, "key \"true\" already set"),
             ("a: [1\nb: 2\n", 0, ""),
-            ("a: .nan\n", 1, "no number that JSON knows"),
+            ("a: .nan\n", 1, "not representable in JSON"),
             ("? [a]\n: 1\n", 1, "cannot be a key"),
             ("~: 1\n", 1, "cannot be a key"),
             ("a: &a [*a]\n", 1, ""),
             ("a: *b\n", 1, ""),
-            ("a: !!int x\n", 1, "no !!int"),
+            ("a: !!int x\n", 1, "not a valid !!int"),
             ("<<: 1\n", 1, "<<"),
             ("a: 1\n...\nb: 2\n", 0, "document"),
             ("a: 1\nb:\u{a0}2\nc: 3\n", 2, "no-break space"),
@@ -343,26 +346,27 @@ mod tests {
         ] {
             let error = read(text).unwrap_err();
             assert!(line == 0 || error.line == line, "{text}: {error}");
-            assert!(error.problem.contains(part), "{text}: {error}");
+            assert!(error.problem.contains(fragment), "{text}: {error}");
         }
     }
 
     #[test]
-    fn of_a_key_that_stands_there_twice_the_last_one_counts() {
-        let (value, twice) = read_leniently("a: 1\nb: {c: 1, c: 2}\na: 3\n", &mut AliasBudget::for_input(0)).unwrap();
+    fn last_duplicate_key_wins() {
+        let (value, duplicates) =
+            read_leniently("a: 1\nb: {c: 1, c: 2}\na: 3\n", &mut AliasBudget::for_input(0)).unwrap();
         assert_eq!(value, json!({ "a": 3, "b": { "c": 2 } }));
-        let told: Vec<String> = twice.iter().map(|key| format!("{} {}", key.line, key.problem)).collect();
-        assert_eq!(told, ["2 key \"c\" already set in map", "3 key \"a\" already set in map"]);
+        let messages: Vec<String> = duplicates.iter().map(|key| format!("{} {}", key.line, key.problem)).collect();
+        assert_eq!(messages, ["2 key \"c\" already set in map", "3 key \"a\" already set in map"]);
     }
 
     #[test]
-    fn aliases_of_aliases_end() {
+    fn nested_aliases_are_limited() {
         let mut text = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
         for n in 1..20 {
             let inner = vec![format!("*a{}", n - 1); 10].join(", ");
             text.push_str(&format!("a{n}: &a{n} [{inner}]\n"));
         }
-        assert!(read(&text).unwrap_err().problem.contains("unfold"));
+        assert!(read(&text).unwrap_err().problem.contains("expand"));
         assert!(read(&"[".repeat(1000)).is_err());
     }
 
@@ -373,7 +377,7 @@ mod tests {
         assert!(read(&deep).unwrap_err().problem.contains("deeper than 120"));
         let repeated = |count: usize| format!("a: &a {}\nb: [{}]\n", "x".repeat(50_000), vec!["*a"; count].join(","));
         assert!(read(&repeated(50)).is_ok());
-        assert!(read(&repeated(100)).unwrap_err().problem.contains("unfold"));
+        assert!(read(&repeated(100)).unwrap_err().problem.contains("expand"));
     }
 
     #[test]

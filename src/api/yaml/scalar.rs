@@ -1,26 +1,25 @@
-//! What a plain scalar is.
+//! Type resolution of plain YAML scalars.
 
 use serde_json::{Number, Value};
 
-/// A plain scalar, resolved.
+/// The resolved type of a plain scalar.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Scalar {
-    /// `~`, `null` or nothing.
+    /// `~`, `null` or empty.
     Null,
     /// Also `yes`, `off` and the like.
     Bool(bool),
-    /// In JSON's terms: a float without a fraction is an integer.
+    /// A float without a fraction becomes an integer.
     Number(Number),
-    /// An infinity, or none: JSON has no word for it.
+    /// Infinity or NaN, which JSON cannot represent.
     NotFinite,
     /// `<<`, as a key.
     Merge,
-    /// A string.
     Text,
 }
 
 impl Scalar {
-    /// As JSON; `None`: it has no word for it.
+    /// Returns `None` if JSON cannot represent the scalar.
     pub fn into_value(self, text: &str) -> Option<Value> {
         Some(match self {
             Self::Null => Value::Null,
@@ -32,7 +31,7 @@ impl Scalar {
     }
 }
 
-/// Resolves a plain scalar as kubectl's parser does: YAML 1.1 without numbers to the base of 60, and times are strings.
+/// Resolves a plain scalar like kubectl's parser: YAML 1.1 without base-60 numbers, and with timestamps as strings.
 pub fn resolve(text: &str) -> Scalar {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => Scalar::Null,
@@ -57,16 +56,16 @@ fn number(text: &str) -> Option<Scalar> {
         return None;
     }
     let float: f64 = plain.parse().ok()?;
-    // Beyond, neither 64 bits nor JSON's usual readers hold it as an integer.
-    const WHOLE: f64 = 9_007_199_254_740_992.0;
-    if float.fract() == 0.0 && float.abs() <= WHOLE {
+    // 2^53: larger integers are not exact in an `f64` or in common JSON parsers.
+    const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
+    if float.fract() == 0.0 && float.abs() <= MAX_EXACT_INTEGER {
         return Some(Scalar::Number(Number::from(float as i64)));
     }
-    // What is too large stays a string.
+    // A number that overflows stays a string.
     Number::from_f64(float).map(Scalar::Number)
 }
 
-/// Decimal, `0x`, `0o`, `0b`, and with a leading zero octal.
+/// Parses decimal, `0x`, `0o`, `0b` and leading-zero octal integers.
 fn integer(text: &str) -> Option<Number> {
     let (negative, digits) = match text.strip_prefix(['+', '-']) {
         Some(digits) => (text.starts_with('-'), digits),
@@ -97,16 +96,16 @@ fn is_float(text: &str) -> bool {
         None => (unsigned, "0"),
     };
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
-    let some = !whole.is_empty() || mantissa.starts_with('.') && !fraction.is_empty();
-    some && digits(whole) && digits(fraction) && digits(exponent) && !exponent.is_empty()
+    let has_digits = !whole.is_empty() || mantissa.starts_with('.') && !fraction.is_empty();
+    has_digits && digits(whole) && digits(fraction) && digits(exponent) && !exponent.is_empty()
 }
 
-/// Some parser of YAML 1.1 takes it for something else than a string: it is to be quoted.
+/// Whether some YAML 1.1 parser would read `text` as a non-string, so that it must be quoted.
 pub(super) fn is_ambiguous(text: &str) -> bool {
     resolve(text) != Scalar::Text || text == "=" || is_time(text) || is_sexagesimal(text)
 }
 
-/// `2001-1-2` and what begins so.
+/// Whether `text` starts like `2001-1-2`.
 fn is_time(text: &str) -> bool {
     let mut parts = text.splitn(3, '-');
     let mut digits = |from: usize, to: usize| {
@@ -129,8 +128,8 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn plain_scalars_are_what_kubectl_takes_them_for() {
-        for (text, wanted) in [
+    fn plain_scalars_resolve_like_kubectl() {
+        for (text, expected) in [
             ("yes", json!(true)),
             ("Off", json!(false)),
             ("y", json!(true)),
@@ -162,12 +161,12 @@ mod tests {
             ("0x-1", json!("0x-1")),
             ("1_", json!(1)),
         ] {
-            assert_eq!(resolve(text).into_value(text).unwrap_or_default(), wanted, "{text}");
+            assert_eq!(resolve(text).into_value(text).unwrap_or_default(), expected, "{text}");
         }
     }
 
     #[test]
-    fn what_any_parser_would_change_is_ambiguous() {
+    fn detects_ambiguous_strings() {
         for text in
             ["n", "NO", "on", "1_000", "0400", "12:30:00", "2001-01-02T10:00:00Z", "", "~", "=", "<<", "1e3", ".inf"]
         {

@@ -1,23 +1,23 @@
-//! JSON values as YAML, in the form that kubectl prints.
+//! Serializes JSON values as YAML in kubectl's format.
 
 use super::scalar::is_ambiguous;
 use serde_json::Value;
 use std::fmt::Write as _;
 
-/// What may not begin a plain scalar.
+/// Characters that cannot start a plain scalar.
 const INDICATORS: &str = "#,[]{}&*!|>'\"%@`";
-/// A longer key stands behind a `?`.
-const LONGEST_KEY: usize = 128;
+/// Longer keys are written as explicit `?` keys.
+const MAX_SIMPLE_KEY_LEN: usize = 128;
 
-/// Writes a value as one document: block style, lists no deeper than their key, every string quoted that YAML 1.1 takes for
-/// something else.
+/// Writes one document in block style. Lists are not indented below their key, and strings that YAML 1.1 would read as
+/// another type are quoted.
 pub fn write(value: &Value) -> String {
     let mut out = String::new();
     match value {
-        Value::Object(map) if !map.is_empty() => block(&mut out, value, 0, true),
-        Value::Array(items) if !items.is_empty() => block(&mut out, value, 0, true),
+        Value::Object(map) if !map.is_empty() => write_block(&mut out, value, 0, true),
+        Value::Array(items) if !items.is_empty() => write_block(&mut out, value, 0, true),
         _ => {
-            scalar(&mut out, value, 2);
+            write_scalar(&mut out, value, 2);
             out.push('\n');
         }
     }
@@ -32,20 +32,20 @@ fn is_block(value: &Value) -> bool {
     }
 }
 
-/// The lines of an object or a list; `fresh`: the first of them is not indented yet by what stands before it.
-fn block(out: &mut String, value: &Value, indent: usize, fresh: bool) {
-    let mut fresh = fresh;
-    let mut begin = |out: &mut String| {
-        if std::mem::replace(&mut fresh, true) {
+/// Writes the lines of an object or list. `indent_first` is false if the first line continues the current one.
+fn write_block(out: &mut String, value: &Value, indent: usize, indent_first: bool) {
+    let mut indent_first = indent_first;
+    let mut start_line = |out: &mut String| {
+        if std::mem::replace(&mut indent_first, true) {
             out.extend(std::iter::repeat_n(' ', indent));
         }
     };
     match value {
         Value::Object(map) => {
             for (key, value) in map {
-                begin(out);
-                let key = flow(key);
-                if key.len() > LONGEST_KEY {
+                start_line(out);
+                let key = flow_scalar(key);
+                if key.len() > MAX_SIMPLE_KEY_LEN {
                     let _ = write!(out, "? {key}\n{:indent$}", "");
                 } else {
                     out.push_str(&key);
@@ -53,22 +53,22 @@ fn block(out: &mut String, value: &Value, indent: usize, fresh: bool) {
                 out.push(':');
                 if is_block(value) {
                     out.push('\n');
-                    block(out, value, if value.is_array() { indent } else { indent + 2 }, true);
+                    write_block(out, value, if value.is_array() { indent } else { indent + 2 }, true);
                 } else {
                     out.push(' ');
-                    scalar(out, value, indent + 2);
+                    write_scalar(out, value, indent + 2);
                     out.push('\n');
                 }
             }
         }
         Value::Array(items) => {
             for item in items {
-                begin(out);
+                start_line(out);
                 out.push_str("- ");
                 if is_block(item) {
-                    block(out, item, indent + 2, false);
+                    write_block(out, item, indent + 2, false);
                 } else {
-                    scalar(out, item, indent + 2);
+                    write_scalar(out, item, indent + 2);
                     out.push('\n');
                 }
             }
@@ -77,27 +77,27 @@ fn block(out: &mut String, value: &Value, indent: usize, fresh: bool) {
     }
 }
 
-/// A value on its key's line; the lines of a text are indented so far.
-fn scalar(out: &mut String, value: &Value, indent: usize) {
+/// Writes a value on its key's line. Multi-line strings are indented by `indent`.
+fn write_scalar(out: &mut String, value: &Value, indent: usize) {
     match value {
-        Value::String(text) if text.contains('\n') && is_literal(text) => literal(out, text, indent),
-        Value::String(text) => out.push_str(&flow(text)),
+        Value::String(text) if text.contains('\n') && is_literal(text) => write_literal(out, text, indent),
+        Value::String(text) => out.push_str(&flow_scalar(text)),
         other => out.push_str(&other.to_string()),
     }
 }
 
-/// A string on one line, quoted if it must be.
-fn flow(text: &str) -> String {
+/// Formats a string on one line, quoting it if necessary.
+fn flow_scalar(text: &str) -> String {
     if !text.chars().all(is_printable) {
-        return quoted(text);
+        return double_quoted(text);
     }
     if is_ambiguous(text) {
-        return quoted(text);
+        return double_quoted(text);
     }
     let mut chars = text.chars();
     let first = chars.next().unwrap_or(' ');
-    let marks = "-?:".contains(first) && matches!(chars.next(), None | Some(' '));
-    let plain = !marks
+    let starts_with_indicator = "-?:".contains(first) && matches!(chars.next(), None | Some(' '));
+    let plain = !starts_with_indicator
         && !INDICATORS.contains(first)
         && !text.starts_with(' ')
         && !text.ends_with([' ', ':'])
@@ -108,8 +108,8 @@ fn flow(text: &str) -> String {
     if plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "''")) }
 }
 
-/// In double quotes, with what cannot be seen escaped.
-fn quoted(text: &str) -> String {
+/// Double-quotes a string, escaping non-printable characters.
+fn double_quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
     for c in text.chars() {
@@ -128,19 +128,19 @@ fn quoted(text: &str) -> String {
     out
 }
 
-/// It may stand as it is, on one line.
+/// Whether `c` can appear unescaped within a line.
 fn is_printable(c: char) -> bool {
     !c.is_control() && !matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// Its lines may stand as they are.
+/// Whether `text` can be written as a literal block scalar.
 fn is_literal(text: &str) -> bool {
     text.chars().all(|c| matches!(c, '\n' | '\t') || is_printable(c)) && !text.contains(" \n")
 }
 
-fn literal(out: &mut String, text: &str, indent: usize) {
+fn write_literal(out: &mut String, text: &str, indent: usize) {
     out.push('|');
-    // What else would count as indentation.
+    // Give the indentation explicitly, or leading whitespace would count as indentation.
     if text.starts_with([' ', '\n', '\t']) {
         out.push('2');
     }
@@ -167,19 +167,19 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_form_is_kubectls() {
+    fn output_matches_kubectl() {
         let value = json!({
             "apiVersion": "v1", "args": ["-c", "a: b", "#x", ""], "data": { "n": "no", "script": "a\n\n  b\n" }, "empty": {},
             "items": [{ "a": 1, "b": [] }, [1, [2.5, null]]], "keep": "a\n\n", "none": "x\ny", "time": "2001-01-02T10:00:00Z",
         });
-        let wanted = "apiVersion: v1\nargs:\n- -c\n- 'a: b'\n- '#x'\n- \"\"\ndata:\n  \"n\": \"no\"\n  script: |\n    a\n\n      b\n\
+        let expected = "apiVersion: v1\nargs:\n- -c\n- 'a: b'\n- '#x'\n- \"\"\ndata:\n  \"n\": \"no\"\n  script: |\n    a\n\n      b\n\
                       empty: {}\nitems:\n- a: 1\n  b: []\n- - 1\n  - - 2.5\n    - null\nkeep: |+\n  a\n\nnone: |-\n  x\n  y\n\
                       time: \"2001-01-02T10:00:00Z\"\n";
-        assert_eq!(write(&value), wanted);
+        assert_eq!(write(&value), expected);
     }
 
     #[test]
-    fn whatever_a_string_is_it_comes_back() {
+    fn any_string_round_trips() {
         let pieces = [
             "",
             " ",
@@ -238,7 +238,7 @@ mod tests {
             let value = json!({ text: [text, { "a": text, "b": [[text]] }], "z": { "y": text } });
             let written = write(&value);
             assert_eq!(read(&written).map_err(|error| error.to_string()), Ok(value), "{text:?}:\n{written}");
-            // And by a parser of YAML 1.2.
+            // A YAML 1.2 parser must read it back too.
             let other: Result<Value, String> = serde_yaml::from_str(&written).map_err(|error| error.to_string());
             assert_eq!(
                 other.as_ref().ok().map(|other| &other["z"]["y"]),

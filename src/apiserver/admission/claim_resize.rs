@@ -1,7 +1,7 @@
-//! A claim may ask for more only where its class lets volumes grow.
+//! The `PersistentVolumeClaimResize` plugin: a claim may grow only if its StorageClass allows volume expansion.
 
-use super::{Admission, Operation, Review};
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_api::quantity::Quantity;
 use raftsman_api::status::Status;
@@ -9,36 +9,41 @@ use raftsman_api::value::At;
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 
-/// Upstream's `PersistentVolumeClaimResize`.
 pub(super) struct ClaimResize;
 
-fn asked(claim: &Value) -> Quantity {
+fn requested_storage(claim: &Value) -> Quantity {
     claim.at("spec.resources.requests.storage").as_str().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-fn grows(view: &View, class: &str) -> bool {
+fn allows_expansion(view: &View, class: &str) -> bool {
     let class = view.get(&Key::new(&Resource::from("storage.k8s.io/storageclasses"), "", class));
     let class = class.and_then(|class| serde_json::from_slice::<Value>(&class.json).ok());
     class.is_some_and(|class| class.flag("allowVolumeExpansion"))
 }
 
-impl Admission for ClaimResize {
+impl AdmissionPlugin for ClaimResize {
     fn name(&self) -> &'static str {
         "PersistentVolumeClaimResize"
     }
 
-    fn validate(&self, review: &Review<'_>, _effects: &mut Effects) -> Result<(), Halt> {
+    fn validate(&self, review: &AdmissionContext<'_>, _effects: &mut Effects) -> Result<(), PlanError> {
         let target = review.target;
-        if review.operation != Operation::Update || !target.is_core("persistentvolumeclaims") || target.part.is_some() {
+        if review.operation != Operation::Update
+            || !target.is_core("persistentvolumeclaims")
+            || target.subresource.is_some()
+        {
             return Ok(());
         }
-        let Some(old) = review.old.filter(|old| asked(review.object) > asked(old)) else { return Ok(()) };
-        let refused = |why: &str| Err(Status::forbidden("", "persistentvolumeclaims", &target.name, why).into());
+        let Some(old) = review.old.filter(|old| requested_storage(review.object) > requested_storage(old)) else {
+            return Ok(());
+        };
+        let forbidden =
+            |reason: &str| Err(Status::forbidden("", "persistentvolumeclaims", &target.name, reason).into());
         if old.text("status.phase") != "Bound" {
-            return refused("Only bound persistent volume claims can be expanded");
+            return forbidden("Only bound persistent volume claims can be expanded");
         }
-        if !grows(review.known.view, old.text("spec.storageClassName")) {
-            return refused(
+        if !allows_expansion(review.context.view, old.text("spec.storageClassName")) {
+            return forbidden(
                 "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize",
             );
         }
@@ -58,7 +63,7 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn a_claim_grows_where_its_class_allows_it() {
+    async fn claim_expands_only_if_class_allows_it() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
         let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
         crate::bootstrap(&api, &caller).await.unwrap();
@@ -71,7 +76,7 @@ mod tests {
                 "resources": { "requests": { "storage": "1Gi" } } });
             let claim = json!({ "metadata": { "name": name }, "spec": spec });
             api.create(&caller, &claims, claim, &options).await.unwrap();
-            let target = claims.named_as(name);
+            let target = claims.with_name(name);
             let grow = async || {
                 let change = |claim: &serde_json::Value| {
                     let mut new = claim.clone();
@@ -80,8 +85,8 @@ mod tests {
                 };
                 api.modify(&caller, &target, change).await
             };
-            assert!(grow().await.is_err(), "it is not bound");
-            let status = target.part(Subresource::Status);
+            assert!(grow().await.is_err(), "an unbound claim cannot be expanded");
+            let status = target.with_subresource(Subresource::Status);
             let bind = api.modify(&caller, &status, |claim| {
                 let mut new = claim.clone();
                 set(&mut new, "status", json!({ "phase": "Bound", "capacity": { "storage": "1Gi" } }));

@@ -1,52 +1,53 @@
-//! Devices that others use are asked for only in namespaces whose label allows it.
+//! DRA admin access (to devices in use by others) may be requested only in namespaces labeled to allow it.
 
-use super::{Admission, Operation, Review};
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use raftsman_api::devices::ADMIN_ACCESS;
+use raftsman_api::devices::ADMIN_ACCESS_LABEL;
 use raftsman_api::meta;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::value::At;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 
-/// Upstream does this where it validates claims and their templates.
+/// Upstream makes this check when it validates ResourceClaims and ResourceClaimTemplates.
 pub(super) struct DeviceAdminAccess;
 
-/// Lists of claims and templates, and where their items ask for it.
-const PLACES: [(&str, &str); 3] = [
+/// The lists in claims and templates, each with the field of its items that requests admin access.
+const ADMIN_ACCESS_FIELDS: [(&str, &str); 3] = [
     ("spec.devices.requests", "exactly.adminAccess"),
     ("spec.spec.devices.requests", "exactly.adminAccess"),
     ("status.allocation.devices.results", "adminAccess"),
 ];
 
-/// The first field that asks for it, in a list that did not before.
-fn newly_asked(object: &Value, old: Option<&Value>) -> Option<String> {
-    PLACES.into_iter().find_map(|(list, field)| {
-        let asks = |object: &Value| object.list(list).iter().position(|item| item.flag(field));
-        let at = asks(object).filter(|_| old.and_then(asks).is_none())?;
-        Some(format!("{list}[{at}].adminAccess"))
+/// The first field that requests admin access, in a list that did not request it before.
+fn newly_requested_field(object: &Value, old: Option<&Value>) -> Option<String> {
+    ADMIN_ACCESS_FIELDS.into_iter().find_map(|(list, field)| {
+        let find_request = |object: &Value| object.list(list).iter().position(|item| item.flag(field));
+        let index = find_request(object).filter(|_| old.and_then(find_request).is_none())?;
+        Some(format!("{list}[{index}].adminAccess"))
     })
 }
 
-impl Admission for DeviceAdminAccess {
+impl AdmissionPlugin for DeviceAdminAccess {
     fn name(&self) -> &'static str {
         "DeviceAdminAccess"
     }
 
-    fn validate(&self, review: &Review<'_>, _effects: &mut Effects) -> Result<(), Halt> {
+    fn validate(&self, review: &AdmissionContext<'_>, _effects: &mut Effects) -> Result<(), PlanError> {
         let info = review.target.info();
         if info.group != "resource.k8s.io" || !matches!(review.operation, Operation::Create | Operation::Update) {
             return Ok(());
         }
-        let Some(field) = newly_asked(review.object, review.old) else { return Ok(()) };
-        let namespace = review.known.view.get(&Key::new(&Resource::from("namespaces"), "", &review.target.namespace));
-        if namespace.is_some_and(|namespace| namespace.meta.label(ADMIN_ACCESS) == Some("true")) {
+        let Some(field) = newly_requested_field(review.object, review.old) else { return Ok(()) };
+        let namespace = review.context.view.get(&Key::new(&Resource::from("namespaces"), "", &review.target.namespace));
+        if namespace.is_some_and(|namespace| namespace.meta.label(ADMIN_ACCESS_LABEL) == Some("true")) {
             return Ok(());
         }
-        let why =
-            format!("admin access to devices requires the `{ADMIN_ACCESS}: true` label on the containing namespace");
-        Err(Status::invalid(info.group, info.kind, meta::name(review.object), vec![Cause::forbidden(field, why)])
+        let reason = format!(
+            "admin access to devices requires the `{ADMIN_ACCESS_LABEL}: true` label on the containing namespace"
+        );
+        Err(Status::invalid(info.group, info.kind, meta::name(review.object), vec![Cause::forbidden(field, reason)])
             .into())
     }
 }
@@ -62,20 +63,20 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn admin_access_needs_the_label_of_its_namespace() {
+    async fn admin_access_requires_namespace_label() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
         let (caller, options) = (Caller { term: None, ..Caller::leader(0) }, WriteOptions::default());
         crate::bootstrap(&api, &caller).await.unwrap();
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
-        let admins = json!({"metadata": {"name": "admins", "labels": {ADMIN_ACCESS: "true"}}});
+        let admins = json!({"metadata": {"name": "admins", "labels": {ADMIN_ACCESS_LABEL: "true"}}});
         api.create(&caller, &namespaces, admins, &options).await.unwrap();
         let spec =
             json!({"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "c", "adminAccess": true}}]}});
         for (plural, spec) in [("resourceclaims", spec.clone()), ("resourceclaimtemplates", json!({"spec": spec}))] {
             let object = json!({"metadata": {"name": "c"}, "spec": spec});
             let target = |namespace| Target::named("resource.k8s.io", "v1", plural, namespace, "").unwrap();
-            let refused = api.create(&caller, &target("default"), object.clone(), &options).await.err().unwrap();
-            assert!(refused.message.contains("requests[0].adminAccess: Forbidden: admin access"), "{refused}");
+            let error = api.create(&caller, &target("default"), object.clone(), &options).await.err().unwrap();
+            assert!(error.message.contains("requests[0].adminAccess: Forbidden: admin access"), "{error}");
             api.create(&caller, &target("admins"), object, &options).await.unwrap();
         }
     }

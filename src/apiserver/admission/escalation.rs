@@ -1,8 +1,8 @@
-//! Nobody gives away more than they have.
+//! RBAC privilege escalation prevention: users cannot grant permissions that they do not hold.
 
-use super::{Admission, Operation, Review};
+use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{Attributes, Authorizer as _, Decision, MASTERS, Rbac, Rule, equivalent_verb, uncovered};
-use crate::outside::Halt;
+use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef};
 use raftsman_api::status::Status;
@@ -13,39 +13,40 @@ use std::sync::Arc;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Upstream's checks on roles and bindings: whoever writes one holds all that it gives, or the verb `escalate` or `bind` on it.
+/// Upstream's checks on roles and bindings: the writer must hold every permission granted, or the `escalate` or `bind`
+/// verb on the role.
 pub(super) struct Escalation(pub(super) Arc<Rbac>);
 
-impl Admission for Escalation {
+impl AdmissionPlugin for Escalation {
     fn name(&self) -> &'static str {
         "RBACEscalation"
     }
 
-    fn validate(&self, review: &Review<'_>, _: &mut Effects) -> Result<(), Halt> {
+    fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
         let info = review.target.info();
-        if info.group != GROUP || review.operation == Operation::Delete || review.user.is_in(MASTERS) {
+        if info.group != GROUP || review.operation == Operation::Delete || review.user.is_in_group(MASTERS) {
             return Ok(());
         }
         let (name, namespace) = (review.object.text("metadata.name"), review.target.namespace.as_str());
-        let binding = info.plural.ends_with("bindings");
-        // Labels count: by them a role becomes a part of others.
-        let given: &[&str] =
-            if binding { &["roleRef", "subjects"] } else { &["rules", "aggregationRule", "metadata.labels"] };
-        let same = |old: &Value| given.iter().all(|part| old.at(part) == review.object.at(part));
-        if review.old.is_some_and(same) {
+        let is_binding = info.plural.ends_with("bindings");
+        // Labels count because they aggregate a role into other roles.
+        let granting_fields: &[&str] =
+            if is_binding { &["roleRef", "subjects"] } else { &["rules", "aggregationRule", "metadata.labels"] };
+        let is_unchanged = |old: &Value| granting_fields.iter().all(|field| old.at(field) == review.object.at(field));
+        if review.old.is_some_and(is_unchanged) {
             return Ok(());
         }
-        let (wanted, verb, resource, role) = if binding {
+        let (granted, verb, resource, role) = if is_binding {
             let role = review.object.at("roleRef");
             let plural = if role.text("kind") == "Role" { "roles" } else { "clusterroles" };
-            let named = RoleRef::deserialize(role).unwrap_or_default();
-            let found = self.0.role(review.known.view, &named, namespace);
+            let role_ref = RoleRef::deserialize(role).unwrap_or_default();
+            let found = self.0.role(review.context.view, &role_ref, namespace);
             (found.map(|rules| rules.to_vec()), "bind", plural, role.text("name"))
         } else {
             (Some(rules(review.object)), "escalate", info.plural, name)
         };
         let text = str::to_owned;
-        let asked = Attributes {
+        let attributes = Attributes {
             verb: text(verb),
             group: text(GROUP),
             resource: text(resource),
@@ -53,31 +54,31 @@ impl Admission for Escalation {
             name: text(role),
             path: String::new(),
         };
-        if matches!(self.0.decide(review.known.view, review.user, &asked), Decision::Allowed(_)) {
+        if matches!(self.0.decide(review.context.view, review.user, &attributes), Decision::Allowed(_)) {
             return Ok(());
         }
-        // Only now: whoever may bind the role may do so before it exists.
-        let wanted = wanted.ok_or_else(|| Status::not_found(GROUP, resource, role))?;
+        // Checked only now: a user who may bind the role may do so before it exists.
+        let granted = granted.ok_or_else(|| Status::not_found(GROUP, resource, role))?;
         if namespace.is_empty() {
-            // A wildcard URL covers a privileged route by its text, and yet does not grant it.
-            for route in privileged_routes(&wanted) {
-                review.access.authorize(review.known.view, review.user, &route)?;
+            // A wildcard URL matches a privileged route textually but does not grant it.
+            for route in privileged_routes(&granted) {
+                review.access.authorize(review.context.view, review.user, &route)?;
             }
         }
-        let missing = uncovered(&wanted, &self.0.rules(review.known.view, review.user, namespace))
+        let missing = uncovered(&granted, &self.0.rules(review.context.view, review.user, namespace))
             .map_err(|error| Status::forbidden(GROUP, info.plural, name, &error.to_string()))?;
         if missing.is_empty() {
             return Ok(());
         }
         let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
         let groups: Vec<String> = review.user.groups.iter().map(|group| format!("{group:?}")).collect();
-        let why = format!(
+        let reason = format!(
             "user {:?} (groups=[{}]) is attempting to grant RBAC permissions not currently held:\n{}",
             review.user.name,
             groups.join(" "),
             missing.join("\n")
         );
-        Err(Status::forbidden(GROUP, info.plural, name, &why).into())
+        Err(Status::forbidden(GROUP, info.plural, name, &reason).into())
     }
 }
 
@@ -93,7 +94,7 @@ fn privileged_routes(rules: &[Rule]) -> impl Iterator<Item = Attributes> {
     requests.filter(|request| equivalent_verb(request).is_some())
 }
 
-/// What a role gives. One that collects others gives whatever these will be.
+/// The rules that a role grants. An aggregated role may come to grant anything.
 fn rules(role: &Value) -> Vec<Rule> {
     let everything = json!([
         { "apiGroups": ["*"], "resources": ["*"], "verbs": ["*"] }, { "nonResourceURLs": ["*"], "verbs": ["*"] },

@@ -1,18 +1,18 @@
-//! The class of Ingresses that name none.
+//! The `DefaultIngressClass` plugin: sets the class of Ingresses that specify none.
 
-use super::{Admission, Operation, Review};
-use crate::kept::Kept;
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::revision_cache::RevisionCache;
+use crate::webhook_client::PlanError;
 use raftsman_api::meta;
 use raftsman_api::value::{At, set};
 use serde_json::Value;
 
-/// Upstream's `DefaultIngressClass`: the class that is marked as the default one; of several the newest.
-pub(super) struct DefaultIngressClass(Kept<Class>);
+/// Uses the IngressClass marked as default, or the newest if there are several.
+pub(super) struct DefaultIngressClass(RevisionCache<Class>);
 
 impl Default for DefaultIngressClass {
     fn default() -> Self {
-        Self(Kept::of("networking.k8s.io/ingressclasses"))
+        Self(RevisionCache::new("networking.k8s.io/ingressclasses"))
     }
 }
 
@@ -22,23 +22,26 @@ struct Class {
     name: String,
 }
 
-const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
-/// Named the class before there was a field for it.
-const NAMED: &str = "kubernetes.io/ingress.class";
+const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
+/// Specified the class before `spec.ingressClassName` existed.
+const LEGACY_CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
-impl Admission for DefaultIngressClass {
+impl AdmissionPlugin for DefaultIngressClass {
     fn name(&self) -> &'static str {
         "DefaultIngressClass"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         let target = review.target;
         let is_ingress = target.info().group == "networking.k8s.io" && target.info().plural == "ingresses";
-        let asks = review.operation == Operation::Create && is_ingress && target.part.is_none();
-        if !asks || review.object.has("spec.ingressClassName") || meta::annotation(review.object, NAMED).is_some() {
+        let creates_ingress = review.operation == Operation::Create && is_ingress && target.subresource.is_none();
+        if !creates_ingress
+            || review.object.has("spec.ingressClassName")
+            || meta::annotation(review.object, LEGACY_CLASS_ANNOTATION).is_some()
+        {
             return Ok(());
         }
-        let defaults = self.0.get(review.known.view, |_, class| read(class).into_iter().collect());
+        let defaults = self.0.get(review.context.view, |_, class| parse_default_class(class).into_iter().collect());
         if let Some(class) = newest(&defaults) {
             set(review.object, "spec.ingressClassName", class.name.as_str());
         }
@@ -46,9 +49,9 @@ impl Admission for DefaultIngressClass {
     }
 }
 
-fn read(class: &Value) -> Option<Class> {
+fn parse_default_class(class: &Value) -> Option<Class> {
     let text = |path: &str| class.text(path).to_owned();
-    let marked = meta::annotation(class, IS_DEFAULT) == Some("true");
+    let marked = meta::annotation(class, DEFAULT_CLASS_ANNOTATION) == Some("true");
     marked.then(|| Class { created: text("metadata.creationTimestamp"), name: text("metadata.name") })
 }
 
@@ -62,11 +65,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn of_several_defaults_the_newest_counts_then_the_first_by_name() {
+    fn newest_default_wins_then_first_by_name() {
         let class = |name: &str, second: u32, default: &str| {
-            let annotations = json!({ IS_DEFAULT: default });
+            let annotations = json!({ DEFAULT_CLASS_ANNOTATION: default });
             let created = format!("2026-01-01T00:00:0{second}Z");
-            read(&json!({ "metadata": { "name": name, "creationTimestamp": created, "annotations": annotations } }))
+            parse_default_class(
+                &json!({ "metadata": { "name": name, "creationTimestamp": created, "annotations": annotations } }),
+            )
         };
         let all = [class("a", 1, "true"), class("c", 2, "true"), class("b", 2, "true"), class("d", 3, "false")];
         let all: Vec<Class> = all.into_iter().flatten().collect();

@@ -1,55 +1,57 @@
-//! The LimitRanges of a namespace: what its containers get, and what its pods and claims may ask for.
+//! The `LimitRanger` plugin: applies a namespace's LimitRange defaults to containers and enforces its limits on pods
+//! and claims.
 
-use super::{Admission, Operation, Review};
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use k8s_openapi::api::core::v1::{LimitRange, LimitRangeSpec};
-use raftsman_api::kind::{Subresource, read};
+use raftsman_api::kind::{Subresource, decoded};
 use raftsman_api::status::Status;
 use raftsman_api::{limits, meta};
 use raftsman_state::{Resource, View};
 
-/// Upstream's `LimitRanger`.
 pub(super) struct LimitRanger;
 
-impl Admission for LimitRanger {
+impl AdmissionPlugin for LimitRanger {
     fn name(&self) -> &'static str {
         "LimitRanger"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
-        if review.target.is_core("pods") && is_judged(review) {
-            for range in ranges(review.known.view, &review.target.namespace) {
-                limits::fill(&range, review.object);
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
+        if review.target.is_core("pods") && applies_to(review) {
+            for range in ranges(review.context.view, &review.target.namespace) {
+                limits::apply_defaults(&range, review.object);
             }
         }
         Ok(())
     }
 
-    fn validate(&self, review: &Review<'_>, _: &mut Effects) -> Result<(), Halt> {
-        if !is_judged(review) {
+    fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
+        if !applies_to(review) {
             return Ok(());
         }
         let target = review.target;
-        let judge = if target.is_core("pods") { limits::judge_pod } else { limits::judge_claim };
-        let fault = ranges(review.known.view, &target.namespace).find_map(|range| judge(&range, review.object));
-        fault.map_or(Ok(()), |why| Err(Status::forbidden("", target.info().plural, &target.name, &why).into()))
+        let validate = if target.is_core("pods") { limits::check_pod } else { limits::check_claim };
+        let violation =
+            ranges(review.context.view, &target.namespace).find_map(|range| validate(&range, review.object));
+        violation
+            .map_or(Ok(()), |reason| Err(Status::forbidden("", target.info().plural, &target.name, &reason).into()))
     }
 }
 
-/// It says anew what it asks for. Of a pod that is there, only a resize does.
-fn is_judged(review: &Review<'_>) -> bool {
+/// Whether the write sets resource requests. For an existing pod, only a resize does.
+fn applies_to(review: &AdmissionContext<'_>) -> bool {
     let (pod, claim) = (review.target.is_core("pods"), review.target.is_core("persistentvolumeclaims"));
-    let asks = match (review.operation, review.target.part.map(Subresource::path)) {
+    let sets_resources = match (review.operation, review.target.subresource.map(Subresource::path)) {
         (Operation::Create, None) => pod || claim,
         (Operation::Update, None) => claim,
         (Operation::Update, Some("resize")) => pod,
         _ => false,
     };
-    asks && !review.old.is_some_and(meta::is_deleting)
+    sets_resources && !review.old.is_some_and(meta::is_deleting)
 }
 
 fn ranges(view: &View, namespace: &str) -> impl Iterator<Item = LimitRangeSpec> {
     let all = view.list(&Resource::from("limitranges"), Some(namespace));
-    all.filter_map(|object| object.typed(read::<LimitRange>).ok()?.spec.clone())
+    all.filter_map(|object| object.typed(decoded::<LimitRange>).ok()?.spec.clone())
 }

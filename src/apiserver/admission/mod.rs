@@ -1,9 +1,9 @@
-//! Admission: what the cluster, rather than the kind, has to say of a write. Plugins first change the object, then, once it is whole,
-//! judge it; what they count or reserve goes into the write's own transaction. One plugin is one file and one line in [`built_in`].
+//! Admission control. Plugins first mutate the object, then validate its final form; whatever they count or reserve is
+//! committed in the write's own transaction. Each plugin is one file and one line in [`built_in`].
 
-mod asker;
+mod cel_authorizer;
 mod claim_resize;
-mod definition;
+mod crd_lifecycle;
 mod device_admin;
 mod escalation;
 mod ingress_class;
@@ -27,26 +27,25 @@ pub use node_restriction::node_may_set_label;
 
 use crate::auth::{Access, UserInfo};
 use crate::config::ApiConfig;
-use crate::outside::Halt;
-use crate::write::{Api, Caller, Effects, Known, Target, Warnings};
+use crate::webhook_client::PlanError;
+use crate::write::{Api, Caller, Effects, Target, Warnings, WriteContext};
 use serde_json::Value;
 
-/// What is asked.
+/// The operation being admitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// Create, also of a binding or an eviction.
+    /// Create, including bindings and evictions.
     Create,
     /// Update, patch and apply.
     Update,
-    /// Delete.
     Delete,
-    /// A stream into a pod.
+    /// A streaming connection to a pod.
     Connect,
 }
 
 impl Operation {
-    /// As reviews and rules write it.
-    pub fn word(self) -> &'static str {
+    /// The name used in `AdmissionReview`s and webhook rules.
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Create => "CREATE",
             Self::Update => "UPDATE",
@@ -56,64 +55,59 @@ impl Operation {
     }
 }
 
-/// A write under review.
-pub struct Review<'a> {
-    /// What it is planned on.
-    pub known: &'a Known<'a>,
-    /// The cluster's configuration.
+/// A write under admission review (upstream's `admission.Attributes`).
+pub struct AdmissionContext<'a> {
+    /// The state that the write is planned against.
+    pub context: &'a WriteContext<'a>,
     pub config: &'a ApiConfig,
-    /// Who asks.
     pub user: &'a UserInfo,
-    /// What they may.
     pub access: &'a Access,
-    /// What is asked.
     pub operation: Operation,
-    /// Of what.
     pub target: &'a Target,
-    /// The object; for a part with a body of its own (a binding, an eviction, a stream) that body; when deleting, what goes.
+    /// The new object. For a subresource with its own body (binding, eviction, stream), that body; on delete, the
+    /// object being deleted.
     pub object: &'a mut Value,
-    /// The object before, but on create.
+    /// The previous object; `None` on create.
     pub old: Option<&'a Value>,
-    /// Nothing is stored in the end.
     pub dry_run: bool,
-    /// What the writer is told with the answer.
+    /// Warnings returned to the client with the response.
     pub warnings: &'a Warnings,
 }
 
-impl Review<'_> {
-    /// A new object of a core kind, not a part of one.
+impl AdmissionContext<'_> {
+    /// Whether this creates an object of the given core resource, rather than a subresource.
     fn creates(&self, plural: &str) -> bool {
-        self.operation == Operation::Create && self.target.is_core(plural) && self.target.part.is_none()
+        self.operation == Operation::Create && self.target.is_core(plural) && self.target.subresource.is_none()
     }
 }
 
-/// One plugin.
-pub trait Admission: Send + Sync {
-    /// Upstream's name for it.
+pub trait AdmissionPlugin: Send + Sync {
+    /// The plugin's upstream name.
     fn name(&self) -> &'static str;
 
-    /// Changes the object before it is complete, or refuses it already.
+    /// Mutating phase: changes the object, or rejects it early.
     ///
     /// # Errors
-    /// The refusal, as the client reads it, or a question that must be answered first.
-    fn mutate(&self, _review: &mut Review<'_>) -> Result<(), Halt> {
+    /// The rejection to send to the client, or a webhook call that must complete first.
+    fn mutate(&self, _review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         Ok(())
     }
 
-    /// Judges the object as it will be stored. What is added to the effects holds, and happens, together with the write.
+    /// Validating phase: checks the object as it will be stored. Comparisons and operations added to the effects commit
+    /// atomically with the write.
     ///
     /// # Errors
-    /// The refusal, as the client reads it, or a question that must be answered first.
-    fn validate(&self, _review: &Review<'_>, _effects: &mut Effects) -> Result<(), Halt> {
+    /// The rejection to send to the client, or a webhook call that must complete first.
+    fn validate(&self, _review: &AdmissionContext<'_>, _effects: &mut Effects) -> Result<(), PlanError> {
         Ok(())
     }
 }
 
 /// The built-in plugins, in order.
-pub fn built_in(access: &Access) -> Vec<Box<dyn Admission>> {
+pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
     vec![
         Box::new(lifecycle::NamespaceLifecycle),
-        Box::new(definition::DefinitionLifecycle),
+        Box::new(crd_lifecycle::CrdLifecycle),
         Box::new(node_restriction::NodeRestriction),
         Box::new(limit_ranger::LimitRanger),
         Box::new(service_account::ServiceAccount),
@@ -130,19 +124,19 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn Admission>> {
         Box::new(policy::ParamAccess),
         Box::new(policy::Mutating::default()),
         Box::new(policy::Validating::default()),
-        // After all others, as they see the object that will be stored.
+        // Webhooks run after the other plugins, so that they see the object that will be stored.
         Box::new(webhook::Mutating::default()),
         Box::new(reinvocation::Reinvoked(limit_ranger::LimitRanger)),
         Box::new(reinvocation::Reinvoked(service_account::ServiceAccount)),
         Box::new(webhook::Validating::default()),
-        // The last: it counts only what nobody else refuses.
+        // Last, so that quota is charged only for writes that no other plugin rejects.
         Box::new(quota::ResourceQuota),
     ]
 }
 
-/// Who writes, and how: what a review has of the request.
+/// The parts of a request that admission needs.
 #[derive(Clone, Copy)]
-pub(crate) struct Asking<'a> {
+pub(crate) struct Requester<'a> {
     pub caller: &'a Caller,
     pub dry_run: bool,
     pub warnings: &'a Warnings,
@@ -151,73 +145,84 @@ pub(crate) struct Asking<'a> {
 impl Api {
     fn review<'a>(
         &'a self,
-        known: &'a Known<'a>,
-        asking: Asking<'a>,
+        context: &'a WriteContext<'a>,
+        requester: Requester<'a>,
         operation: Operation,
         target: &'a Target,
         object: &'a mut Value,
         old: Option<&'a Value>,
-    ) -> Review<'a> {
-        let Asking { caller, dry_run, warnings } = asking;
+    ) -> AdmissionContext<'a> {
+        let Requester { caller, dry_run, warnings } = requester;
         let (config, access) = (&self.config, &self.access);
-        Review { known, config, user: &caller.user, access, operation, target, object, old, dry_run, warnings }
+        AdmissionContext {
+            context,
+            config,
+            user: &caller.user,
+            access,
+            operation,
+            target,
+            object,
+            old,
+            dry_run,
+            warnings,
+        }
     }
 
-    /// The first phase.
+    /// Runs the mutating phase.
     ///
     /// # Errors
-    /// See [`Admission::mutate`].
+    /// See [`AdmissionPlugin::mutate`].
     pub(crate) fn mutate(
         &self,
-        known: &Known<'_>,
-        asking: Asking<'_>,
+        context: &WriteContext<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         target: &Target,
         object: &mut Value,
         old: Option<&Value>,
-    ) -> Result<(), Halt> {
-        if asking.caller.skips_admission {
+    ) -> Result<(), PlanError> {
+        if requester.caller.skips_admission {
             return Ok(());
         }
-        let mut review = self.review(known, asking, operation, target, object, old);
+        let mut review = self.review(context, requester, operation, target, object, old);
         self.admission.iter().try_for_each(|plugin| plugin.mutate(&mut review))
     }
 
-    /// The second phase; gives what belongs into the write's transaction.
+    /// Runs the validating phase and returns the effects to add to the write's transaction.
     ///
     /// # Errors
-    /// See [`Admission::validate`].
+    /// See [`AdmissionPlugin::validate`].
     pub(crate) fn validate(
         &self,
-        known: &Known<'_>,
-        asking: Asking<'_>,
+        context: &WriteContext<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         target: &Target,
         object: &mut Value,
         old: Option<&Value>,
-    ) -> Result<Effects, Halt> {
+    ) -> Result<Effects, PlanError> {
         let mut effects = Effects::default();
-        if asking.caller.skips_admission {
+        if requester.caller.skips_admission {
             return Ok(effects);
         }
-        let review = self.review(known, asking, operation, target, object, old);
+        let review = self.review(context, requester, operation, target, object, old);
         self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
         Ok(effects)
     }
 
-    /// The second phase for the creation of an object that exists already. Policies refuse it as they would a new one;
-    /// quotas do not, as it would use nothing.
+    /// Runs the validating phase for a create whose object already exists. Policies reject it as they would a new
+    /// object; quota is skipped because nothing would be consumed.
     ///
     /// # Errors
-    /// See [`Admission::validate`].
+    /// See [`AdmissionPlugin::validate`].
     pub(crate) fn validate_existing(
         &self,
-        known: &Known<'_>,
-        asking: Asking<'_>,
+        context: &WriteContext<'_>,
+        requester: Requester<'_>,
         target: &Target,
         object: &mut Value,
-    ) -> Result<(), Halt> {
-        let review = self.review(known, asking, Operation::Create, target, object, None);
+    ) -> Result<(), PlanError> {
+        let review = self.review(context, requester, Operation::Create, target, object, None);
         let mut plugins = self.admission.iter().filter(|plugin| plugin.name() != quota::ResourceQuota.name());
         plugins.try_for_each(|plugin| plugin.validate(&review, &mut Effects::default()))
     }

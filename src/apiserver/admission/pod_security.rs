@@ -1,12 +1,14 @@
-//! The Pod Security Standards, by the labels of namespaces.
+//! The `PodSecurity` plugin: enforces the Pod Security Standards selected by namespace labels.
 
-use super::{Admission, Operation, Review};
+use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::audit;
-use crate::outside::Halt;
+use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_api::kind::Subresource;
 use raftsman_api::meta;
-use raftsman_api::pod_security::{Level, Policy, Standard, described, existing, is_judged_anew, violations};
+use raftsman_api::pod_security::{
+    Level, LevelVersion, Policy, check_existing_pods, extract_pod, is_significant_update, violations,
+};
 use raftsman_api::status::Status;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
@@ -14,48 +16,48 @@ use serde_json::Value;
 /// Upstream's `PodSecurity`, without exemptions.
 pub(super) struct PodSecurity;
 
-impl Admission for PodSecurity {
+impl AdmissionPlugin for PodSecurity {
     fn name(&self) -> &'static str {
         "PodSecurity"
     }
 
-    fn validate(&self, review: &Review<'_>, _: &mut Effects) -> Result<(), Halt> {
+    fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
         if !matches!(review.operation, Operation::Create | Operation::Update) {
             return Ok(());
         }
-        let (target, part) = (review.target, review.target.part.map(Subresource::path));
+        let (target, subresource) = (review.target, review.target.subresource.map(Subresource::path));
         let is_pod = target.is_core("pods");
-        if part.is_some() && !(is_pod && matches!(part, Some("ephemeralcontainers" | "resize"))) {
+        if subresource.is_some() && !(is_pod && matches!(subresource, Some("ephemeralcontainers" | "resize"))) {
             return Ok(());
         }
-        if target.is_core("namespaces") { namespace(review) } else { pods(review, is_pod) }
+        if target.is_core("namespaces") { check_namespace(review) } else { check_pod(review, is_pod) }
     }
 }
 
-/// A pod is judged; what describes pods is only warned of.
-fn pods(review: &Review<'_>, is_pod: bool) -> Result<(), Halt> {
-    let (view, target) = (review.known.view, review.target);
+/// Enforces the policy on a pod. Objects with a pod template only get warnings.
+fn check_pod(review: &AdmissionContext<'_>, is_pod: bool) -> Result<(), PlanError> {
+    let (view, target) = (review.context.view, review.target);
     let info = target.info();
-    let Some(pod) = described(info.group, info.plural, review.object) else {
+    let Some(pod) = extract_pod(info.group, info.plural, review.object) else {
         return Ok(());
     };
     let Some(namespace) = view.get(&Key::new(&Resource::from("namespaces"), "", &target.namespace)) else {
         return Ok(());
     };
-    let (Policy { enforce, audit, warn }, _) = Policy::of(|key| namespace.meta.label(key));
+    let (Policy { enforce, audit, warn }, _) = Policy::from_labels(|key| namespace.meta.label(key));
     if is_pod {
-        if review.old.is_some_and(|old| !is_judged_anew(pod, old)) {
+        if review.old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
         audit::annotate("pod-security.kubernetes.io/enforce-policy", enforce.to_string());
-        note(audit, pod);
+        audit_violations(audit, pod);
         let found = violations(enforce, pod);
         if !found.is_empty() {
-            let why = format!("violates PodSecurity \"{enforce}\": {}", found.details());
-            return Err(Status::forbidden("", "pods", &target.name, &why).into());
+            let reason = format!("violates PodSecurity \"{enforce}\": {}", found.details());
+            return Err(Status::forbidden("", "pods", &target.name, &reason).into());
         }
     } else {
-        note(audit, pod);
+        audit_violations(audit, pod);
     }
     let found = violations(warn, pod);
     if !found.is_empty() {
@@ -64,23 +66,23 @@ fn pods(review: &Review<'_>, is_pod: bool) -> Result<(), Halt> {
     Ok(())
 }
 
-/// The audit log says what violates a standard.
-fn note(standard: Standard, pod: &Value) {
-    let found = if audit::is_on() { violations(standard, pod) } else { return };
+/// Records violations of a standard as an audit annotation.
+fn audit_violations(standard: LevelVersion, pod: &Value) {
+    let found = if audit::is_enabled() { violations(standard, pod) } else { return };
     if !found.is_empty() {
         let text = format!("would violate PodSecurity \"{standard}\": {}", found.details());
         audit::annotate("pod-security.kubernetes.io/audit-violations", text);
     }
 }
 
-/// Labels must be valid, and whoever makes the rules stricter hears of the pods that are there and violate them.
-fn namespace(review: &Review<'_>) -> Result<(), Halt> {
-    let policy = |namespace: &Value| Policy::of(|key| meta::label(namespace, key));
-    let (Policy { enforce, .. }, faults) = policy(review.object);
+/// Validates the labels. When the policy gets stricter, warns about existing pods that violate it.
+fn check_namespace(review: &AdmissionContext<'_>) -> Result<(), PlanError> {
+    let policy = |namespace: &Value| Policy::from_labels(|key| meta::label(namespace, key));
+    let (Policy { enforce, .. }, errors) = policy(review.object);
     let before = review.old.map(policy);
     let name = review.target.name.as_str();
-    if !faults.is_empty() && before.as_ref().is_none_or(|(_, known)| *known != faults) {
-        return Err(Status::invalid("", "Namespace", name, faults).into());
+    if !errors.is_empty() && before.as_ref().is_none_or(|(_, old_errors)| *old_errors != errors) {
+        return Err(Status::invalid("", "Namespace", name, errors).into());
     }
     let Some((Policy { enforce: before, .. }, _)) = before else {
         return Ok(());
@@ -89,10 +91,10 @@ fn namespace(review: &Review<'_>) -> Result<(), Halt> {
     if enforce.level == Level::Privileged || relaxed {
         return Ok(());
     }
-    let pods = review.known.view.list(&Resource::from("pods"), Some(name)).map(|pod| {
+    let pods = review.context.view.list(&Resource::from("pods"), Some(name)).map(|pod| {
         let controller = pod.meta.controller().map(|owner| &*owner.uid);
         (pod.key.name(), controller, move || serde_json::from_slice(&pod.json).ok())
     });
-    existing(name, enforce, pods).into_iter().for_each(|warning| review.warnings.add(warning));
+    check_existing_pods(name, enforce, pods).into_iter().for_each(|warning| review.warnings.add(warning));
     Ok(())
 }

@@ -1,24 +1,25 @@
-//! A pod's priority, from its class.
+//! The `Priority` plugin: resolves a pod's priority from its PriorityClass.
 
-use super::{Admission, Review};
-use crate::kept::Kept;
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin};
+use crate::revision_cache::RevisionCache;
+use crate::webhook_client::PlanError;
 use raftsman_api::status::Status;
 use raftsman_api::value::{At, set};
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 
-/// Upstream's `Priority`, with the class marked as the default of all; of several the one of the lowest value.
-pub(super) struct Priority(Kept<Class>);
+/// Caches the classes marked `globalDefault`. If there are several, the lowest value wins.
+pub(super) struct Priority(RevisionCache<Class>);
 
 impl Default for Priority {
     fn default() -> Self {
-        Self(Kept::of(RESOURCE))
+        Self(RevisionCache::new(RESOURCE))
     }
 }
 
-/// Classes that are always there.
-const SYSTEM: &[(&str, i64)] = &[("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
+/// Built-in classes that always exist.
+const SYSTEM_CLASSES: &[(&str, i64)] =
+    &[("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)];
 
 #[derive(Clone)]
 struct Class {
@@ -28,45 +29,45 @@ struct Class {
 }
 
 impl Class {
-    /// Where no class is the default.
-    fn of_nobody() -> Self {
+    /// Used when there is no default class.
+    fn fallback() -> Self {
         Self { name: String::new(), value: 0, preemption: "PreemptLowerPriority".to_owned() }
     }
 }
 
-impl Admission for Priority {
+impl AdmissionPlugin for Priority {
     fn name(&self) -> &'static str {
         "Priority"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         if !review.creates("pods") {
             return Ok(());
         }
-        let refused = |why: &str| Err(Status::forbidden("", "pods", &review.target.name, why).into());
-        let asked = review.object.text("spec.priorityClassName");
-        let class = if asked.is_empty() {
-            let defaults = self.0.get(review.known.view, |_, class| {
-                read(class).filter(|_| class.flag("globalDefault")).into_iter().collect()
+        let forbidden = |reason: &str| Err(Status::forbidden("", "pods", &review.target.name, reason).into());
+        let class_name = review.object.text("spec.priorityClassName");
+        let class = if class_name.is_empty() {
+            let defaults = self.0.get(review.context.view, |_, class| {
+                parse_class(class).filter(|_| class.flag("globalDefault")).into_iter().collect()
             });
-            defaults.iter().min_by_key(|class| class.value).cloned().unwrap_or_else(Class::of_nobody)
+            defaults.iter().min_by_key(|class| class.value).cloned().unwrap_or_else(Class::fallback)
         } else {
-            match class(review.known.view, asked) {
+            match find_class(review.context.view, class_name) {
                 Some(class) => class,
-                None => return refused(&format!("no PriorityClass with name {asked} was found")),
+                None => return forbidden(&format!("no PriorityClass with name {class_name} was found")),
             }
         };
         if review.object.int("spec.priority").is_some_and(|given| given != class.value) {
-            return refused(&format!(
+            return forbidden(&format!(
                 "the integer value of priority ({}) must not be provided in pod spec; priority admission controller computed {} from the given PriorityClass name",
                 review.object.int("spec.priority").unwrap_or(0),
                 class.value
             ));
         }
         if class.preemption == "Never" && !matches!(review.object.text("spec.preemptionPolicy"), "" | "Never") {
-            return refused(&format!("preemptionPolicy must be Never, as in the PriorityClass {}", class.name));
+            return forbidden(&format!("preemptionPolicy must be Never, as in the PriorityClass {}", class.name));
         }
-        if asked.is_empty() && !class.name.is_empty() {
+        if class_name.is_empty() && !class.name.is_empty() {
             set(review.object, "spec.priorityClassName", class.name);
         }
         set(review.object, "spec.priority", class.value);
@@ -77,15 +78,15 @@ impl Admission for Priority {
 
 const RESOURCE: &str = "scheduling.k8s.io/priorityclasses";
 
-fn class(view: &View, name: &str) -> Option<Class> {
-    if let Some((name, value)) = SYSTEM.iter().find(|(system, _)| *system == name) {
+fn find_class(view: &View, name: &str) -> Option<Class> {
+    if let Some((name, value)) = SYSTEM_CLASSES.iter().find(|(system, _)| *system == name) {
         return Some(Class { name: (*name).to_owned(), value: *value, preemption: "PreemptLowerPriority".to_owned() });
     }
     let object = view.get(&Key::new(&Resource::from(RESOURCE), "", name))?;
-    read(&serde_json::from_slice(&object.json).ok()?)
+    parse_class(&serde_json::from_slice(&object.json).ok()?)
 }
 
-fn read(class: &Value) -> Option<Class> {
+fn parse_class(class: &Value) -> Option<Class> {
     let preemption = match class.text("preemptionPolicy") {
         "" => "PreemptLowerPriority",
         policy => policy,

@@ -1,14 +1,14 @@
-//! What is written in a namespace uses its quotas. The write itself puts what is used then, if the quota is still as it was seen:
-//! however many write at once, on whatever masters, they never use more than there is.
+//! The `ResourceQuota` plugin. A write updates quota usage in its own transaction, on condition that the quota is
+//! unchanged, so concurrent writes on any number of masters never exceed a quota.
 
-use super::{Admission, Operation, Review};
-use crate::outside::Halt;
-use crate::write::{Effects, Target, restated};
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
+use crate::write::{Effects, Target, status_update};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
-use raftsman_api::kind::{Subresource, read};
+use raftsman_api::kind::{Subresource, decoded};
 use raftsman_api::pod::Resources;
-use raftsman_api::quota::{self, Measure, Quota, Rules, Write};
+use raftsman_api::quota::{self, Evaluator, Quota, Rules, Write};
 use raftsman_api::status::Status;
 use raftsman_api::value::At;
 use raftsman_api::{meta, time};
@@ -16,67 +16,68 @@ use raftsman_state::{Body, Compare, Key, Meta, Object, Op, Resource, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Upstream's `ResourceQuota`.
 pub(super) struct ResourceQuota;
 
-/// Keys that change with what the quotas of a namespace say, one for each namespace that ever had one. The API does not serve them.
-/// Every write that quotas may count compares its namespace's: one that was planned without knowing of a quota does not happen.
-const SAID: &str = "raftsman/quotas";
-/// Who writes the status, as upstream calls it.
+/// Marker keys that change whenever a namespace's quota specs do, one for each namespace that ever had a quota. The API
+/// does not serve them. Every write that a quota may count compares its namespace's marker, so a write planned without
+/// seeing a quota cannot commit.
+const MARKER_RESOURCE: &str = "raftsman/quotas";
+/// The field manager of the status, as upstream names it.
 const MANAGER: &str = "kube-apiserver";
 
-fn said(namespace: &str) -> Key {
-    Key::new(&Resource::from(SAID), "", namespace)
+fn marker_key(namespace: &str) -> Key {
+    Key::new(&Resource::from(MARKER_RESOURCE), "", namespace)
 }
 
-impl Admission for ResourceQuota {
+impl AdmissionPlugin for ResourceQuota {
     fn name(&self) -> &'static str {
         "ResourceQuota"
     }
 
-    fn validate(&self, review: &Review<'_>, effects: &mut Effects) -> Result<(), Halt> {
-        let (view, target, object) = (review.known.view, review.target, &*review.object);
+    fn validate(&self, review: &AdmissionContext<'_>, effects: &mut Effects) -> Result<(), PlanError> {
+        let (view, target, object) = (review.context.view, review.target, &*review.object);
         let info = target.info();
         if target.is_core("namespaces") {
-            let key = said(&target.name);
-            // It is empty by now.
-            let ends = meta::is_deleting(object) && object.list("spec.finalizers").is_empty();
-            effects.ops.extend((ends && view.get(&key).is_some()).then_some(Op::Delete { key }));
+            let key = marker_key(&target.name);
+            // The namespace is empty by now.
+            let is_finalized = meta::is_deleting(object) && object.list("spec.finalizers").is_empty();
+            effects.ops.extend((is_finalized && view.get(&key).is_some()).then_some(Op::Delete { key }));
             return Ok(());
         }
         if !info.namespaced {
             return Ok(());
         }
-        let key = said(&target.namespace);
-        if target.is_core("resourcequotas") && says_more(review) {
+        let key = marker_key(&target.namespace);
+        if target.is_core("resourcequotas") && changes_quota_spec(review) {
             let (meta, body) = (Arc::new(Meta::default()), Body::plain("{}"));
             effects.ops.push(Op::Put { key: key.clone(), meta, body });
         }
-        let measure = Measure::of(info.group, info.plural);
-        let Some(measure) = measure.filter(|measure| counts(review, measure)) else {
+        let measure = Evaluator::for_resource(info.group, info.plural);
+        let Some(measure) = measure.filter(|measure| affects_usage(review, measure)) else {
             return Ok(());
         };
         effects.compares.push(match view.get(&key) {
-            Some(said) => Compare::Revision(key, said.revision),
+            Some(marker) => Compare::Revision(key, marker.revision),
             None => Compare::Absent(key),
         });
-        let moment = &review.known.moment.now;
-        let now = time::parse(moment).unwrap_or_default();
-        let (objects, quotas) = quotas(view, &target.namespace, &measure, now);
+        let timestamp = &review.context.request_time.now;
+        let now = time::parse(timestamp).unwrap_or_default();
+        let (objects, quotas) = matching_quotas(view, &target.namespace, &measure, now);
         if quotas.is_empty() {
             return Ok(());
         }
-        let reports = target.part == Some(Subresource::Status);
-        let write = Write { measure: &measure, new: object, old: review.old, now, reports };
+        let reports_usage = target.subresource == Some(Subresource::Status);
+        let write = Write { evaluator: &measure, new: object, old: review.old, now, reports_usage };
         let charged = quota::charge(&write, &quotas)
-            .map_err(|why| Status::forbidden(info.group, info.plural, &target.name, &why))?;
-        for (place, used) in charged {
-            let (Some(seen), Some(quota)) = (objects.get(place), quotas.get(place)) else { continue };
-            let status = json!({ "hard": quota::write(&quota.hard), "used": quota::write(&used) });
+            .map_err(|reason| Status::forbidden(info.group, info.plural, &target.name, &reason))?;
+        for (index, used) in charged {
+            let (Some(stored), Some(quota)) = (objects.get(index), quotas.get(index)) else { continue };
+            let status =
+                json!({ "hard": quota::to_resource_list(&quota.hard), "used": quota::to_resource_list(&used) });
             let Some(target) = Target::named("", "v1", "resourcequotas", &target.namespace, &quota.name) else {
                 continue;
             };
-            let (compare, op) = restated(&target, seen, status, MANAGER, moment)?;
+            let (compare, op) = status_update(&target, stored, status, MANAGER, timestamp)?;
             effects.compares.push(compare);
             effects.ops.push(op);
         }
@@ -84,53 +85,61 @@ impl Admission for ResourceQuota {
     }
 }
 
-/// A quota that is new, or that says something else than before.
-fn says_more(review: &Review<'_>) -> bool {
+/// Whether the write creates a quota or changes its spec.
+fn changes_quota_spec(review: &AdmissionContext<'_>) -> bool {
     let changed = review.old.is_none_or(|old| old.at("spec") != review.object.at("spec"));
-    review.target.part.is_none() && review.operation != Operation::Delete && changed
+    review.target.subresource.is_none() && review.operation != Operation::Delete && changed
 }
 
-/// The write may change what is used.
-fn counts(review: &Review<'_>, measure: &Measure) -> bool {
-    match (review.operation, review.target.part.map(Subresource::path)) {
+fn affects_usage(review: &AdmissionContext<'_>, measure: &Evaluator) -> bool {
+    match (review.operation, review.target.subresource.map(Subresource::path)) {
         (Operation::Create, None) => true,
-        (Operation::Update, None | Some("resize")) => measure.reads(),
-        // A volume may have become larger than was asked for.
+        (Operation::Update, None | Some("resize")) => measure.depends_on_content(),
+        // A volume may have grown beyond the requested size.
         (Operation::Update, Some("status")) => review.target.is_core("persistentvolumeclaims"),
         _ => false,
     }
 }
 
-/// The quotas that count objects of a kind, and as what they are stored.
-fn quotas(view: &View, namespace: &str, measure: &Measure, now: Timestamp) -> (Vec<Arc<Object>>, Vec<Quota>) {
+/// The quotas that count objects of a kind, together with their stored objects.
+fn matching_quotas(
+    view: &View,
+    namespace: &str,
+    measure: &Evaluator,
+    now: Timestamp,
+) -> (Vec<Arc<Object>>, Vec<Quota>) {
     let all = view.list(&Resource::from("resourcequotas"), Some(namespace));
     let read = all.filter_map(|object| {
-        let typed = object.typed(read::<core::ResourceQuota>).ok()?;
+        let typed = object.typed(decoded::<core::ResourceQuota>).ok()?;
         let (spec, status) = (typed.spec.as_ref()?, typed.status.clone().unwrap_or_default());
-        let rules = Rules::of(spec);
-        if !rules.concern(measure) {
+        let rules = Rules::from_spec(spec);
+        if !rules.tracks_kind(measure) {
             return None;
         }
-        let (hard, mut used) = (quota::read(&spec.hard), quota::read(&status.used));
-        let same = quota::read(&status.hard).keys().eq(hard.keys());
-        if !same || rules.nothing().keys().any(|name| !used.contains_key(name)) {
-            // Its controller has not come to it yet.
-            used = count(view, namespace, &rules, now);
+        let (hard, mut used) = (quota::parse_resources(&spec.hard), quota::parse_resources(&status.used));
+        let same_resources = quota::parse_resources(&status.hard).keys().eq(hard.keys());
+        if !same_resources || rules.zero_usage().keys().any(|name| !used.contains_key(name)) {
+            // The quota controller has not computed the usage yet.
+            used = compute_usage(view, namespace, &rules, now);
         }
         Some((object.clone(), Quota { name: object.key.name().to_owned(), rules, hard, used }))
     });
     read.unzip()
 }
 
-/// What everything in a namespace uses.
-fn count(view: &View, namespace: &str, rules: &Rules, now: Timestamp) -> Resources {
-    let mut used = rules.nothing();
+/// The total usage of all objects in a namespace.
+fn compute_usage(view: &View, namespace: &str, rules: &Rules, now: Timestamp) -> Resources {
+    let mut used = rules.zero_usage();
     for (resource, _) in view.tables() {
-        let measure = Measure::of(resource.group(), resource.plural()).filter(|measure| rules.concern(measure));
+        let measure =
+            Evaluator::for_resource(resource.group(), resource.plural()).filter(|measure| rules.tracks_kind(measure));
         let Some(measure) = measure else { continue };
         for object in view.list(resource, Some(namespace)) {
-            let json: Value =
-                if measure.reads() { serde_json::from_slice(&object.json).unwrap_or_default() } else { Value::Null };
+            let json: Value = if measure.depends_on_content() {
+                serde_json::from_slice(&object.json).unwrap_or_default()
+            } else {
+                Value::Null
+            };
             quota::add(&mut used, &rules.usage(&measure, &json, now));
         }
     }

@@ -1,7 +1,7 @@
 //! Runs a built-in plugin again after mutating policies and webhooks, so that containers which they inject get its defaults too.
 
-use super::{Admission, Review};
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin};
+use crate::webhook_client::PlanError;
 use raftsman_state::Resource;
 
 const MUTATORS: [&str; 2] = [
@@ -12,13 +12,13 @@ const MUTATORS: [&str; 2] = [
 /// The mutating phase of an idempotent plugin for new pods.
 pub(super) struct Reinvoked<P>(pub P);
 
-impl<P: Admission> Admission for Reinvoked<P> {
+impl<P: AdmissionPlugin> AdmissionPlugin for Reinvoked<P> {
     fn name(&self) -> &'static str {
         self.0.name()
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
-        let view = review.known.view;
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
+        let view = review.context.view;
         let is_configured = |resource: &&str| view.list(&Resource::from(*resource), None).next().is_some();
         if review.creates("pods") && MUTATORS.iter().any(is_configured) { self.0.mutate(review) } else { Ok(()) }
     }

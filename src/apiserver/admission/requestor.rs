@@ -1,22 +1,22 @@
-//! Who asks for a certificate: the server says it, never the client.
+//! Records the requesting user in a CertificateSigningRequest, overwriting whatever the client sent.
 
-use super::{Admission, Operation, Review};
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
 use raftsman_api::value::{remove, set};
 use serde_json::json;
 
 /// Fills in what upstream's strategy for certificate signing requests takes from the request.
 pub(super) struct Requestor;
 
-impl Admission for Requestor {
+impl AdmissionPlugin for Requestor {
     fn name(&self) -> &'static str {
         "CertificateRequestor"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         let (info, target) = (review.target.info(), review.target);
-        let is_request = (info.group, info.plural) == ("certificates.k8s.io", "certificatesigningrequests");
-        if review.operation != Operation::Create || !is_request || target.part.is_some() {
+        let is_csr = (info.group, info.plural) == ("certificates.k8s.io", "certificatesigningrequests");
+        if review.operation != Operation::Create || !is_csr || target.subresource.is_some() {
             return Ok(());
         }
         let user = review.user;

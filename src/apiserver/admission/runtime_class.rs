@@ -1,50 +1,49 @@
-//! What a pod has of its RuntimeClass: the resources that running it costs beside its containers', and where it can run.
+//! The `RuntimeClass` plugin: applies the class's overhead and scheduling constraints to a pod.
 
-use super::{Admission, Review};
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin};
+use crate::webhook_client::PlanError;
 use raftsman_api::quantity::Quantity;
 use raftsman_api::status::Status;
 use raftsman_api::value::{At, set};
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Map, Value};
 
-/// Upstream's `RuntimeClass`.
 pub(super) struct RuntimeClass;
 
 const RESOURCE: &str = "node.k8s.io/runtimeclasses";
 
-impl Admission for RuntimeClass {
+impl AdmissionPlugin for RuntimeClass {
     fn name(&self) -> &'static str {
         "RuntimeClass"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         if !review.creates("pods") {
             return Ok(());
         }
         let name = review.object.text("spec.runtimeClassName");
-        let applied = match class(review.known.view, name) {
+        let applied = match find_class(review.context.view, name) {
             None if !name.is_empty() => Err(format!("pod rejected: RuntimeClass {name:?} not found")),
             class => apply(review.object, &class.unwrap_or_default()),
         };
-        applied.map_err(|why| Status::forbidden("", "pods", &review.target.name, &why).into())
+        applied.map_err(|reason| Status::forbidden("", "pods", &review.target.name, &reason).into())
     }
 }
 
-fn class(view: &View, name: &str) -> Option<Value> {
+fn find_class(view: &View, name: &str) -> Option<Value> {
     let object = view.get(&Key::new(&Resource::from(RESOURCE), "", name))?;
     serde_json::from_slice(&object.json).ok()
 }
 
-/// Gives a pod what its class says; why not, if the pod says otherwise.
+/// Applies a class to a pod. Fails if the pod conflicts with the class.
 fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
     let overhead = class.at("overhead.podFixed");
-    let (of_class, of_pod) = (amounts(overhead), amounts(pod.at("spec.overhead")));
-    if of_class != of_pod {
-        if of_class.is_none() {
+    let (class_overhead, pod_overhead) = (parse_quantities(overhead), parse_quantities(pod.at("spec.overhead")));
+    if class_overhead != pod_overhead {
+        if class_overhead.is_none() {
             return Err("pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead".to_owned());
         }
-        if of_pod.is_some() {
+        if pod_overhead.is_some() {
             return Err("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead".to_owned());
         }
         set(pod, "spec.overhead", overhead.clone());
@@ -52,10 +51,10 @@ fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
     let mut selector = pod.at("spec.nodeSelector").as_object().cloned().unwrap_or_default();
     for (key, value) in class.at("scheduling.nodeSelector").as_object().into_iter().flatten() {
         match selector.get(key) {
-            Some(own) if own != value => {
-                let (class, own) = (value.as_str().unwrap_or(""), own.as_str().unwrap_or(""));
+            Some(pod_value) if pod_value != value => {
+                let (class, pod_value) = (value.as_str().unwrap_or(""), pod_value.as_str().unwrap_or(""));
                 return Err(format!(
-                    "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {class}; pod.spec.nodeSelector[{key}] = {own}"
+                    "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {class}; pod.spec.nodeSelector[{key}] = {pod_value}"
                 ));
             }
             _ => selector.insert(key.clone(), value.clone()),
@@ -64,16 +63,16 @@ fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
     if !selector.is_empty() {
         set(pod, "spec.nodeSelector", Value::Object(selector));
     }
-    let more = class.list("scheduling.tolerations");
-    if !more.is_empty() {
-        let merged = merged(&[pod.list("spec.tolerations"), more].concat());
+    let class_tolerations = class.list("scheduling.tolerations");
+    if !class_tolerations.is_empty() {
+        let merged = merge_tolerations(&[pod.list("spec.tolerations"), class_tolerations].concat());
         set(pod, "spec.tolerations", merged);
     }
     Ok(())
 }
 
-/// Resources by their amounts, however they are written; `None` if there are none.
-fn amounts(resources: &Value) -> Option<Vec<(&str, Option<Quantity>)>> {
+/// Resources with parsed quantities, so that notation does not matter; `None` if there are none.
+fn parse_quantities(resources: &Value) -> Option<Vec<(&str, Option<Quantity>)>> {
     let resources: &Map<String, Value> = resources.as_object().filter(|resources| !resources.is_empty())?;
     let amount = |value: &Value| value.as_str().and_then(|text| text.parse().ok());
     let mut all: Vec<_> = resources.iter().map(|(name, value)| (name.as_str(), amount(value))).collect();
@@ -81,29 +80,29 @@ fn amounts(resources: &Value) -> Option<Vec<(&str, Option<Quantity>)>> {
     Some(all)
 }
 
-/// Each toleration but those that another one includes.
-fn merged(all: &[Value]) -> Vec<Value> {
+/// Drops every toleration that another one covers.
+fn merge_tolerations(all: &[Value]) -> Vec<Value> {
     let mut kept: Vec<Value> = Vec::new();
-    for (place, one) in all.iter().enumerate() {
-        let later = all.iter().skip(place + 1).filter(|other| *other != one);
-        if !kept.iter().chain(later).any(|other| includes(other, one)) {
-            kept.push(one.clone());
+    for (index, toleration) in all.iter().enumerate() {
+        let later = all.iter().skip(index + 1).filter(|other| *other != toleration);
+        if !kept.iter().chain(later).any(|other| is_superset(other, toleration)) {
+            kept.push(toleration.clone());
         }
     }
     kept
 }
 
-/// Whether whatever `one` tolerates, `wide` does too.
-fn includes(wide: &Value, one: &Value) -> bool {
+/// Whether `wide` tolerates everything that `narrow` does.
+fn is_superset(wide: &Value, narrow: &Value) -> bool {
     let exists = |toleration: &Value| toleration.text("operator") == "Exists";
-    let key = wide.text("key") == one.text("key") || wide.text("key").is_empty() && exists(wide);
-    let effect = wide.text("effect").is_empty() || wide.text("effect") == one.text("effect");
-    let long_enough = match (wide.int("tolerationSeconds"), one.int("tolerationSeconds")) {
-        (Some(wide), Some(one)) => one <= wide,
+    let key = wide.text("key") == narrow.text("key") || wide.text("key").is_empty() && exists(wide);
+    let effect = wide.text("effect").is_empty() || wide.text("effect") == narrow.text("effect");
+    let long_enough = match (wide.int("tolerationSeconds"), narrow.int("tolerationSeconds")) {
+        (Some(wide), Some(narrow)) => narrow <= wide,
         (Some(_), None) => false,
         (None, _) => true,
     };
-    let value = exists(wide) || !exists(one) && one.text("value") == wide.text("value");
+    let value = exists(wide) || !exists(narrow) && narrow.text("value") == wide.text("value");
     key && effect && long_enough && value
 }
 
@@ -113,7 +112,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_pod_gets_what_its_class_costs_and_needs() {
+    fn applies_overhead_and_scheduling() {
         let class = json!({
             "overhead": { "podFixed": { "cpu": "10m", "memory": "1Mi" } },
             "scheduling": {
@@ -130,7 +129,7 @@ mod tests {
             "tolerations": [{ "key": "vm", "operator": "Exists" }, { "key": "x", "operator": "Exists" }],
         });
         assert_eq!(pod["spec"], spec);
-        // What says the same already stays as it is.
+        // An equivalent value is left as it is.
         pod["spec"]["overhead"]["cpu"] = json!("0.010");
         let before = pod.clone();
         assert_eq!(apply(&mut pod, &class), Ok(()));
@@ -138,11 +137,11 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_contradicts_its_class_is_refused() {
+    fn rejects_pod_that_conflicts_with_class() {
         let class = json!({
             "overhead": { "podFixed": { "cpu": "10m" } }, "scheduling": { "nodeSelector": { "vm": "yes" } },
         });
-        for (class, spec, why) in [
+        for (class, spec, reason) in [
             (&class, json!({ "overhead": { "cpu": "20m" } }), "doesn't match RuntimeClass's defined Overhead"),
             (
                 &class,
@@ -155,20 +154,20 @@ mod tests {
                 "without corresponding RuntimeClass defined Overhead",
             ),
         ] {
-            let refused = apply(&mut json!({ "spec": spec }), class);
-            assert!(refused.as_ref().is_err_and(|refused| refused.ends_with(why)), "{refused:?}");
+            let result = apply(&mut json!({ "spec": spec }), class);
+            assert!(result.as_ref().is_err_and(|result| result.ends_with(reason)), "{result:?}");
         }
         assert_eq!(apply(&mut json!({ "spec": {} }), &Value::Null), Ok(()));
     }
 
     #[test]
-    fn of_tolerations_the_widest_stay() {
+    fn merge_keeps_widest_tolerations() {
         let wide = json!({ "operator": "Exists" });
         let short = json!({ "key": "a", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 5 });
         let long = json!({ "key": "a", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 9 });
         let other = json!({ "key": "b", "value": "c", "effect": "NoSchedule" });
-        assert_eq!(merged(&[short.clone(), long.clone(), other.clone()]), [long.clone(), other.clone()]);
-        assert_eq!(merged(&[other.clone(), other.clone()]), std::slice::from_ref(&other));
-        assert_eq!(merged(&[short, wide.clone(), other, long]), [wide]);
+        assert_eq!(merge_tolerations(&[short.clone(), long.clone(), other.clone()]), [long.clone(), other.clone()]);
+        assert_eq!(merge_tolerations(&[other.clone(), other.clone()]), std::slice::from_ref(&other));
+        assert_eq!(merge_tolerations(&[short, wide.clone(), other, long]), [wide]);
     }
 }

@@ -1,23 +1,23 @@
-//! How long a pod stays on a node that is lost, unless it says so itself.
+//! The `DefaultTolerationSeconds` plugin: sets how long a pod stays on a not-ready or unreachable node, unless the pod
+//! specifies it.
 
-use super::{Admission, Operation, Review};
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
 use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 
-/// Upstream's `DefaultTolerationSeconds`.
 pub(super) struct DefaultTolerationSeconds;
 
 const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
-impl Admission for DefaultTolerationSeconds {
+impl AdmissionPlugin for DefaultTolerationSeconds {
     fn name(&self) -> &'static str {
         "DefaultTolerationSeconds"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         let applies = matches!(review.operation, Operation::Create | Operation::Update);
-        if applies && review.target.is_core("pods") && review.target.part.is_none() {
+        if applies && review.target.is_core("pods") && review.target.subresource.is_none() {
             add_missing(review.object, review.config.default_toleration_seconds);
         }
         Ok(())
@@ -26,7 +26,7 @@ impl Admission for DefaultTolerationSeconds {
 
 fn add_missing(pod: &mut Value, seconds: i64) {
     let mut tolerations = pod.list("spec.tolerations").to_vec();
-    let had = tolerations.len();
+    let old_len = tolerations.len();
     for taint in TAINTS {
         if !tolerations.iter().any(|toleration| tolerates(toleration, taint)) {
             tolerations.push(json!({
@@ -34,7 +34,7 @@ fn add_missing(pod: &mut Value, seconds: i64) {
             }));
         }
     }
-    if tolerations.len() > had {
+    if tolerations.len() > old_len {
         set(pod, "spec.tolerations", tolerations);
     }
 }
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_added_is_as_long_as_configured() {
+    fn added_toleration_uses_configured_seconds() {
         let own = json!({ "key": TAINTS[1], "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 7 });
         for seconds in [0, 300] {
             let mut pod = json!({ "spec": { "tolerations": [own] } });
@@ -70,10 +70,10 @@ mod tests {
             (json!([{ "operator": "Exists" }]), 0),
             (json!([{ "key": TAINTS[0], "effect": "NoSchedule", "operator": "Exists" }]), 2),
         ] {
-            let had = own.as_array().map_or(0, Vec::len);
+            let old_len = own.as_array().map_or(0, Vec::len);
             let mut pod = json!({ "spec": { "tolerations": own } });
             add_missing(&mut pod, 0);
-            assert_eq!(pod.list("spec.tolerations").len(), had + added);
+            assert_eq!(pod.list("spec.tolerations").len(), old_len + added);
             let once = pod.clone();
             add_missing(&mut pod, 0);
             assert_eq!(pod, once);

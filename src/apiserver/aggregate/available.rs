@@ -1,4 +1,4 @@
-//! Which API services answer.
+//! Availability checks for APIServices.
 
 use super::ApiService;
 use crate::stream::NodeClients;
@@ -7,17 +7,17 @@ use raftsman_api::status::Status;
 use raftsman_state::{Object, Resource};
 use std::sync::Arc;
 
-/// Asks the server behind each API service what it serves: an error says why requests cannot be passed on to it.
-pub async fn answering(api: &Api, nodes: &NodeClients) -> Vec<(Arc<Object>, Result<(), Status>)> {
+/// Fetches the discovery document of each APIService. An error says why the service is unavailable.
+pub async fn check_api_services(api: &Api, nodes: &NodeClients) -> Vec<(Arc<Object>, Result<(), Status>)> {
     let view = api.store.view();
     let objects = view.list(&Resource::from(super::RESOURCE), None).cloned();
-    let asked = objects.filter_map(|object| {
+    let checks = objects.filter_map(|object| {
         let json = serde_json::from_slice(&object.json).ok()?;
-        let service = ApiService::read(&object, &json).pop()?;
+        let service = ApiService::parse(&object, &json).pop()?;
         Some(async move {
             let path = format!("/apis/{}/{}", service.group, service.version);
             (object, service.document(api, nodes, &path).await.map(drop))
         })
     });
-    futures::future::join_all(asked).await
+    futures::future::join_all(checks).await
 }

@@ -1,36 +1,35 @@
-//! What other servers serve, as discovery tells it.
+//! Discovery for aggregated APIs.
 
-use super::{Aggregated, ApiService};
-use crate::http::Front;
+use super::{Aggregator, ApiService};
+use crate::http::Handler;
 use raftsman_api::status::Status;
 use raftsman_api::value::At;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What a server has said is believed for so long.
-const FRESH: Duration = Duration::from_secs(60);
+const DISCOVERY_TTL: Duration = Duration::from_secs(60);
 
-impl Aggregated {
+impl Aggregator {
     /// The `APIResourceList` of a group and version.
     ///
     /// # Errors
-    /// Its server cannot be asked.
-    async fn resources(&self, front: &Front, service: &ApiService) -> Result<Arc<Value>, Status> {
-        if let Some((when, known)) = self.discovered.lock().get(&service.name)
-            && when.elapsed() < FRESH
+    /// The aggregated server cannot be reached.
+    async fn resources(&self, handler: &Handler, service: &ApiService) -> Result<Arc<Value>, Status> {
+        if let Some((fetched_at, cached)) = self.discovered.lock().get(&service.name)
+            && fetched_at.elapsed() < DISCOVERY_TTL
         {
-            return Ok(known.clone());
+            return Ok(cached.clone());
         }
         let path = format!("/apis/{}/{}", service.group, service.version);
-        let list = Arc::new(service.document(&front.api, &front.nodes, &path).await?);
+        let list = Arc::new(service.document(&handler.api, &handler.nodes, &path).await?);
         self.discovered.lock().insert(service.name.clone(), (Instant::now(), list.clone()));
         Ok(list)
     }
 
-    /// Adds groups that are served elsewhere to an `APIGroupList`.
-    pub(crate) fn add_groups(&self, front: &Front, list: &mut Value) {
-        let services = self.all(&front.api.store.view());
+    /// Adds the aggregated groups to an `APIGroupList`.
+    pub(crate) fn add_groups(&self, handler: &Handler, list: &mut Value) {
+        let services = self.all(&handler.api.store.view());
         let Some(groups) = list.get_mut("groups").and_then(Value::as_array_mut) else { return };
         for service in services.iter() {
             let version = json!({
@@ -45,23 +44,24 @@ impl Aggregated {
         }
     }
 
-    /// An `APIGroup` of which at least a version is served elsewhere.
-    pub(crate) fn group(&self, front: &Front, own: Option<Value>, name: &str) -> Option<Value> {
-        let mut list = json!({ "groups": Vec::from_iter(own) });
-        self.add_groups(front, &mut list);
+    /// An `APIGroup` with both its local and its aggregated versions.
+    pub(crate) fn group(&self, handler: &Handler, local: Option<Value>, name: &str) -> Option<Value> {
+        let mut list = json!({ "groups": Vec::from_iter(local) });
+        self.add_groups(handler, &mut list);
         let mut group = list["groups"].as_array_mut()?.iter_mut().find(|group| group.text("name") == name)?.take();
         group["kind"] = "APIGroup".into();
         group["apiVersion"] = "v1".into();
         Some(group)
     }
 
-    /// Adds them to an `APIGroupDiscoveryList`. What a server that does not answer serves is marked as stale.
-    pub(crate) async fn add_discovery(&self, front: &Front, list: &mut Value) {
-        let services = self.all(&front.api.store.view());
-        let asked = services.iter().map(|service| async move { (service, self.resources(front, service).await) });
-        let told = futures::future::join_all(asked).await;
+    /// Adds the aggregated groups to an `APIGroupDiscoveryList`. Versions whose server does not respond are marked
+    /// stale.
+    pub(crate) async fn add_discovery(&self, handler: &Handler, list: &mut Value) {
+        let services = self.all(&handler.api.store.view());
+        let requests = services.iter().map(|service| async move { (service, self.resources(handler, service).await) });
+        let responses = futures::future::join_all(requests).await;
         let Some(groups) = list.get_mut("items").and_then(Value::as_array_mut) else { return };
-        for (service, resources) in told {
+        for (service, resources) in responses {
             let version = match resources {
                 Ok(list) => json!({
                     "version": service.version, "freshness": "Current", "resources": entries(service, &list),
@@ -78,30 +78,30 @@ impl Aggregated {
 
 /// The resources of an `APIResourceList` in the aggregated form.
 fn entries(service: &ApiService, list: &Value) -> Vec<Value> {
-    let kind = |one: &Value| {
-        let group = if one.text("group").is_empty() { &service.group } else { one.text("group") };
-        let version = if one.text("version").is_empty() { &service.version } else { one.text("version") };
-        json!({ "group": group, "version": version, "kind": one.text("kind") })
+    let kind = |resource: &Value| {
+        let group = if resource.text("group").is_empty() { &service.group } else { resource.text("group") };
+        let version = if resource.text("version").is_empty() { &service.version } else { resource.text("version") };
+        json!({ "group": group, "version": version, "kind": resource.text("kind") })
     };
     let all = list.list("resources");
-    let main = all.iter().filter(|one| !one.text("name").contains('/'));
-    main.map(|one| {
-        let name = one.text("name");
-        let parts = all.iter().filter_map(|part| Some((part.text("name").strip_prefix(name)?.strip_prefix('/')?, part)));
-        let parts: Vec<Value> = parts
-            .map(|(name, part)| json!({ "subresource": name, "responseKind": kind(part), "verbs": part["verbs"] }))
+    let main = all.iter().filter(|resource| !resource.text("name").contains('/'));
+    main.map(|resource| {
+        let name = resource.text("name");
+        let subresources = all.iter().filter_map(|subresource| Some((subresource.text("name").strip_prefix(name)?.strip_prefix('/')?, subresource)));
+        let subresources: Vec<Value> = subresources
+            .map(|(name, subresource)| json!({ "subresource": name, "responseKind": kind(subresource), "verbs": subresource["verbs"] }))
             .collect();
         let mut entry = json!({
-            "resource": name, "responseKind": kind(one), "verbs": one["verbs"], "singularResource": one.text("singularName"),
-            "scope": if one.flag("namespaced") { "Namespaced" } else { "Cluster" },
+            "resource": name, "responseKind": kind(resource), "verbs": resource["verbs"], "singularResource": resource.text("singularName"),
+            "scope": if resource.flag("namespaced") { "Namespaced" } else { "Cluster" },
         });
         for field in ["shortNames", "categories"] {
-            if !one.list(field).is_empty() {
-                entry[field] = one[field].clone();
+            if !resource.list(field).is_empty() {
+                entry[field] = resource[field].clone();
             }
         }
-        if !parts.is_empty() {
-            entry["subresources"] = parts.into();
+        if !subresources.is_empty() {
+            entry["subresources"] = subresources.into();
         }
         entry
     })

@@ -1,19 +1,19 @@
-//! API groups that other servers serve: an APIService names the service behind a group and version, and requests are passed on to it in
-//! the name of who sent them.
+//! API aggregation (upstream's kube-aggregator): an APIService names the Service behind a group and version, and
+//! requests are proxied to it on behalf of their user.
 
-mod ask;
 mod available;
+mod client;
 mod discovery;
-mod pass;
+mod proxy;
 mod purge;
 mod service;
 
-pub use ask::read_group;
-pub use available::answering;
+pub use available::check_api_services;
+pub use client::read_group;
 pub use purge::purge_namespace;
 pub(crate) use service::ApiService;
 
-use crate::kept::Kept;
+use crate::revision_cache::RevisionCache;
 use parking_lot::Mutex;
 use raftsman_state::View;
 use serde_json::Value;
@@ -23,27 +23,27 @@ use std::time::Instant;
 
 const RESOURCE: &str = "apiregistration.k8s.io/apiservices";
 
-/// What other servers serve.
-pub(crate) struct Aggregated {
-    services: Kept<ApiService>,
-    /// What each of them has said that it serves, and when.
+/// The registered APIServices and their discovery documents.
+pub(crate) struct Aggregator {
+    services: RevisionCache<ApiService>,
+    /// The cached discovery document of each APIService, with the time it was fetched.
     discovered: Mutex<HashMap<String, (Instant, Arc<Value>)>>,
 }
 
-impl Default for Aggregated {
+impl Default for Aggregator {
     fn default() -> Self {
-        Self { services: Kept::of(RESOURCE), discovered: Mutex::default() }
+        Self { services: RevisionCache::new(RESOURCE), discovered: Mutex::default() }
     }
 }
 
-impl Aggregated {
-    /// All, in the order of their names.
+impl Aggregator {
+    /// All aggregated APIServices, sorted by name.
     pub(crate) fn all(&self, view: &View) -> Arc<Vec<ApiService>> {
-        self.services.get(view, ApiService::read)
+        self.services.get(view, ApiService::parse)
     }
 
-    /// Who serves a group and version; `None`: this server does, or nobody.
+    /// The APIService for a group and version; `None` if it is served locally or not at all.
     pub(crate) fn find(&self, view: &View, group: &str, version: &str) -> Option<ApiService> {
-        self.all(view).iter().find(|one| one.group == group && one.version == version).cloned()
+        self.all(view).iter().find(|service| service.group == group && service.version == version).cloned()
     }
 }

@@ -43,7 +43,7 @@ pub async fn purge_namespace(api: &Api, nodes: &NodeClients, namespace: &str, ui
 /// The servers to ask. One that runs in the namespace itself has lost its pods by now and would never respond.
 fn services(view: &View, namespace: &str) -> Vec<ApiService> {
     let all = view.list(&Resource::from(RESOURCE), None);
-    all.filter_map(|object| ApiService::read(object, &serde_json::from_slice(&object.json).ok()?).pop())
+    all.filter_map(|object| ApiService::parse(object, &serde_json::from_slice(&object.json).ok()?).pop())
         .filter(|service| service.namespace != namespace && !METRICS_GROUPS.contains(&service.group.as_str()))
         .collect()
 }
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn deletable_objects_of_the_namespace_go_and_those_that_remain_are_reported() {
+    async fn purges_deletable_objects_and_reports_remaining() {
         let kept = ["/v1/namespaces/y/bulk/a", "/v1/namespaces/x/readonly/a", "/v1/global/a"];
         let deleted = ["/v1/namespaces/x/bulk/a", "/v1/namespaces/x/single/a", "/v1/namespaces/x/single/b"];
         let server = FakeServer(Mutex::new([kept, deleted].concat()));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_terminating_namespace_is_purged_and_an_unreachable_server_is_named() {
+    async fn purges_only_terminating_namespace_and_names_unreachable_server() {
         let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
         let (api, nodes) = (Api::new(store, crate::ApiConfig::default()), NodeClients::plain());
         let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
@@ -203,7 +203,7 @@ mod tests {
         }
         let uid = &*namespace.meta.uid;
         assert_eq!(purge_namespace(&api, &nodes, "x", uid).await.unwrap_err().code, 404);
-        api.delete(&caller, &namespaces.named_as("x"), &DeleteOptions::default()).await.unwrap();
+        api.delete(&caller, &namespaces.with_name("x"), &DeleteOptions::default()).await.unwrap();
         assert_eq!(purge_namespace(&api, &nodes, "x", "another").await.unwrap_err().code, 404);
         let message = purge_namespace(&api, &nodes, "x", uid).await.unwrap_err().message;
         assert!(message.starts_with("APIService v1.down.example.com: discovery failed"), "{message}");

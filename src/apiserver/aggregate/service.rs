@@ -1,4 +1,4 @@
-//! Who serves a group and version.
+//! The APIService object, which names the server for a group and version.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,10 +6,10 @@ use raftsman_api::value::At;
 use raftsman_state::Object;
 use serde_json::Value;
 
-/// An `apiregistration.k8s.io/v1 APIService` with a service behind it.
+/// An `apiregistration.k8s.io/v1 APIService` that is backed by a Service.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiService {
-    /// `v1beta1.metrics.k8s.io`.
+    /// For example, `v1beta1.metrics.k8s.io`.
     pub name: String,
     pub group: String,
     pub version: String,
@@ -18,19 +18,19 @@ pub(crate) struct ApiService {
     /// The service's name.
     pub service: String,
     pub port: u16,
-    /// Who vouches for it (PEM); `None`: nobody need.
-    pub authorities: Option<Vec<u8>>,
+    /// The CA bundle (PEM); `None` with `insecureSkipTLSVerify`.
+    pub ca_bundle: Option<Vec<u8>>,
 }
 
 impl ApiService {
-    /// Nothing for those without a service: their groups are served here.
-    pub fn read(object: &Object, json: &Value) -> Vec<Self> {
+    /// Returns nothing for an APIService without a Service: its group is served locally.
+    pub fn parse(object: &Object, json: &Value) -> Vec<Self> {
         let spec = json.at("spec");
         let service = spec.at("service");
         if service.is_null() {
             return Vec::new();
         }
-        let authorities =
+        let ca_bundle =
             (!spec.flag("insecureSkipTLSVerify")).then(|| STANDARD.decode(spec.text("caBundle")).unwrap_or_default());
         vec![Self {
             name: object.key.name().to_owned(),
@@ -39,7 +39,7 @@ impl ApiService {
             namespace: service.text("namespace").to_owned(),
             service: service.text("name").to_owned(),
             port: service.int("port").and_then(|port| u16::try_from(port).ok()).unwrap_or(443),
-            authorities,
+            ca_bundle,
         }]
     }
 }

@@ -1,8 +1,8 @@
-//! Events as upstream writes them (`audit.k8s.io/v1 Event`).
+//! Audit events in upstream's format (`audit.k8s.io/v1 Event`).
 
-use super::asked::{Asked, ObjectRef};
 use super::objects;
-use super::policy::{Level, Stage, Wanted};
+use super::policy::{AuditSettings, Level, Stage};
+use super::request_info::{ObjectRef, RequestInfo};
 use crate::auth::UserInfo;
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -14,45 +14,44 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What is known of a request from its beginning.
+/// The details that are known when a request arrives.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) id: String,
-    pub(super) wanted: Wanted,
-    pub(super) asked: Asked,
+    pub(super) settings: AuditSettings,
+    pub(super) info: RequestInfo,
     pub(super) uri: String,
-    pub(super) agent: String,
-    pub(super) sources: Vec<IpAddr>,
+    pub(super) user_agent: String,
+    pub(super) source_ips: Vec<IpAddr>,
     pub(super) content_type: String,
     pub(super) received: Timestamp,
 }
 
-/// What is learnt on the way.
+/// The details that are collected while a request is handled.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Learned {
+pub(super) struct Collected {
     pub(super) impersonated: Option<UserInfo>,
     pub(super) annotations: BTreeMap<String, String>,
-    pub(super) sent: Option<Bytes>,
-    pub(super) answer: Option<Answered>,
+    pub(super) request_body: Option<Bytes>,
+    pub(super) response: Option<ResponseInfo>,
 }
 
-/// An answer.
 #[derive(Debug, Clone)]
-pub(super) struct Answered {
+pub(super) struct ResponseInfo {
     pub(super) code: u16,
-    /// If it is whole, and the log is to say something of it.
+    /// Set if the body is not streamed and the event needs it.
     pub(super) body: Option<Bytes>,
     pub(super) content_type: String,
-    pub(super) packed: bool,
-    /// What the server said when it panicked.
+    pub(super) gzipped: bool,
+    /// The panic message, if the handler panicked.
     pub(super) panic: Option<String>,
 }
 
-/// An event that is not written yet: that takes longer than a request should wait.
+/// An event that is not serialized yet: that would delay the request too much.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) request: Arc<Request>,
-    pub(super) learned: Learned,
+    pub(super) collected: Collected,
     pub(super) stage: Stage,
     pub(super) time: Timestamp,
 }
@@ -96,37 +95,37 @@ fn user<S: Serializer>(user: &Option<&UserInfo>, serializer: S) -> Result<S::Ok,
 }
 
 impl Entry {
-    /// How much memory it holds, at least.
+    /// A lower bound on the memory held, in bytes.
     pub(super) fn size(&self) -> usize {
-        let answer = self.learned.answer.as_ref().and_then(|answer| answer.body.as_ref());
-        self.request.uri.len() + self.learned.sent.iter().chain(answer).map(Bytes::len).sum::<usize>()
+        let response = self.collected.response.as_ref().and_then(|response| response.body.as_ref());
+        self.request.uri.len() + self.collected.request_body.iter().chain(response).map(Bytes::len).sum::<usize>()
     }
 
-    /// One line of JSON.
-    pub(super) fn line(&self) -> String {
-        let Self { request, learned, stage, time } = self;
-        let Wanted { level, plain, .. } = request.wanted;
-        let is_patch = request.asked.verb == "patch";
-        let mut object_ref = request.asked.object.clone();
-        let mut sent = learned.sent.as_ref().filter(|_| object_ref.is_some()).and_then(|body| {
-            let wanted = level >= Level::Request || !is_patch;
-            wanted.then(|| objects::read(body, &request.content_type, false)).flatten()
+    pub(super) fn to_json_line(&self) -> String {
+        let Self { request, collected, stage, time } = self;
+        let AuditSettings { level, omit_managed_fields, .. } = request.settings;
+        let is_patch = request.info.verb == "patch";
+        let mut object_ref = request.info.object.clone();
+        let mut request_body = collected.request_body.as_ref().filter(|_| object_ref.is_some()).and_then(|body| {
+            let is_needed = level >= Level::Request || !is_patch;
+            is_needed.then(|| objects::decode(body, &request.content_type, false)).flatten()
         });
-        if let (Some(of), Some(sent), false) = (&mut object_ref, &sent, is_patch) {
-            of.learn(sent);
+        if let (Some(reference), Some(request_body), false) = (&mut object_ref, &request_body, is_patch) {
+            reference.fill_from(request_body);
         }
-        let (mut status, mut answered) = (None, None);
-        if let Some(answer) = &learned.answer {
-            let body = answer.body.as_ref().and_then(|body| objects::read(body, &answer.content_type, answer.packed));
-            status = Some(answer.status(body.as_ref()));
-            answered = body.filter(|_| level == Level::RequestResponse && object_ref.is_some());
+        let (mut status, mut response_object) = (None, None);
+        if let Some(response) = &collected.response {
+            let body =
+                response.body.as_ref().and_then(|body| objects::decode(body, &response.content_type, response.gzipped));
+            status = Some(response.status(body.as_ref()));
+            response_object = body.filter(|_| level == Level::RequestResponse && object_ref.is_some());
         } else if *stage == Stage::ResponseComplete {
             status = Some(json!({
                 "metadata": {}, "status": "Success", "message": "Connection closed early", "code": 200,
             }));
         }
-        if plain {
-            sent.iter_mut().chain(&mut answered).for_each(objects::without_managed_fields);
+        if omit_managed_fields {
+            request_body.iter_mut().chain(&mut response_object).for_each(objects::strip_managed_fields);
         }
         let event = Event {
             kind: "Event",
@@ -135,44 +134,44 @@ impl Entry {
             audit_id: &request.id,
             stage: *stage,
             request_uri: &request.uri,
-            verb: &request.asked.verb,
-            user: request.asked.user.as_ref(),
-            impersonated_user: learned.impersonated.as_ref(),
-            source_ips: &request.sources,
-            user_agent: &request.agent,
+            verb: &request.info.verb,
+            user: request.info.user.as_ref(),
+            impersonated_user: collected.impersonated.as_ref(),
+            source_ips: &request.source_ips,
+            user_agent: &request.user_agent,
             object_ref,
             response_status: status,
-            request_object: sent.filter(|_| level >= Level::Request),
-            response_object: answered,
-            request_received_timestamp: time::micros(request.received),
-            stage_timestamp: time::micros(*time),
-            annotations: &learned.annotations,
+            request_object: request_body.filter(|_| level >= Level::Request),
+            response_object,
+            request_received_timestamp: time::format_micros(request.received),
+            stage_timestamp: time::format_micros(*time),
+            annotations: &collected.annotations,
         };
         serde_json::to_string(&event).unwrap_or_default()
     }
 }
 
 impl ObjectRef {
-    /// Names in the path come first; what is new has its name in itself.
-    fn learn(&mut self, object: &Value) {
-        for (own, field) in [
+    /// Fills empty fields from the object. Names in the path take precedence; a new object's name is only in the body.
+    fn fill_from(&mut self, object: &Value) {
+        for (value, field) in [
             (&mut self.namespace, "metadata.namespace"),
             (&mut self.name, "metadata.name"),
             (&mut self.uid, "metadata.uid"),
             (&mut self.resource_version, "metadata.resourceVersion"),
         ] {
-            if own.is_empty() {
-                object.text(field).clone_into(own);
+            if value.is_empty() {
+                object.text(field).clone_into(value);
             }
         }
     }
 }
 
-impl Answered {
+impl ResponseInfo {
     fn status(&self, body: Option<&Value>) -> Value {
         let mut status = json!({ "metadata": {}, "code": self.code });
-        if let Some(words) = &self.panic {
-            let message = format!("APIServer panic'd: {words}");
+        if let Some(panic_message) = &self.panic {
+            let message = format!("APIServer panic'd: {panic_message}");
             status = json!({
                 "metadata": {}, "status": "Failure", "message": message, "reason": "InternalError", "code": 500,
             });

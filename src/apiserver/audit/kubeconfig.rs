@@ -1,6 +1,6 @@
-//! Where a webhook is, as the file says that upstream's `--audit-webhook-config-file` names.
+//! The audit webhook's kubeconfig (upstream's `--audit-webhook-config-file`).
 
-use crate::reach::Trust;
+use crate::dialer::Trust;
 use crate::stream::NodeTls;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,74 +8,82 @@ use raftsman_api::value::At;
 use serde_json::Value;
 use std::path::Path;
 
-/// What the current context of a kubeconfig says.
+/// The current context of a kubeconfig.
 pub(super) struct Kubeconfig {
     pub(super) url: String,
-    /// What its certificate must name, if not the URL's host.
-    pub(super) name: Option<String>,
-    authorities: Vec<u8>,
-    anyone: bool,
+    /// `tls-server-name`: the name expected in the server certificate, if not the URL's host.
+    pub(super) server_name: Option<String>,
+    ca_bundle: Vec<u8>,
+    insecure_skip_verify: bool,
     pub(super) identity: Option<NodeTls>,
     pub(super) token: Option<String>,
 }
 
 /// The entry of a list that has this name.
-fn named<'a>(config: &'a Value, list: &str, name: &str, field: &str) -> &'a Value {
+fn find_named<'a>(config: &'a Value, list: &str, name: &str, field: &str) -> &'a Value {
     let found = config.list(list).iter().find(|entry| entry.text("name") == name);
     found.map_or(&Value::Null, |entry| entry.at(field))
 }
 
-/// What stands in a field, or in the file that another one names; those are found beside the kubeconfig.
-fn data(of: &Value, field: &str, beside: &Path) -> Result<Option<Vec<u8>>, String> {
-    let (inline, file) = (of.text(&format!("{field}-data")), of.text(field));
+/// Reads `FIELD-data`, or else the file that `FIELD` names, relative to the kubeconfig.
+fn inline_or_file(section: &Value, field: &str, base_dir: &Path) -> Result<Option<Vec<u8>>, String> {
+    let (inline, file) = (section.text(&format!("{field}-data")), section.text(field));
     match (inline, file) {
         ("", "") => Ok(None),
-        ("", file) => std::fs::read(beside.join(file)).map(Some).map_err(|error| format!("{field} {file}: {error}")),
+        ("", file) => std::fs::read(base_dir.join(file)).map(Some).map_err(|error| format!("{field} {file}: {error}")),
         (text, _) => STANDARD.decode(text).map(Some).map_err(|error| format!("{field}-data: {error}")),
     }
 }
 
 impl Kubeconfig {
-    /// Reads one.
-    ///
     /// # Errors
-    /// What is missing.
+    /// The file cannot be read or is incomplete.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
         let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
         let config: Value = serde_yaml::from_str(&text).map_err(|error| error.to_string())?;
-        let beside = path.parent().unwrap_or(Path::new("/"));
+        let base_dir = path.parent().unwrap_or(Path::new("/"));
         let current = config.text("current-context");
-        let context = named(&config, "contexts", current, "context");
-        let cluster = named(&config, "clusters", context.text("cluster"), "cluster");
+        let context = find_named(&config, "contexts", current, "context");
+        let cluster = find_named(&config, "clusters", context.text("cluster"), "cluster");
         let url = cluster.text("server").to_owned();
         if url.is_empty() {
-            return Err(format!("its current context, {current:?}, names no server"));
+            return Err(format!("current context {current:?} names no server"));
         }
-        let user = named(&config, "users", context.text("user"), "user");
-        let authorities = data(cluster, "certificate-authority", beside)?.unwrap_or_default();
-        let identity = match (data(user, "client-certificate", beside)?, data(user, "client-key", beside)?) {
-            (Some(certificate), Some(key)) => Some(NodeTls { ca: authorities.clone(), certificate, key }),
+        let user = find_named(&config, "users", context.text("user"), "user");
+        let ca_bundle = inline_or_file(cluster, "certificate-authority", base_dir)?.unwrap_or_default();
+        let identity = match (
+            inline_or_file(user, "client-certificate", base_dir)?,
+            inline_or_file(user, "client-key", base_dir)?,
+        ) {
+            (Some(certificate), Some(key)) => Some(NodeTls { ca: ca_bundle.clone(), certificate, key }),
             (None, None) => None,
-            _ => return Err("its user has one of client-certificate and client-key, and needs both".to_owned()),
+            _ => return Err("client-certificate and client-key must be set together".to_owned()),
         };
-        let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let token = match user.text("tokenFile") {
-            "" => given(user.text("token")),
+            "" => non_empty(user.text("token")),
             file => {
-                let text = std::fs::read_to_string(beside.join(file));
+                let text = std::fs::read_to_string(base_dir.join(file));
                 Some(text.map_err(|error| format!("tokenFile {file}: {error}"))?.trim().to_owned())
             }
         };
-        let anyone = cluster.flag("insecure-skip-tls-verify");
-        Ok(Self { url, name: given(cluster.text("tls-server-name")), authorities, anyone, identity, token })
+        let insecure_skip_verify = cluster.flag("insecure-skip-tls-verify");
+        Ok(Self {
+            url,
+            server_name: non_empty(cluster.text("tls-server-name")),
+            ca_bundle,
+            insecure_skip_verify,
+            identity,
+            token,
+        })
     }
 
-    /// Whose word is taken for who the server is.
+    /// How the server certificate is verified.
     pub(super) fn trust(&self) -> Trust<'_> {
-        match self.authorities.as_slice() {
-            _ if self.anyone => Trust::Anyone,
+        match self.ca_bundle.as_slice() {
+            _ if self.insecure_skip_verify => Trust::SkipVerify,
             [] => Trust::System,
-            pem => Trust::Authorities(pem),
+            pem => Trust::CaBundle(pem),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The log as a file, which is put aside when it is large, and removed when it is old.
+//! The audit log file, rotated by size and pruned by age and count.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -11,46 +11,50 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// What stands between name and ending of a file that was put aside: when that was (UTC).
-const STAMP: &str = "%Y-%m-%dT%H-%M-%S.%3f";
-const DAY: i64 = 24 * 3600;
+/// The UTC timestamp between the stem and the extension of a rotated file.
+const TIMESTAMP_FORMAT: &str = "%Y-%m-%dT%H-%M-%S.%3f";
+const SECS_PER_DAY: i64 = 24 * 3600;
 
-/// The file.
 pub(super) struct LogFile {
     config: AuditLogConfig,
     open: Option<(BufWriter<File>, u64)>,
 }
 
-/// Name and ending of a log's files, around the time.
-fn parts(path: &Path) -> (String, String) {
+/// The prefix and suffix around the timestamp in the names of rotated files.
+fn backup_affixes(path: &Path) -> (String, String) {
     let text = |part: Option<&OsStr>| part.map(|part| part.to_string_lossy().into_owned()).unwrap_or_default();
-    let ending = text(path.extension());
-    (format!("{}-", text(path.file_stem())), if ending.is_empty() { ending } else { format!(".{ending}") })
+    let suffix = text(path.extension());
+    (format!("{}-", text(path.file_stem())), if suffix.is_empty() { suffix } else { format!(".{suffix}") })
 }
 
-/// Which of these files beside a log have to go.
-fn outdated<'a>(config: &AuditLogConfig, names: &'a [String], now: Timestamp) -> Vec<&'a str> {
-    let (name, ending) = parts(&config.path);
-    let of = |file: &'a String| {
-        let stamp = file.strip_prefix(&name)?.strip_suffix(&ending)?;
-        let time = jiff::civil::DateTime::strptime(STAMP, stamp).ok()?.to_zoned(TimeZone::UTC).ok()?;
+/// Selects the rotated files to delete among the files in the log's directory.
+fn expired_backups<'a>(config: &AuditLogConfig, names: &'a [String], now: Timestamp) -> Vec<&'a str> {
+    let (name, suffix) = backup_affixes(&config.path);
+    let parse = |file: &'a String| {
+        let stamp = file.strip_prefix(&name)?.strip_suffix(&suffix)?;
+        let time = jiff::civil::DateTime::strptime(TIMESTAMP_FORMAT, stamp).ok()?.to_zoned(TimeZone::UTC).ok()?;
         Some((time.timestamp(), file.as_str()))
     };
-    let mut aside: Vec<(Timestamp, &str)> = names.iter().filter_map(of).collect();
-    aside.sort_by(|one, other| other.cmp(one));
-    let kept = |place: usize, time: Timestamp| {
+    let mut rotated: Vec<(Timestamp, &str)> = names.iter().filter_map(parse).collect();
+    rotated.sort_by(|a, b| b.cmp(a));
+    let is_kept = |index: usize, time: Timestamp| {
         let age = now.as_second().saturating_sub(time.as_second());
-        (config.max_backups == 0 || place < config.max_backups as usize)
-            && (config.max_age == 0 || age <= i64::from(config.max_age) * DAY)
+        (config.max_backups == 0 || index < config.max_backups as usize)
+            && (config.max_age == 0 || age <= i64::from(config.max_age) * SECS_PER_DAY)
     };
-    aside.iter().enumerate().filter(|(place, (time, _))| !kept(*place, *time)).map(|(_, (_, name))| *name).collect()
+    rotated
+        .iter()
+        .enumerate()
+        .filter(|(index, (time, _))| !is_kept(*index, *time))
+        .map(|(_, (_, name))| *name)
+        .collect()
 }
 
 impl LogFile {
-    /// Opens it, or makes it.
+    /// Opens or creates the file.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The file is not writable.
     pub(super) fn open(config: &AuditLogConfig) -> io::Result<Self> {
         let mut log = Self { config: config.clone(), open: None };
         log.file()?;
@@ -71,43 +75,41 @@ impl LogFile {
         self.open.as_mut().ok_or_else(|| io::Error::other("the audit log is not open"))
     }
 
-    /// Adds a line.
+    /// Appends a line.
     ///
     /// # Errors
-    /// It cannot be written; the next line is tried anew.
+    /// The write failed. The file is reopened for the next line.
     pub(super) fn write(&mut self, line: &str) -> io::Result<()> {
-        let (most, more) = (u64::from(self.config.max_size) << 20, line.len() as u64 + 1);
+        let (max_bytes, line_bytes) = (u64::from(self.config.max_size) << 20, line.len() as u64 + 1);
         let (_, size) = self.file()?;
-        if most > 0 && *size > 0 && size.saturating_add(more) > most {
-            self.put_aside(time::from_system(SystemTime::now()))?;
+        if max_bytes > 0 && *size > 0 && size.saturating_add(line_bytes) > max_bytes {
+            self.rotate(time::from_system(SystemTime::now()))?;
         }
         let (file, size) = self.file()?;
-        *size += more;
+        *size += line_bytes;
         let written = file.write_all(line.as_bytes()).and_then(|()| file.write_all(b"\n"));
         written.inspect_err(|_| self.open = None)
     }
 
-    /// Everything that was written is in the file.
-    ///
     /// # Errors
-    /// It cannot be written.
+    /// The buffered lines cannot be written.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         let flushed = self.open.as_mut().map_or(Ok(()), |(file, _)| file.flush());
         flushed.inspect_err(|_| self.open = None)
     }
 
-    fn put_aside(&mut self, now: Timestamp) -> io::Result<()> {
+    fn rotate(&mut self, now: Timestamp) -> io::Result<()> {
         self.flush()?;
         self.open = None;
-        let (name, ending) = parts(&self.config.path);
-        let stamp = now.strftime(STAMP);
-        std::fs::rename(&self.config.path, self.directory().join(format!("{name}{stamp}{ending}")))?;
+        let (name, suffix) = backup_affixes(&self.config.path);
+        let stamp = now.strftime(TIMESTAMP_FORMAT);
+        std::fs::rename(&self.config.path, self.directory().join(format!("{name}{stamp}{suffix}")))?;
         let found = std::fs::read_dir(self.directory())?;
         let names: Vec<String> = found.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
-        for old in outdated(&self.config, &names, now) {
+        for old in expired_backups(&self.config, &names, now) {
             let old: PathBuf = self.directory().join(old);
             if let Err(error) = std::fs::remove_file(&old) {
-                tracing::warn!(file = %old.display(), %error, "an old audit log cannot be removed");
+                tracing::warn!(file = %old.display(), %error, "failed to remove an old audit log");
             }
         }
         Ok(())
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_old_or_too_much_goes() {
+    fn prunes_backups_by_age_and_count() {
         let names = [
             "audit-2026-01-01T00-00-00.000.log",
             "audit-2026-01-03T00-00-00.000.log",
@@ -135,15 +137,16 @@ mod tests {
         ]
         .map(str::to_owned);
         let now: Timestamp = "2026-01-03T12:00:00Z".parse().unwrap();
-        let gone = |age: u32, backups: u32| outdated(&config(Path::new("/l/audit.log"), 1, age, backups), &names, now);
-        assert_eq!(gone(0, 0), Vec::<&str>::new());
-        assert_eq!(gone(0, 2), ["audit-2026-01-01T00-00-00.000.log"]);
-        assert_eq!(gone(1, 0), ["audit-2026-01-02T00-00-00.000.log", "audit-2026-01-01T00-00-00.000.log"]);
-        assert_eq!(gone(u32::MAX, u32::MAX), Vec::<&str>::new());
+        let expired =
+            |age: u32, backups: u32| expired_backups(&config(Path::new("/l/audit.log"), 1, age, backups), &names, now);
+        assert_eq!(expired(0, 0), Vec::<&str>::new());
+        assert_eq!(expired(0, 2), ["audit-2026-01-01T00-00-00.000.log"]);
+        assert_eq!(expired(1, 0), ["audit-2026-01-02T00-00-00.000.log", "audit-2026-01-01T00-00-00.000.log"]);
+        assert_eq!(expired(u32::MAX, u32::MAX), Vec::<&str>::new());
     }
 
     #[test]
-    fn a_large_file_is_put_aside() {
+    fn rotates_large_file() {
         use std::os::unix::fs::PermissionsExt as _;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("new/audit.log");
@@ -156,7 +159,7 @@ mod tests {
         log.flush().unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap().len(), 700_001);
         let files = std::fs::read_dir(path.parent().unwrap()).unwrap().count();
-        assert_eq!(files, 2, "one was removed");
+        assert_eq!(files, 2, "one backup should have been removed");
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         drop(log);
         LogFile::open(&config(&path, 0, 0, 0)).unwrap().write("more").unwrap();

@@ -1,32 +1,34 @@
-//! The audit log: who asked what, with which result, as far as a policy wants to know.
+//! Audit logging: records who requested what, and with which result, as selected by an audit policy.
 //!
-//! A request that the policy wants has a [`Record`], which its task finds by itself: whoever learns something of it says so by a
-//! function of this module, and nothing else passes it on. Events are written by a thread of their own, from a queue that has an end:
-//! no request waits for the log. Without a policy there is neither record nor thread.
+//! An audited request has a task-local [`Record`], which the functions of this module add to, so it is not passed
+//! around. A dedicated thread writes events from a bounded queue, so no request waits for the log. Without a policy
+//! there are no records and no thread.
 
-mod asked;
-mod counts;
 mod event;
 mod kubeconfig;
 mod log_file;
+mod metrics;
 mod objects;
 mod policy;
 mod queue;
 mod record;
+mod request_info;
 #[cfg(test)]
 mod tests;
 mod webhook;
 
-pub(crate) use record::{annotate, authorized, held, impersonated, is_on, over, sent};
+pub(crate) use record::{
+    annotate, current_record, is_enabled, record_authorization, record_impersonation, record_request_body, with_record,
+};
 
-use crate::auth::{Unknown, UserInfo};
-use counts::Counts;
+use crate::auth::{AuthnError, UserInfo};
 use event::Entry;
 use http::request::Parts;
 use kubeconfig::Kubeconfig;
 use log_file::LogFile;
+use metrics::AuditMetrics;
 use policy::Policy;
-use queue::{Message, Outlet, Queue, queue};
+use queue::{Message, Queue, QueueReceiver, queue};
 use raftsman_api::config::AuditConfig;
 use record::Record;
 use std::fmt;
@@ -34,10 +36,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// What is left to be written when a master ends has so long.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long a master that shuts down waits for remaining events to be written.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the server said when it panicked, kept beside the answer to that request.
+/// A panic message, stored in the extensions of the request's response.
 #[derive(Clone)]
 pub(crate) struct Panicked(pub(crate) String);
 
@@ -46,107 +48,113 @@ pub struct Auditor {
     policy: Policy,
     entries: Queue<Entry>,
     webhook: Option<Arc<Queue<String>>>,
-    counts: Arc<Counts>,
-    /// It ends with this.
-    _sending: JoinSet<()>,
+    metrics: Arc<AuditMetrics>,
+    /// Aborts the webhook task on drop.
+    _webhook_task: JoinSet<()>,
 }
 
 impl fmt::Debug for Auditor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Auditor").field("counts", &self.counts).finish_non_exhaustive()
+        f.debug_struct("Auditor").field("counts", &self.metrics).finish_non_exhaustive()
     }
 }
 
 impl Auditor {
-    /// Reads the policy, and opens what events go to.
+    /// Reads the policy and opens the log and webhook backends.
     ///
     /// # Errors
-    /// What cannot be read or written, with its field.
+    /// A file cannot be read or written. The message names the configuration field.
     pub fn open(config: &AuditConfig) -> Result<Arc<Self>, String> {
         let text = std::fs::read_to_string(&config.policy_file).map_err(|error| error.to_string());
-        let policy = text.and_then(|text| Policy::read(&text));
-        let policy = policy.map_err(|why| format!("audit.policyFile {}: {why}", config.policy_file.display()))?;
+        let policy = text.and_then(|text| Policy::parse(&text));
+        let policy = policy.map_err(|reason| format!("audit.policyFile {}: {reason}", config.policy_file.display()))?;
         let log = config
             .log
             .as_ref()
             .map(|log| LogFile::open(log).map_err(|error| format!("audit.log.path {}: {error}", log.path.display())));
-        let (counts, mut sending) = (Arc::<Counts>::default(), JoinSet::new());
+        let (metrics, mut webhook_task) = (Arc::<AuditMetrics>::default(), JoinSet::new());
         let webhook = match &config.webhook {
             None => None,
             Some(webhook) => {
-                let server = Kubeconfig::read(&webhook.config_file)
-                    .map_err(|why| format!("audit.webhook.configFile {}: {why}", webhook.config_file.display()))?;
-                let (queue, outlet) = queue();
-                sending.spawn(webhook::send(webhook.clone(), server, outlet, counts.clone()));
+                let server = Kubeconfig::read(&webhook.config_file).map_err(|reason| {
+                    format!("audit.webhook.configFile {}: {reason}", webhook.config_file.display())
+                })?;
+                let (queue, receiver) = queue();
+                webhook_task.spawn(webhook::send(webhook.clone(), server, receiver, metrics.clone()));
                 Some(Arc::new(queue))
             }
         };
-        let (entries, outlet) = queue();
-        let (log, beyond, own) = (log.transpose()?, webhook.clone(), counts.clone());
+        let (entries, receiver) = queue();
+        let (log, webhook_queue, thread_metrics) = (log.transpose()?, webhook.clone(), metrics.clone());
         std::thread::Builder::new()
             .name("audit".to_owned())
-            .spawn(move || write(outlet, log, beyond.as_deref(), &own))
-            .map_err(|error| format!("the thread of the audit log: {error}"))?;
-        Ok(Arc::new(Self { policy, entries, webhook, counts, _sending: sending }))
+            .spawn(move || write_events(receiver, log, webhook_queue.as_deref(), &thread_metrics))
+            .map_err(|error| format!("failed to start the audit log thread: {error}"))?;
+        Ok(Arc::new(Self { policy, entries, webhook, metrics, _webhook_task: webhook_task }))
     }
 
-    /// Begins a record, if the policy wants one.
-    pub(crate) fn begin(self: &Arc<Self>, head: &Parts, who: &Result<UserInfo, Unknown>) -> Option<Arc<Record>> {
-        Record::begin(self, head, who)
+    /// Starts a record, if the policy audits this request.
+    pub(crate) fn begin(self: &Arc<Self>, head: &Parts, user: &Result<UserInfo, AuthnError>) -> Option<Arc<Record>> {
+        Record::begin(self, head, user)
     }
 
-    fn tell(&self, entry: Entry) {
-        self.counts.event();
+    fn emit(&self, entry: Entry) {
+        self.metrics.record_event();
         let size = entry.size();
         if !self.entries.push(entry, size) {
-            self.counts.failed("buffered", 1);
+            self.metrics.record_dropped("buffered", 1);
         }
     }
 
-    /// Waits until everything is written, but not for long.
+    /// Waits until all events are written, up to a timeout.
     pub async fn flush(&self) {
-        self.entries.flush(PATIENCE).await;
+        self.entries.flush(FLUSH_TIMEOUT).await;
         if let Some(webhook) = &self.webhook {
-            webhook.flush(PATIENCE).await;
+            webhook.flush(FLUSH_TIMEOUT).await;
         }
     }
 
-    /// In Prometheus' text form.
+    /// Metrics in the Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
-        self.counts.text()
+        self.metrics.render()
     }
 }
 
-/// Writes events until there will be no more.
-fn write(mut entries: Outlet<Entry>, mut log: Option<LogFile>, webhook: Option<&Queue<String>>, counts: &Counts) {
+/// Writes events until the queue is closed.
+fn write_events(
+    mut entries: QueueReceiver<Entry>,
+    mut log: Option<LogFile>,
+    webhook: Option<&Queue<String>>,
+    metrics: &AuditMetrics,
+) {
     let mut failing = false;
-    while let Some(first) = entries.wait() {
-        let (mut next, mut lines, mut waiting, mut trouble) = (Some(first), 0, Vec::new(), None);
+    while let Some(first) = entries.blocking_recv() {
+        let (mut next, mut lines, mut flush_waiters, mut failure) = (Some(first), 0, Vec::new(), None);
         while let Some(message) = next {
             match message {
-                Message::Flush(done) => waiting.push(done),
+                Message::Flush(done) => flush_waiters.push(done),
                 Message::Item(entry) => {
-                    let line = entry.line();
+                    let line = entry.to_json_line();
                     lines += 1;
-                    trouble = log.as_mut().and_then(|log| log.write(&line).err()).or(trouble);
+                    failure = log.as_mut().and_then(|log| log.write(&line).err()).or(failure);
                     let size = line.len();
                     if webhook.is_some_and(|webhook| !webhook.push(line, size)) {
-                        counts.failed("webhook", 1);
+                        metrics.record_dropped("webhook", 1);
                     }
                 }
             }
-            // What waits longer than this was flushed before.
-            next = if lines < 1000 { entries.poll() } else { None };
+            // Flush at least every 1000 lines.
+            next = if lines < 1000 { entries.try_recv() } else { None };
         }
-        let trouble = log.as_mut().and_then(|log| log.flush().err()).or(trouble);
-        if let Some(error) = &trouble {
-            counts.failed("log", lines);
+        let failure = log.as_mut().and_then(|log| log.flush().err()).or(failure);
+        if let Some(error) = &failure {
+            metrics.record_dropped("log", lines);
             if !failing {
-                tracing::error!(%error, "the audit log cannot be written: events are lost");
+                tracing::error!(%error, "failed to write the audit log; events are being dropped");
             }
         }
-        failing = trouble.is_some();
-        for done in waiting {
+        failing = failure.is_some();
+        for done in flush_waiters {
             let _ = done.send(());
         }
     }

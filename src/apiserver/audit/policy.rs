@@ -1,26 +1,25 @@
-//! What is recorded of which requests (`audit.k8s.io/v1 Policy`).
+//! The audit policy (`audit.k8s.io/v1 Policy`): what is recorded for which requests.
 
-use super::asked::Asked;
+use super::request_info::RequestInfo;
 use raftsman_api::format::dns_subdomain;
 use serde::{Deserialize, Serialize};
 
 /// How much is recorded of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Level {
-    /// Nothing.
     None,
-    /// Who asked what, and with which result.
+    /// The user, verb, resource and result.
     Metadata,
-    /// And the object that was sent.
+    /// Metadata and the request body.
     Request,
-    /// And the answer's.
+    /// Metadata, the request body and the response body.
     RequestResponse,
 }
 
 impl Level {
     pub(super) const ALL: [Self; 4] = [Self::None, Self::Metadata, Self::Request, Self::RequestResponse];
 
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::None => "None",
             Self::Metadata => "Metadata",
@@ -33,17 +32,16 @@ impl Level {
 /// When an event is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// Before anything is done.
+    /// Before the request is handled.
     RequestReceived,
-    /// When a long answer begins.
+    /// When the response of a long-running request starts.
     ResponseStarted,
-    /// When all is said.
+    /// When the response is complete.
     ResponseComplete,
-    /// The server has panicked instead.
+    /// When the handler panicked.
     Panic,
 }
 
-/// A policy.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub(super) struct Policy {
@@ -56,7 +54,7 @@ pub(super) struct Policy {
     omit_managed_fields: bool,
 }
 
-/// The first rule that fits decides. What it leaves out does not matter to it.
+/// The first matching rule decides. An empty field matches every request.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Rule {
@@ -88,47 +86,45 @@ struct Resources {
     resource_names: Vec<String>,
 }
 
-/// What a policy wants of one request.
+/// The policy's decision for one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct AuditSettings {
     pub(super) level: Level,
-    pub(super) omitted: Vec<Stage>,
-    /// Objects are written without `metadata.managedFields`.
-    pub(super) plain: bool,
+    pub(super) omit_stages: Vec<Stage>,
+    pub(super) omit_managed_fields: bool,
 }
 
 impl Policy {
-    /// Reads a policy file, in YAML or JSON.
+    /// Parses a policy in YAML or JSON.
     ///
     /// # Errors
-    /// What is wrong with it, and where.
-    pub(super) fn read(text: &str) -> Result<Self, String> {
+    /// The policy is invalid. The message names the field.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let policy: Self = serde_yaml::from_str(text).map_err(|error| error.to_string())?;
         if (policy.api_version.as_str(), policy.kind.as_str()) != ("audit.k8s.io/v1", "Policy") {
             let found = (&policy.api_version, &policy.kind);
-            return Err(format!("it must be an audit.k8s.io/v1 Policy, not {:?} {:?}", found.0, found.1));
+            return Err(format!("the file must be an audit.k8s.io/v1 Policy, not {:?} {:?}", found.0, found.1));
         }
         if policy.rules.is_empty() {
             return Err("rules: a policy without rules records nothing".to_owned());
         }
-        let problems = policy.rules.iter().enumerate().flat_map(|(at, rule)| {
-            rule.problems().into_iter().map(move |(field, why)| format!("rules[{at}].{field}: {why}"))
+        let problems = policy.rules.iter().enumerate().flat_map(|(index, rule)| {
+            rule.problems().into_iter().map(move |(field, message)| format!("rules[{index}].{field}: {message}"))
         });
         let problems: Vec<String> = problems.collect();
         if problems.is_empty() { Ok(policy) } else { Err(problems.join("; ")) }
     }
 
-    /// What is to be recorded of a request.
-    pub(super) fn wants(&self, asked: &Asked) -> Wanted {
-        let rule = self.rules.iter().find(|rule| rule.fits(asked));
-        let (level, omitted, plain) = match rule {
+    pub(super) fn evaluate(&self, request: &RequestInfo) -> AuditSettings {
+        let rule = self.rules.iter().find(|rule| rule.matches(request));
+        let (level, omit_stages, omit_managed_fields) = match rule {
             Some(rule) => (rule.level, rule.omit_stages.as_slice(), rule.omit_managed_fields),
             None => (Level::None, Default::default(), None),
         };
-        Wanted {
+        AuditSettings {
             level,
-            omitted: self.omit_stages.iter().chain(omitted).copied().collect(),
-            plain: plain.unwrap_or(self.omit_managed_fields),
+            omit_stages: self.omit_stages.iter().chain(omit_stages).copied().collect(),
+            omit_managed_fields: omit_managed_fields.unwrap_or(self.omit_managed_fields),
         }
     }
 }
@@ -136,9 +132,9 @@ impl Policy {
 impl Rule {
     fn problems(&self) -> Vec<(String, String)> {
         let mut problems = Vec::new();
-        let mut add = |field: String, why: &str| problems.push((field, why.to_owned()));
-        for (at, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
-            let field = format!("nonResourceURLs[{at}]");
+        let mut add = |field: String, message: &str| problems.push((field, message.to_owned()));
+        for (index, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
+            let field = format!("nonResourceURLs[{index}]");
             if !url.starts_with('/') {
                 add(field.clone(), "non-resource URL rules must begin with a '/' character");
             }
@@ -149,53 +145,58 @@ impl Rule {
         if !(self.urls.is_empty() || self.resources.is_empty() && self.namespaces.is_empty()) {
             add("nonResourceURLs".to_owned(), "rules cannot apply to both regular resources and non-resource URLs");
         }
-        for (at, of) in self.resources.iter().enumerate() {
-            if !matches!(of.group.as_str(), "" | "*") && !dns_subdomain(&of.group).is_empty() {
-                add(format!("resources[{at}].group"), &format!("{:?} is no API group", of.group));
+        for (index, group_resources) in self.resources.iter().enumerate() {
+            if !matches!(group_resources.group.as_str(), "" | "*") && !dns_subdomain(&group_resources.group).is_empty()
+            {
+                add(
+                    format!("resources[{index}].group"),
+                    &format!("{:?} is not a valid API group", group_resources.group),
+                );
             }
-            if !of.resource_names.is_empty() && of.resources.is_empty() {
-                add(format!("resources[{at}].resourceNames"), "using resourceNames requires at least one resource");
+            if !group_resources.resource_names.is_empty() && group_resources.resources.is_empty() {
+                add(format!("resources[{index}].resourceNames"), "using resourceNames requires at least one resource");
             }
         }
         problems
     }
 
-    fn fits(&self, asked: &Asked) -> bool {
-        let any = |wanted: &[String], one: &str| wanted.is_empty() || wanted.iter().any(|own| own == one);
-        let user = asked.user.as_ref();
-        let by_name = self.users.is_empty() || user.is_some_and(|user| any(&self.users, &user.name));
+    fn matches(&self, request: &RequestInfo) -> bool {
+        let allows =
+            |patterns: &[String], value: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern == value);
+        let user = request.user.as_ref();
+        let by_name = self.users.is_empty() || user.is_some_and(|user| allows(&self.users, &user.name));
         let by_group = self.user_groups.is_empty()
-            || user.is_some_and(|user| user.groups.iter().any(|group| any(&self.user_groups, group)));
-        if !by_name || !by_group || !any(&self.verbs, &asked.verb) {
+            || user.is_some_and(|user| user.groups.iter().any(|group| allows(&self.user_groups, group)));
+        if !by_name || !by_group || !allows(&self.verbs, &request.verb) {
             return false;
         }
         if self.namespaces.is_empty() && self.resources.is_empty() {
             return self.urls.is_empty()
-                || asked.object.is_none() && self.urls.iter().any(|url| reaches(url, &asked.path));
+                || request.object.is_none() && self.urls.iter().any(|url| url_matches(url, &request.path));
         }
-        let Some(object) = &asked.object else { return false };
-        if !any(&self.namespaces, &object.namespace) {
+        let Some(object) = &request.object else { return false };
+        if !allows(&self.namespaces, &object.namespace) {
             return false;
         }
-        let (whole, part) = (object.resource.as_str(), object.subresource.as_str());
-        let named = |wanted: &String| match (wanted.as_str(), wanted.split_once('/')) {
+        let (resource, subresource) = (object.resource.as_str(), object.subresource.as_str());
+        let resource_matches = |patterns: &String| match (patterns.as_str(), patterns.split_once('/')) {
             ("*", _) => true,
-            (_, Some(("*", own))) => own == part && !part.is_empty(),
-            (_, Some((own, "*"))) => own == whole,
-            (_, Some((own, of))) => own == whole && of == part,
-            (own, None) => own == whole && part.is_empty(),
+            (_, Some(("*", pattern))) => pattern == subresource && !subresource.is_empty(),
+            (_, Some((pattern, "*"))) => pattern == resource,
+            (_, Some((pattern, entry))) => pattern == resource && entry == subresource,
+            (pattern, None) => pattern == resource && subresource.is_empty(),
         };
         self.resources.is_empty()
-            || self.resources.iter().any(|of| {
-                (of.group == "*" || of.group == object.api_group)
-                    && (of.resources.is_empty()
-                        || any(&of.resource_names, &object.name) && of.resources.iter().any(named))
+            || self.resources.iter().any(|entry| {
+                (entry.group == "*" || entry.group == object.api_group)
+                    && (entry.resources.is_empty()
+                        || allows(&entry.resource_names, &object.name) && entry.resources.iter().any(resource_matches))
             })
     }
 }
 
-/// A URL of a rule, which may end with a star, is that of a path.
-fn reaches(url: &str, path: &str) -> bool {
+/// Whether a rule's URL, which may end with `*`, matches a path.
+fn url_matches(url: &str, path: &str) -> bool {
     url == path || url.strip_suffix('*').is_some_and(|start| path.starts_with(start))
 }
 
@@ -203,10 +204,10 @@ fn reaches(url: &str, path: &str) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::audit::asked::ObjectRef;
+    use crate::audit::request_info::ObjectRef;
     use crate::auth::UserInfo;
 
-    /// Of upstream's documentation.
+    /// From upstream's documentation.
     const POLICY: &str = r#"
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -238,10 +239,10 @@ rules:
   omitStages: [ResponseStarted]
 "#;
 
-    fn asked(verb: &str, group: &str, resource: &str, namespace: &str, name: &str) -> Asked {
+    fn request_info(verb: &str, group: &str, resource: &str, namespace: &str, name: &str) -> RequestInfo {
         let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
         let text = str::to_owned;
-        Asked {
+        RequestInfo {
             verb: text(verb),
             user: Some(UserInfo::new("jane", [])),
             object: Some(ObjectRef {
@@ -252,14 +253,14 @@ rules:
                 subresource: text(subresource),
                 ..ObjectRef::default()
             }),
-            ..Asked::default()
+            ..RequestInfo::default()
         }
     }
 
     #[test]
-    fn the_first_rule_that_fits_decides() {
-        let policy = Policy::read(POLICY).unwrap();
-        let level = |asked: &Asked| policy.wants(asked).level;
+    fn first_matching_rule_decides() {
+        let policy = Policy::parse(POLICY).unwrap();
+        let level = |request: &RequestInfo| policy.evaluate(request).level;
         for (verb, group, resource, namespace, name, expected) in [
             ("get", "", "pods", "a", "p", Level::RequestResponse),
             ("get", "", "pods/log", "a", "p", Level::Metadata),
@@ -268,30 +269,38 @@ rules:
             ("get", "", "configmaps", "kube-system", "x", Level::Request),
             ("get", "", "configmaps", "a", "x", Level::Metadata),
             ("watch", "", "services", "", "", Level::Request),
-            // As upstream, a star for parts means the whole too.
+            // As upstream, `resource/*` also matches the resource itself.
             ("update", "apps", "deployments", "a", "x", Level::Request),
             ("update", "apps", "deployments/status", "a", "x", Level::Request),
             ("update", "apps", "statefulsets/scale", "a", "x", Level::Request),
             ("update", "apps", "statefulsets/status", "a", "x", Level::Metadata),
         ] {
-            assert_eq!(level(&asked(verb, group, resource, namespace, name)), expected, "{verb} {resource} {name}");
+            assert_eq!(
+                level(&request_info(verb, group, resource, namespace, name)),
+                expected,
+                "{verb} {resource} {name}"
+            );
         }
-        let mut proxy = asked("watch", "", "services", "", "");
+        let mut proxy = request_info("watch", "", "services", "", "");
         proxy.user = Some(UserInfo::new("system:kube-proxy", []));
         assert_eq!(level(&proxy), Level::None);
-        let path = |path: &str, user: Option<UserInfo>| Asked { path: path.to_owned(), user, ..Asked::default() };
+        let path =
+            |path: &str, user: Option<UserInfo>| RequestInfo { path: path.to_owned(), user, ..RequestInfo::default() };
         assert_eq!(level(&path("/apis", Some(UserInfo::new("jane", [])))), Level::None);
         assert_eq!(level(&path("/versions", Some(UserInfo::new("jane", [])))), Level::Metadata);
         assert_eq!(level(&path("/version", None)), Level::Metadata);
-        let last = policy.wants(&path("/x", None));
-        assert_eq!((last.omitted, last.plain), (vec![Stage::RequestReceived, Stage::ResponseStarted], true));
-        assert!(!policy.wants(&asked("get", "", "configmaps", "kube-system", "x")).plain);
+        let last = policy.evaluate(&path("/x", None));
+        assert_eq!(
+            (last.omit_stages, last.omit_managed_fields),
+            (vec![Stage::RequestReceived, Stage::ResponseStarted], true)
+        );
+        assert!(!policy.evaluate(&request_info("get", "", "configmaps", "kube-system", "x")).omit_managed_fields);
     }
 
     #[test]
-    fn what_is_no_policy_is_refused_with_its_place() {
+    fn rejects_invalid_policy_and_names_field() {
         let with = |rule: &str| format!("{{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{rule}]}}");
-        for (text, says) in [
+        for (text, expected) in [
             ("{kind: Policy}".to_owned(), "must be an audit.k8s.io/v1 Policy"),
             (with(""), "without rules"),
             (with("{level: Some}"), "Some"),
@@ -303,11 +312,14 @@ rules:
             ),
             (with("{level: None, nonResourceURLs: ['/a*b']}"), "must be the final character"),
             (with("{level: None, nonResourceURLs: ['/a'], namespaces: [a]}"), "cannot apply to both"),
-            (with("{level: None, resources: [{group: a.io/v1}]}"), "resources[0].group: \"a.io/v1\" is no API group"),
+            (
+                with("{level: None, resources: [{group: a.io/v1}]}"),
+                "resources[0].group: \"a.io/v1\" is not a valid API group",
+            ),
             (with("{level: None, resources: [{resourceNames: [a]}]}"), "requires at least one resource"),
         ] {
-            let error = Policy::read(&text).unwrap_err();
-            assert!(error.contains(says), "{text}: {error}");
+            let error = Policy::parse(&text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A queue that never makes anybody wait: it has an end, and what does not fit is counted and dropped.
+//! A bounded queue that never blocks the sender: items that do not fit are dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,80 +6,76 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Most events in it.
-const MOST: usize = 10_000;
-/// Most bytes that they hold. One event alone may hold more.
-const BYTES: usize = 64 << 20;
+const MAX_ITEMS: usize = 10_000;
+/// Limit on the total size of queued events. A single event may exceed it.
+const MAX_BYTES: usize = 64 << 20;
 
-/// What comes out of it.
 pub(super) enum Message<T> {
     Item(T),
-    /// What came before is to be written, and this answered.
+    /// Asks the receiver to write everything before this message and then acknowledge.
     Flush(oneshot::Sender<()>),
 }
 
-/// The end where events come in.
+/// The sending half.
 pub(super) struct Queue<T> {
     sender: mpsc::Sender<(Message<T>, usize)>,
-    held: Arc<AtomicUsize>,
+    queued_bytes: Arc<AtomicUsize>,
 }
 
-/// The end where they are taken out.
-pub(super) struct Outlet<T> {
+/// The receiving half.
+pub(super) struct QueueReceiver<T> {
     receiver: mpsc::Receiver<(Message<T>, usize)>,
-    held: Arc<AtomicUsize>,
+    queued_bytes: Arc<AtomicUsize>,
 }
 
-/// A new one.
-pub(super) fn queue<T>() -> (Queue<T>, Outlet<T>) {
-    let (sender, receiver) = mpsc::channel(MOST);
-    let held = Arc::<AtomicUsize>::default();
-    (Queue { sender, held: held.clone() }, Outlet { receiver, held })
+pub(super) fn queue<T>() -> (Queue<T>, QueueReceiver<T>) {
+    let (sender, receiver) = mpsc::channel(MAX_ITEMS);
+    let queued_bytes = Arc::<AtomicUsize>::default();
+    (Queue { sender, queued_bytes: queued_bytes.clone() }, QueueReceiver { receiver, queued_bytes })
 }
 
 impl<T> Queue<T> {
-    /// Puts something in that holds so many bytes; `false`: it was dropped.
+    /// Queues an item of the given size. Returns `false` if it was dropped.
     pub(super) fn push(&self, item: T, bytes: usize) -> bool {
-        let before = self.held.fetch_add(bytes, Ordering::Relaxed);
-        let fits = before == 0 || before.saturating_add(bytes) <= BYTES;
-        let put = fits && self.sender.try_send((Message::Item(item), bytes)).is_ok();
-        if !put {
-            self.held.fetch_sub(bytes, Ordering::Relaxed);
+        let before = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let fits = before == 0 || before.saturating_add(bytes) <= MAX_BYTES;
+        let pushed = fits && self.sender.try_send((Message::Item(item), bytes)).is_ok();
+        if !pushed {
+            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
-        put
+        pushed
     }
 
-    /// Waits until everything that is in it was written, but not for ever.
-    pub(super) async fn flush(&self, patience: Duration) {
+    /// Waits until all queued items are written, up to `limit`.
+    pub(super) async fn flush(&self, limit: Duration) {
         let flushed = async {
             let (done, written) = oneshot::channel();
             if self.sender.send((Message::Flush(done), 0)).await.is_ok() {
                 let _ = written.await;
             }
         };
-        let _ = timeout(patience, flushed).await;
+        let _ = timeout(limit, flushed).await;
     }
 }
 
-impl<T> Outlet<T> {
-    fn out(&self, (message, bytes): (Message<T>, usize)) -> Message<T> {
-        self.held.fetch_sub(bytes, Ordering::Relaxed);
+impl<T> QueueReceiver<T> {
+    fn release(&self, (message, bytes): (Message<T>, usize)) -> Message<T> {
+        self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         message
     }
 
-    /// The next, for threads; `None`: there will be no more.
-    pub(super) fn wait(&mut self) -> Option<Message<T>> {
-        self.receiver.blocking_recv().map(|next| self.out(next))
+    /// Blocks the thread until the next message; `None` once the queue is closed.
+    pub(super) fn blocking_recv(&mut self) -> Option<Message<T>> {
+        self.receiver.blocking_recv().map(|next| self.release(next))
     }
 
-    /// The next, if it is there.
-    pub(super) fn poll(&mut self) -> Option<Message<T>> {
-        self.receiver.try_recv().ok().map(|next| self.out(next))
+    pub(super) fn try_recv(&mut self) -> Option<Message<T>> {
+        self.receiver.try_recv().ok().map(|next| self.release(next))
     }
 
-    /// The next, for tasks; `None`: there will be no more.
-    pub(super) async fn next(&mut self) -> Option<Message<T>> {
-        self.receiver.recv().await.map(|next| self.out(next))
+    /// Waits for the next message; `None` once the queue is closed.
+    pub(super) async fn recv(&mut self) -> Option<Message<T>> {
+        self.receiver.recv().await.map(|next| self.release(next))
     }
 }
 
@@ -88,21 +84,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_is_dropped_and_nobody_waits() {
-        let (queue, mut outlet) = queue();
-        assert!(queue.push(0, 2 * BYTES), "one alone always fits");
+    fn drops_items_when_full_without_blocking() {
+        let (queue, mut receiver) = queue();
+        assert!(queue.push(0, 2 * MAX_BYTES), "a single item always fits");
         assert!(!queue.push(1, 1));
-        assert!(matches!(outlet.wait(), Some(Message::Item(0))));
-        let put = (0..MOST + 10).filter(|item| queue.push(*item, 1)).count();
-        assert_eq!(put, MOST);
-        assert!(outlet.poll().is_some() && queue.push(2, BYTES - MOST) && !queue.push(3, 1));
+        assert!(matches!(receiver.blocking_recv(), Some(Message::Item(0))));
+        let pushed = (0..MAX_ITEMS + 10).filter(|item| queue.push(*item, 1)).count();
+        assert_eq!(pushed, MAX_ITEMS);
+        assert!(receiver.try_recv().is_some() && queue.push(2, MAX_BYTES - MAX_ITEMS) && !queue.push(3, 1));
         drop(queue);
-        assert_eq!(std::iter::from_fn(|| outlet.wait()).count(), MOST);
+        assert_eq!(std::iter::from_fn(|| receiver.blocking_recv()).count(), MAX_ITEMS);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_flush_has_an_end() {
-        let (queue, _outlet) = queue::<u8>();
+    async fn flush_times_out() {
+        let (queue, _receiver) = queue::<u8>();
         queue.flush(Duration::from_secs(5)).await;
     }
 }

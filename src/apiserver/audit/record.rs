@@ -1,11 +1,12 @@
-//! What one request leaves in the audit log: it is begun with the request, learns on the way, and ends when nothing more is said.
+//! The audit record of one request (upstream's `AuditContext`). It starts with the request, collects details while the
+//! request is handled, and emits the final event when dropped.
 
-use super::asked::{Asked, agent, sources};
-use super::event::{Answered, Entry, Learned, Request};
+use super::event::{Collected, Entry, Request, ResponseInfo};
 use super::policy::{Level, Stage};
+use super::request_info::{RequestInfo, source_ips, user_agent};
 use super::{Auditor, Panicked};
-use crate::auth::{Attributes, Decision, Unknown, UserInfo};
-use crate::http::{Answer, Body};
+use crate::auth::{Attributes, AuthnError, Decision, UserInfo};
+use crate::http::{Body, HttpResponse};
 use bytes::Bytes;
 use futures::future::Either;
 use futures::{FutureExt as _, StreamExt as _};
@@ -21,105 +22,110 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::task::futures::TaskLocalFuture;
 
-/// Tells requests apart, in the log and to the client.
-const ID: HeaderName = HeaderName::from_static("audit-id");
-/// What was decided, and why.
+/// Identifies a request in the log and to the client.
+const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
+/// Annotation keys for the authorization decision and its reason.
 const DECISION: &str = "authorization.k8s.io/decision";
 const REASON: &str = "authorization.k8s.io/reason";
-/// Where only the status of an answer is wanted, longer ones hold none.
-const STATUS_MOST: usize = 64 * 1024;
+/// When only the response's Status is needed, larger bodies are assumed not to be one.
+const MAX_STATUS_BYTES: usize = 64 * 1024;
 
 tokio::task_local! {
-    /// That of the request which this task answers.
+    /// The record of the request that this task handles.
     static RECORD: Arc<Record>;
 }
 
-/// One request's.
 pub(crate) struct Record {
     auditor: Arc<Auditor>,
     request: Arc<Request>,
-    learned: Mutex<Learned>,
+    collected: Mutex<Collected>,
 }
 
 fn now() -> Timestamp {
     time::from_system(SystemTime::now())
 }
 
-fn text(headers: &HeaderMap, name: HeaderName) -> String {
+fn header_text(headers: &HeaderMap, name: HeaderName) -> String {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
 }
 
 impl Record {
-    /// Begins one, if the policy wants it.
-    pub(super) fn begin(auditor: &Arc<Auditor>, head: &Parts, who: &Result<UserInfo, Unknown>) -> Option<Arc<Self>> {
-        let asked = Asked::read(head, who.as_ref().ok().cloned());
-        let wanted = auditor.policy.wants(&asked);
-        auditor.counts.level(wanted.level);
-        if wanted.level == Level::None {
+    /// Starts a record, if the policy audits this request.
+    pub(super) fn begin(
+        auditor: &Arc<Auditor>,
+        head: &Parts,
+        user: &Result<UserInfo, AuthnError>,
+    ) -> Option<Arc<Self>> {
+        let info = RequestInfo::from_head(head, user.as_ref().ok().cloned());
+        let settings = auditor.policy.evaluate(&info);
+        auditor.metrics.record_level(settings.level);
+        if settings.level == Level::None {
             return None;
         }
-        let id = Some(text(&head.headers, ID)).filter(|id| !id.is_empty());
+        let id = Some(header_text(&head.headers, AUDIT_ID)).filter(|id| !id.is_empty());
         let request = Request {
             id: id.unwrap_or_else(|| uuid::Uuid::new_v4().to_string()),
             uri: head.uri.path_and_query().map_or("/", |uri| uri.as_str()).to_owned(),
-            agent: agent(&head.headers),
-            sources: sources(&head.headers, head.extensions.get::<SocketAddr>().copied()),
-            content_type: text(&head.headers, CONTENT_TYPE),
+            user_agent: user_agent(&head.headers),
+            source_ips: source_ips(&head.headers, head.extensions.get::<SocketAddr>().copied()),
+            content_type: header_text(&head.headers, CONTENT_TYPE),
             received: now(),
-            asked,
-            wanted,
+            info,
+            settings,
         };
-        let record = Arc::new(Self { auditor: auditor.clone(), request: Arc::new(request), learned: Mutex::default() });
-        if record.request.asked.user.is_some() {
-            record.tell(Stage::RequestReceived);
+        let record =
+            Arc::new(Self { auditor: auditor.clone(), request: Arc::new(request), collected: Mutex::default() });
+        if record.request.info.user.is_some() {
+            record.emit(Stage::RequestReceived);
         }
         Some(record)
     }
 
-    fn tell(&self, stage: Stage) {
-        if !self.request.wanted.omitted.contains(&stage) {
+    fn emit(&self, stage: Stage) {
+        if !self.request.settings.omit_stages.contains(&stage) {
             let time = if stage == Stage::RequestReceived { self.request.received } else { now() };
-            self.auditor.tell(Entry {
+            self.auditor.emit(Entry {
                 request: self.request.clone(),
-                learned: self.learned.lock().clone(),
+                collected: self.collected.lock().clone(),
                 stage,
                 time,
             });
         }
     }
 
-    /// The answer begins: the client is told by which name the log knows its request. One in pieces holds this until its end.
-    pub(crate) fn answered(self: Arc<Self>, answer: &mut Answer) {
+    /// Records the start of the response and sets its `Audit-ID` header. A streamed body keeps the record alive until
+    /// it ends.
+    pub(crate) fn on_response(self: Arc<Self>, response: &mut HttpResponse) {
         if let Ok(id) = HeaderValue::from_str(&self.request.id) {
-            answer.headers_mut().entry(ID).or_insert(id);
+            response.headers_mut().entry(AUDIT_ID).or_insert(id);
         }
-        let code = answer.status();
-        let asked = &self.request.asked;
-        let told = self.request.wanted.level == Level::RequestResponse;
-        // What refuses, and what is deleted, is answered with a Status, which always belongs to the event.
-        let status = code.as_u16() >= 400 || asked.verb.starts_with("delete");
-        let body = match answer.body() {
-            Body::Whole(full) if told || status => {
-                let whole = full.clone().collect().now_or_never().and_then(Result::ok).map(|body| body.to_bytes());
-                whole.filter(|whole| asked.object.is_some() && told || whole.len() <= STATUS_MOST)
+        let code = response.status();
+        let info = &self.request.info;
+        let logs_body = self.request.settings.level == Level::RequestResponse;
+        // Errors and deletes respond with a Status, which is always part of the event.
+        let has_status = code.as_u16() >= 400 || info.verb.starts_with("delete");
+        let body = match response.body() {
+            Body::Buffered(full) if logs_body || has_status => {
+                let bytes = full.clone().collect().now_or_never().and_then(Result::ok).map(|body| body.to_bytes());
+                bytes.filter(|bytes| info.object.is_some() && logs_body || bytes.len() <= MAX_STATUS_BYTES)
             }
             _ => None,
         };
-        let panic = answer.extensions_mut().remove::<Panicked>().map(|Panicked(words)| words);
-        self.learned.lock().answer = Some(Answered {
+        let panic = response.extensions_mut().remove::<Panicked>().map(|Panicked(message)| message);
+        self.collected.lock().response = Some(ResponseInfo {
             code: code.as_u16(),
             body,
-            content_type: text(answer.headers(), CONTENT_TYPE),
-            packed: answer.headers().contains_key(CONTENT_ENCODING),
+            content_type: header_text(response.headers(), CONTENT_TYPE),
+            gzipped: response.headers().contains_key(CONTENT_ENCODING),
             panic,
         });
-        let refused = asked.user.is_none() && code == StatusCode::UNAUTHORIZED;
-        if asked.is_long() || refused {
-            self.tell(Stage::ResponseStarted);
+        let unauthenticated = info.user.is_none() && code == StatusCode::UNAUTHORIZED;
+        if info.is_long_running() || unauthenticated {
+            self.emit(Stage::ResponseStarted);
         }
-        if let Body::Pieces(pieces, _) = answer.body_mut() {
-            let rest = std::mem::replace(pieces, futures::stream::empty().boxed());
-            *pieces = rest
+        if let Body::Streamed(chunks, _) = response.body_mut() {
+            let rest = std::mem::replace(chunks, futures::stream::empty().boxed());
+            *chunks = rest
                 .inspect(move |_| {
                     let _held = &self;
                 })
@@ -130,72 +136,71 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        let stage = match &self.learned.get_mut().answer {
-            Some(answer) if answer.panic.is_some() => Stage::Panic,
-            // Upstream ends such an event where it begins.
-            Some(answer) if self.request.asked.user.is_none() && answer.code == 401 => return,
+        let stage = match &self.collected.get_mut().response {
+            Some(response) if response.panic.is_some() => Stage::Panic,
+            // Upstream emits only `ResponseStarted` for a failed authentication.
+            Some(response) if self.request.info.user.is_none() && response.code == 401 => return,
             _ => Stage::ResponseComplete,
         };
-        self.tell(stage);
+        self.emit(stage);
     }
 }
 
-/// Answers a request with its record at hand.
-pub(crate) fn over<F: Future>(
+/// Runs a request's future with its record as the task-local one.
+pub(crate) fn with_record<F: Future>(
     record: Option<&Arc<Record>>,
-    answering: F,
+    future: F,
 ) -> Either<TaskLocalFuture<Arc<Record>, F>, F> {
     match record {
-        Some(record) => Either::Left(RECORD.scope(record.clone(), answering)),
-        None => Either::Right(answering),
+        Some(record) => Either::Left(RECORD.scope(record.clone(), future)),
+        None => Either::Right(future),
     }
 }
 
-/// The record of the request that this task answers, for what goes on after the answer: it ends when that does.
-pub(crate) fn held() -> Option<Arc<Record>> {
+/// The current request's record. Work that outlives the response holds it to delay the final event.
+pub(crate) fn current_record() -> Option<Arc<Record>> {
     RECORD.try_with(Arc::clone).ok()
 }
 
-fn learn(what: impl FnOnce(&mut Learned)) {
-    let _ = RECORD.try_with(|record| what(&mut record.learned.lock()));
+fn update(change: impl FnOnce(&mut Collected)) {
+    let _ = RECORD.try_with(|record| change(&mut record.collected.lock()));
 }
 
-/// The user acts as somebody else.
-pub(crate) fn impersonated(user: &UserInfo) {
-    learn(|learned| learned.impersonated = Some(user.clone()));
+pub(crate) fn record_impersonation(user: &UserInfo) {
+    update(|collected| collected.impersonated = Some(user.clone()));
 }
 
-/// The body that the request came with.
-pub(crate) fn sent(body: &Bytes) {
-    learn(|learned| learned.sent = Some(body.clone()));
+pub(crate) fn record_request_body(body: &Bytes) {
+    update(|collected| collected.request_body = Some(body.clone()));
 }
 
-/// The log wants to know of the request that this task answers.
-pub(crate) fn is_on() -> bool {
+/// Whether the current request is audited.
+pub(crate) fn is_enabled() -> bool {
     RECORD.try_with(|_| ()).is_ok()
 }
 
-/// Something else that the log should say. What is said first counts.
+/// Adds an audit annotation. The first value for a key wins.
 pub(crate) fn annotate(key: impl Into<String>, value: impl Into<String>) {
-    learn(|learned| {
-        learned.annotations.entry(key.into()).or_insert_with(|| value.into());
+    update(|collected| {
+        collected.annotations.entry(key.into()).or_insert_with(|| value.into());
     });
 }
 
-/// What was decided. What is asked first is the request itself; who acts as somebody else was asked for that before.
-pub(crate) fn authorized(asked: &Attributes, decision: &Decision) {
-    if asked.verb == "impersonate" {
+/// Records the first authorization decision, which is the request's own. Impersonation checks come earlier and are
+/// skipped.
+pub(crate) fn record_authorization(attributes: &Attributes, decision: &Decision) {
+    if attributes.verb == "impersonate" {
         return;
     }
-    learn(|learned| {
-        if !learned.annotations.contains_key(DECISION) {
-            let (word, reason) = match decision {
+    update(|collected| {
+        if !collected.annotations.contains_key(DECISION) {
+            let (outcome, reason) = match decision {
                 Decision::Allowed(reason) => ("allow", reason.clone()),
                 Decision::Denied(reason) => ("forbid", reason.clone()),
-                Decision::Unknown => ("forbid", String::new()),
+                Decision::NoOpinion => ("forbid", String::new()),
             };
-            learned.annotations.insert(DECISION.to_owned(), word.to_owned());
-            learned.annotations.insert(REASON.to_owned(), reason);
+            collected.annotations.insert(DECISION.to_owned(), outcome.to_owned());
+            collected.annotations.insert(REASON.to_owned(), reason);
         }
     });
 }

@@ -1,9 +1,9 @@
-//! A server that gets events in batches.
+//! The audit webhook backend: sends events to a server in batches.
 
-use super::counts::Counts;
 use super::kubeconfig::Kubeconfig;
-use super::queue::{Message, Outlet};
-use crate::reach::Destination;
+use super::metrics::AuditMetrics;
+use super::queue::{Message, QueueReceiver};
+use crate::dialer::Destination;
 use bytes::Bytes;
 use raftsman_api::config::AuditWebhookConfig;
 use std::sync::Arc;
@@ -11,53 +11,57 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// A server that does not answer within this is down.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// A batch is sent again after each of these; then it is lost.
-const PAUSES: [Duration; 4] =
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// A failed batch is retried after each of these delays, then dropped.
+const RETRY_DELAYS: [Duration; 4] =
     [Duration::from_secs(10), Duration::from_secs(15), Duration::from_secs(22), Duration::from_secs(34)];
 
-/// Events that are sent together, and who waits for them to be.
+/// Events that are sent together, and the flushes waiting for them.
 #[derive(Default)]
 struct Batch {
     events: Vec<String>,
-    waiting: Vec<oneshot::Sender<()>>,
-    last: bool,
+    flush_waiters: Vec<oneshot::Sender<()>>,
+    is_last: bool,
 }
 
-/// Sends what comes out of the queue.
+/// Sends queued events until the queue is closed.
 pub(super) async fn send(
     config: AuditWebhookConfig,
     server: Kubeconfig,
-    mut events: Outlet<String>,
-    counts: Arc<Counts>,
+    mut events: QueueReceiver<String>,
+    metrics: Arc<AuditMetrics>,
 ) {
     loop {
-        let batch = gather(&config, &mut events).await;
+        let batch = next_batch(&config, &mut events).await;
         if !batch.events.is_empty() {
-            // Who waits for the end waits for one attempt.
-            let pauses = if batch.waiting.is_empty() { PAUSES.as_slice() } else { &[] };
-            if let Err(why) = deliver(&server, &batch.events, pauses).await {
-                counts.failed("webhook", batch.events.len());
-                tracing::error!(server = server.url, events = batch.events.len(), why, "audit events are lost");
+            // A flush waits for only one attempt.
+            let delays = if batch.flush_waiters.is_empty() { RETRY_DELAYS.as_slice() } else { &[] };
+            if let Err(error) = deliver(&server, &batch.events, delays).await {
+                metrics.record_dropped("webhook", batch.events.len());
+                tracing::error!(
+                    server = server.url,
+                    events = batch.events.len(),
+                    error,
+                    "failed to send audit events; dropping them"
+                );
             }
         }
-        for done in batch.waiting {
+        for done in batch.flush_waiters {
             let _ = done.send(());
         }
-        if batch.last {
+        if batch.is_last {
             return;
         }
     }
 }
 
-/// Waits for a first event, and then a while for others.
-async fn gather(config: &AuditWebhookConfig, events: &mut Outlet<String>) -> Batch {
-    let (most, mut batch, mut until) = (config.batch_max_size as usize, Batch::default(), None);
-    while batch.events.len() < most {
-        let next = match until {
-            None => events.next().await,
-            Some(until) => match timeout_at(until, events.next()).await {
+/// Waits for a first event, then up to `batch_max_wait` for more.
+async fn next_batch(config: &AuditWebhookConfig, events: &mut QueueReceiver<String>) -> Batch {
+    let (max_size, mut batch, mut deadline) = (config.batch_max_size as usize, Batch::default(), None);
+    while batch.events.len() < max_size {
+        let next = match deadline {
+            None => events.recv().await,
+            Some(deadline) => match timeout_at(deadline, events.recv()).await {
                 Ok(next) => next,
                 Err(_) => break,
             },
@@ -65,41 +69,41 @@ async fn gather(config: &AuditWebhookConfig, events: &mut Outlet<String>) -> Bat
         match next {
             Some(Message::Item(event)) => batch.events.push(event),
             Some(Message::Flush(done)) => {
-                batch.waiting.push(done);
+                batch.flush_waiters.push(done);
                 break;
             }
             None => {
-                batch.last = true;
+                batch.is_last = true;
                 break;
             }
         }
-        until = until.or_else(|| Instant::now().checked_add(config.batch_max_wait.0));
+        deadline = deadline.or_else(|| Instant::now().checked_add(config.batch_max_wait.0));
     }
     batch
 }
 
-async fn deliver(server: &Kubeconfig, events: &[String], pauses: &[Duration]) -> Result<(), String> {
+async fn deliver(server: &Kubeconfig, events: &[String], delays: &[Duration]) -> Result<(), String> {
     let list = format!(
         r#"{{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{{}},"items":[{}]}}"#,
         events.join(",")
     );
     let list = Bytes::from(list);
-    let mut pauses = pauses.iter();
+    let mut delays = delays.iter();
     loop {
         let destination = Destination {
             url: &server.url,
-            name: server.name.as_deref(),
+            server_name: server.server_name.as_deref(),
             trust: server.trust(),
             identity: server.identity.as_ref(),
             token: server.token.as_deref(),
         };
-        let sent = timeout(PATIENCE, destination.post(list.clone())).await;
-        let why = match sent.unwrap_or_else(|_| Err("it does not answer".to_owned())) {
+        let sent = timeout(REQUEST_TIMEOUT, destination.post(list.clone())).await;
+        let error = match sent.unwrap_or_else(|_| Err("the request timed out".to_owned())) {
             Ok(_) => return Ok(()),
-            Err(why) => why,
+            Err(error) => error,
         };
-        let Some(pause) = pauses.next() else { return Err(why) };
-        tracing::warn!(server = server.url, why, "audit events cannot be sent now: they are sent again");
-        sleep(*pause).await;
+        let Some(delay) = delays.next() else { return Err(error) };
+        tracing::warn!(server = server.url, error, "failed to send audit events; retrying");
+        sleep(*delay).await;
     }
 }

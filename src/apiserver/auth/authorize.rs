@@ -1,75 +1,73 @@
-//! What a user may do.
+//! The authorizer interface.
 
 use super::{MASTERS, UserInfo};
 use raftsman_api::status::Status;
 use raftsman_state::View;
 use serde_json::json;
 
-/// One question.
+/// The request to authorize (upstream's `authorizer.Attributes`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Attributes {
     /// `get`, `list`, `watch`, `create`, …
     pub verb: String,
     /// API group; empty for core.
     pub group: String,
-    /// Plural name, with `/subresource` if it is one; empty for paths that are no resource.
+    /// Plural name, with `/subresource` if there is one; empty for non-resource requests.
     pub resource: String,
     /// Namespace; empty for cluster scope and all namespaces.
     pub namespace: String,
     /// Name; empty for collections.
     pub name: String,
-    /// The path, when it is no resource's.
+    /// The path of a non-resource request.
     pub path: String,
 }
 
-/// What an authorizer says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// Yes, and why.
+    /// Allowed, with the reason.
     Allowed(String),
-    /// No, whatever others say.
+    /// Denied, regardless of later authorizers.
     Denied(String),
-    /// It has no opinion: nobody's is a no.
-    Unknown,
+    /// The next authorizer decides. If none has an opinion, the request is denied.
+    NoOpinion,
 }
 
-/// One way to know what a user may do.
+/// One authorization mode.
 pub trait Authorizer: Send + Sync {
-    /// Decides on one question.
-    fn decide(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Decision;
+    fn decide(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> Decision;
 }
 
-/// The group `system:masters` may do everything: whoever repairs the roles must not depend on them.
+/// Allows everything to the group `system:masters`, so that repairing RBAC roles does not depend on them.
 pub(super) struct Privileged;
 
 impl Authorizer for Privileged {
     fn decide(&self, _: &View, user: &UserInfo, _: &Attributes) -> Decision {
-        if user.is_in(MASTERS) { Decision::Allowed(String::new()) } else { Decision::Unknown }
+        if user.is_in_group(MASTERS) { Decision::Allowed(String::new()) } else { Decision::NoOpinion }
     }
 }
 
-/// 403 in upstream's words.
-pub(super) fn refusal(user: &UserInfo, asked: &Attributes) -> Status {
-    if asked.resource.is_empty() {
-        let message = format!("forbidden: User {:?} cannot {} path {:?}", user.name, asked.verb, asked.path);
+/// The 403 error, worded as upstream words it.
+pub(super) fn forbidden(user: &UserInfo, attributes: &Attributes) -> Status {
+    if attributes.resource.is_empty() {
+        let message = format!("forbidden: User {:?} cannot {} path {:?}", user.name, attributes.verb, attributes.path);
         return Status { details: Some(json!({})), ..Status::new(403, "Forbidden", message) };
     }
-    let scope = if asked.namespace.is_empty() {
+    let scope = if attributes.namespace.is_empty() {
         "at the cluster scope".to_owned()
     } else {
-        format!("in the namespace {:?}", asked.namespace)
+        format!("in the namespace {:?}", attributes.namespace)
     };
-    let why = format!(
+    let reason = format!(
         "User {:?} cannot {} resource {:?} in API group {:?} {scope}",
-        user.name, asked.verb, asked.resource, asked.group
+        user.name, attributes.verb, attributes.resource, attributes.group
     );
-    let plural = asked.resource.split('/').next().unwrap_or_default();
-    let mut refusal = Status::forbidden(&asked.group, plural, &asked.name, &why);
-    if asked.name.is_empty() {
+    let plural = attributes.resource.split('/').next().unwrap_or_default();
+    let mut status = Status::forbidden(&attributes.group, plural, &attributes.name, &reason);
+    if attributes.name.is_empty() {
         // A collection has no name to quote.
-        refusal.message = refusal.message.replacen(" \"\"", "", 1);
+        status.message = status.message.replacen(" \"\"", "", 1);
     }
-    refusal
+    status
 }
 
 #[cfg(test)]
@@ -77,11 +75,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_for_a_part_names_the_object() {
+    fn subresource_error_names_the_object() {
         let [verb, group, resource, name] = ["get", "apps", "deployments/scale", "web"].map(str::to_owned);
-        let asked = Attributes { verb, group, resource, name, ..Attributes::default() };
-        let message = refusal(&UserInfo::new("jane", []), &asked).message;
-        let begins = r#"deployments.apps "web" is forbidden: User "jane" cannot get resource "deployments/scale""#;
-        assert!(message.starts_with(begins), "{message}");
+        let attributes = Attributes { verb, group, resource, name, ..Attributes::default() };
+        let message = forbidden(&UserInfo::new("jane", []), &attributes).message;
+        let prefix = r#"deployments.apps "web" is forbidden: User "jane" cannot get resource "deployments/scale""#;
+        assert!(message.starts_with(prefix), "{message}");
     }
 }

@@ -1,7 +1,7 @@
-//! Client certificates: asked for, never demanded in the handshake. A stranger's is refused with a readable 401, not with
-//! a broken connection.
+//! X.509 client certificate authentication. The handshake requests a certificate but never requires one, so an
+//! untrusted certificate gets a readable 401 instead of a broken connection.
 
-use super::{Authenticator, Request, Unknown, UserInfo};
+use super::{Authenticator, AuthnError, AuthnRequest, UserInfo};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -10,17 +10,17 @@ use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureS
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Takes any certificate whose key the client proves to hold; [`ClientCertificates::verify`] judges it afterwards.
+/// Accepts any certificate whose key the client holds; [`ClientCertificates::verify`] validates it after the handshake.
 #[derive(Debug)]
 pub struct ClientCertificates {
     inner: Arc<dyn ClientCertVerifier>,
 }
 
 impl ClientCertificates {
-    /// Trusts certificates of these authorities.
+    /// Trusts certificates issued by these CAs.
     ///
     /// # Errors
-    /// There is no authority among them.
+    /// `roots` is empty.
     pub fn new(
         roots: RootCertStore,
         provider: Arc<rustls::crypto::CryptoProvider>,
@@ -29,16 +29,16 @@ impl ClientCertificates {
         Ok(Self { inner })
     }
 
-    /// The user that a certificate chain proves.
+    /// Verifies a certificate chain and returns its user.
     ///
     /// # Errors
-    /// Why it proves none, for the log and the client.
+    /// Why the chain is rejected, for the log and the client.
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<UserInfo, String> {
-        let (end, between) = chain.split_first().ok_or("no certificate")?;
+        let (leaf, intermediates) = chain.split_first().ok_or("no certificate")?;
         self.inner
-            .verify_client_cert(end, between, UnixTime::now())
+            .verify_client_cert(leaf, intermediates, UnixTime::now())
             .map_err(|error| format!("the client certificate is not accepted: {error}"))?;
-        user_of(end)
+        user_from_certificate(leaf)
     }
 }
 
@@ -53,24 +53,24 @@ pub(crate) fn valid_until(chain: &[CertificateDer<'_>]) -> Option<i64> {
     intermediates.iter().filter_map(not_after).filter(|end| *end >= now).chain(not_after(leaf)).min()
 }
 
-/// Takes the connection's certificate for who it names.
-pub(super) struct Certificate;
+/// Authenticates the user of the connection's client certificate.
+pub(super) struct CertificateAuthenticator;
 
-impl Authenticator for Certificate {
-    fn authenticate(&self, request: &Request<'_>) -> Option<Result<UserInfo, String>> {
+impl Authenticator for CertificateAuthenticator {
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>> {
         match request.certificate {
             Ok(user) => Some(Ok(user.clone())),
-            Err(Unknown::Refused(why)) => Some(Err(why.clone())),
-            Err(Unknown::Nameless) => None,
+            Err(AuthnError::Rejected(reason)) => Some(Err(reason.clone())),
+            Err(AuthnError::NoCredentials) => None,
         }
     }
 }
 
-/// The user that a certificate names: common name and organisations.
+/// The user that a certificate names: the common name, with the organizations as groups.
 ///
 /// # Errors
-/// It cannot be read or has no common name.
-pub fn user_of(certificate: &[u8]) -> Result<UserInfo, String> {
+/// The certificate cannot be parsed or has no common name.
+pub fn user_from_certificate(certificate: &[u8]) -> Result<UserInfo, String> {
     let der = certificate;
     let (_, certificate) =
         X509Certificate::from_der(der).map_err(|error| format!("the client certificate is not X.509: {error}"))?;
@@ -98,11 +98,11 @@ impl ClientCertVerifier for ClientCertificates {
 
     fn verify_client_cert(
         &self,
-        _end: &CertificateDer<'_>,
-        _between: &[CertificateDer<'_>],
+        _leaf: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        // Judged after the handshake, once there is a request to answer.
+        // Verified after the handshake, when there is a request to respond to.
         Ok(ClientCertVerified::assertion())
     }
 

@@ -1,37 +1,37 @@
-//! Acting as somebody else, for who may: `kubectl --as`.
+//! User impersonation (`kubectl --as`).
 
-use super::user::service_account;
+use super::user::split_service_account;
 use super::{Attributes, UserInfo};
 use http::HeaderMap;
 use percent_encoding::percent_decode_str;
 use raftsman_api::status::Status;
 
-/// How the headers begin that claim to be another.
-const PREFIX: &str = "impersonate-";
-const EXTRA: &str = "impersonate-extra-";
+const HEADER_PREFIX: &str = "impersonate-";
+const EXTRA_HEADER_PREFIX: &str = "impersonate-extra-";
 
-/// Whom the headers claim to be; `None` if they claim nothing. Each name, group and other value is asked `may` for.
+/// The user to impersonate; `None` without impersonation headers. Calls `authorize` for each name, group and other
+/// value.
 ///
 /// # Errors
-/// The user may not, or no name comes with the rest.
-pub(crate) fn impersonated(
+/// Impersonation is not allowed, or `Impersonate-User` is missing.
+pub(crate) fn impersonated_user(
     headers: &HeaderMap,
-    may: impl Fn(&Attributes) -> Result<(), Status>,
+    authorize: impl Fn(&Attributes) -> Result<(), Status>,
 ) -> Result<Option<UserInfo>, Status> {
-    if !headers.keys().any(|name| name.as_str().starts_with(PREFIX)) {
+    if !headers.keys().any(|name| name.as_str().starts_with(HEADER_PREFIX)) {
         return Ok(None);
     }
-    let texts = |name: &str| -> Vec<String> {
+    let header_values = |name: &str| -> Vec<String> {
         let values = headers.get_all(name).iter();
         values.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect()
     };
-    let name = texts("impersonate-user").into_iter().next().unwrap_or_default();
+    let name = header_values("impersonate-user").into_iter().next().unwrap_or_default();
     if name.is_empty() {
-        return Err(Status::bad_request("impersonation headers need an Impersonate-User beside them"));
+        return Err(Status::bad_request("impersonation headers require an Impersonate-User header"));
     }
-    let ask = |group: &str, resource: &str, namespace: &str, name: &str| {
+    let check = |group: &str, resource: &str, namespace: &str, name: &str| {
         let text = str::to_owned;
-        may(&Attributes {
+        authorize(&Attributes {
             verb: text("impersonate"),
             group: text(group),
             resource: text(resource),
@@ -40,30 +40,30 @@ pub(crate) fn impersonated(
             path: String::new(),
         })
     };
-    match service_account(&name) {
-        Some((namespace, account)) => ask("", "serviceaccounts", namespace, account)?,
-        None => ask("", "users", "", &name)?,
+    match split_service_account(&name) {
+        Some((namespace, account)) => check("", "serviceaccounts", namespace, account)?,
+        None => check("", "users", "", &name)?,
     }
-    let groups = texts("impersonate-group");
+    let groups = header_values("impersonate-group");
     for group in &groups {
-        ask("", "groups", "", group)?;
+        check("", "groups", "", group)?;
     }
-    // Only a service account's name says which groups it is in: any other needs the right to each.
-    let implied = groups.is_empty() && service_account(&name).is_some();
+    // Only a service account's name implies groups. For other users, each group must be authorized.
+    let implied = groups.is_empty() && split_service_account(&name).is_some();
     let mut user = if implied { UserInfo::named(&*name) } else { UserInfo::new(&*name, groups) };
     if user.is_anonymous() {
         user = UserInfo::anonymous();
     }
-    if let Some(uid) = texts("impersonate-uid").into_iter().next() {
-        ask("authentication.k8s.io", "uids", "", &uid)?;
+    if let Some(uid) = header_values("impersonate-uid").into_iter().next() {
+        check("authentication.k8s.io", "uids", "", &uid)?;
         user.uid = uid;
     }
     for header in headers.keys() {
-        let Some(key) = header.as_str().strip_prefix(EXTRA) else { continue };
+        let Some(key) = header.as_str().strip_prefix(EXTRA_HEADER_PREFIX) else { continue };
         let key = percent_decode_str(key).decode_utf8_lossy().into_owned();
-        let values = texts(header.as_str());
+        let values = header_values(header.as_str());
         for value in &values {
-            ask("authentication.k8s.io", &format!("userextras/{key}"), "", value)?;
+            check("authentication.k8s.io", &format!("userextras/{key}"), "", value)?;
         }
         user.extra.insert(key, values);
     }
@@ -85,25 +85,25 @@ mod tests {
     }
 
     #[test]
-    fn each_claim_is_asked_for() {
-        let asked = RefCell::new(Vec::new());
-        let may = |one: &Attributes| {
-            asked.borrow_mut().push(format!("{} {}/{}", one.resource, one.namespace, one.name));
+    fn authorizes_each_impersonated_value() {
+        let checked = RefCell::new(Vec::new());
+        let authorize = |attributes: &Attributes| {
+            checked.borrow_mut().push(format!("{} {}/{}", attributes.resource, attributes.namespace, attributes.name));
             Ok(())
         };
-        assert_eq!(impersonated(&headers(&[("accept", "x")]), may).unwrap(), None);
+        assert_eq!(impersonated_user(&headers(&[("accept", "x")]), authorize).unwrap(), None);
         let claimed =
             headers(&[("impersonate-user", "jane"), ("impersonate-group", "people"), ("impersonate-extra-a%2fb", "c")]);
-        let jane = impersonated(&claimed, may).unwrap().unwrap();
+        let jane = impersonated_user(&claimed, authorize).unwrap().unwrap();
         assert_eq!(jane.groups, ["people", "system:authenticated"]);
         assert_eq!(jane.extra["a/b"], ["c"]);
-        assert_eq!(*asked.borrow(), ["users /jane", "groups /people", "userextras/a/b /c"]);
-        asked.borrow_mut().clear();
+        assert_eq!(*checked.borrow(), ["users /jane", "groups /people", "userextras/a/b /c"]);
+        checked.borrow_mut().clear();
         let account = headers(&[("impersonate-user", "system:serviceaccount:a:b")]);
-        assert!(impersonated(&account, may).unwrap().unwrap().is_in("system:serviceaccounts:a"));
-        assert_eq!(*asked.borrow(), ["serviceaccounts a/b"]);
-        assert_eq!(impersonated(&headers(&[("impersonate-group", "x")]), may).unwrap_err().code, 400);
-        let refuse = |_: &Attributes| Err(Status::bad_request("no"));
-        assert!(impersonated(&claimed, refuse).is_err());
+        assert!(impersonated_user(&account, authorize).unwrap().unwrap().is_in_group("system:serviceaccounts:a"));
+        assert_eq!(*checked.borrow(), ["serviceaccounts a/b"]);
+        assert_eq!(impersonated_user(&headers(&[("impersonate-group", "x")]), authorize).unwrap_err().code, 400);
+        let deny = |_: &Attributes| Err(Status::bad_request("no"));
+        assert!(impersonated_user(&claimed, deny).is_err());
     }
 }

@@ -1,6 +1,7 @@
-//! Who asks, and what they may: two lists of small implementations that see the state. One more way is one file and one line in
-//! [`Access::new`].
+//! Authentication and authorization: a chain of authenticators and a chain of authorizers, both evaluated against a
+//! view of the state. Each is one file and one line in [`Access::new`].
 
+mod authenticate;
 mod authorize;
 mod bearer;
 mod certificate;
@@ -13,29 +14,28 @@ pub(crate) mod policy;
 mod privileged;
 mod rbac;
 mod reviews;
-mod sender;
 mod tokens;
 mod user;
 
+pub use authenticate::AuthnError;
 pub use authorize::{Attributes, Authorizer, Decision};
 pub(crate) use certificate::valid_until;
-pub use certificate::{ClientCertificates, user_of};
-pub(crate) use front_proxy::{EXTRA, GROUP, USER};
+pub use certificate::{ClientCertificates, user_from_certificate};
+pub(crate) use front_proxy::{EXTRA_HEADER_PREFIX, GROUP_HEADER, USER_HEADER};
 pub use hosts::check_host;
-pub(crate) use impersonate::impersonated;
+pub(crate) use impersonate::impersonated_user;
 pub(crate) use node::{LEASE_NAMESPACE, node_name};
 pub use node::{MIRROR_ANNOTATION, is_mirror_pod, node_uses_volume};
 pub(crate) use privileged::{canonical_path, equivalent_verb};
 pub(crate) use rbac::{Rbac, Rule, uncovered};
-pub(crate) use reviews::{Judge, review};
-pub use sender::Unknown;
-pub use tokens::PodToken;
-pub(crate) use tokens::{OF_PODS, TokenKeys};
+pub(crate) use reviews::{ReviewContext, review};
+pub use tokens::PodTokenParams;
+pub(crate) use tokens::{POD_TOKEN_EXPIRATION_SECS, TokenKeys};
 pub use user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, UserInfo};
 
 use crate::audit;
 use crate::config::ApiConfig;
-use bearer::Bearers;
+use bearer::BearerAuthenticator;
 use http::HeaderMap;
 use raftsman_api::config::AnonymousConfig;
 use raftsman_api::status::Status;
@@ -43,52 +43,50 @@ use raftsman_state::View;
 use std::sync::Arc;
 use tokens::KeyFile;
 
-/// What a request shows of its sender.
-pub struct Request<'a> {
-    /// Whom the connection's certificate proves, or why it proves nobody.
-    pub certificate: &'a Result<UserInfo, Unknown>,
-    /// The request's headers.
+/// The credentials of a request, and the context to verify them in.
+pub struct AuthnRequest<'a> {
+    /// The user of the connection's client certificate, or why there is none.
+    pub certificate: &'a Result<UserInfo, AuthnError>,
     pub headers: &'a HeaderMap,
-    /// The state.
     pub view: &'a View,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub now: i64,
 }
 
-/// One way to know who sends a request.
+/// One authentication method.
 pub trait Authenticator: Send + Sync {
-    /// The user; `None` if the request brings nothing of this kind.
+    /// The authenticated user; `None` if the request has no credentials of this kind.
     ///
     /// # Errors
-    /// Why what it brings proves nobody, for the log.
-    fn authenticate(&self, request: &Request<'_>) -> Option<Result<UserInfo, String>>;
+    /// Why the credentials are invalid, for the log.
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>>;
 }
 
-/// Who may ask what, and how that is found out.
+/// The authenticator and authorizer chains.
 pub struct Access {
     authenticators: Vec<Box<dyn Authenticator>>,
     authorizers: Vec<Box<dyn Authorizer>>,
     rbac: Arc<Rbac>,
     tokens: Arc<KeyFile>,
-    bearers: Arc<Bearers>,
-    /// Who those are that say nothing of themselves.
+    bearers: Arc<BearerAuthenticator>,
+    /// Where anonymous requests are allowed; `None` allows them everywhere.
     anonymous: Option<AnonymousConfig>,
 }
 
 impl Access {
-    /// The built-in ways, and those that are configured. Without a key for their tokens no service account can prove itself.
+    /// Sets up the built-in and configured methods. Without a signing key, service account tokens are rejected.
     pub fn new(config: &ApiConfig) -> Self {
         let tokens = Arc::new(KeyFile::new(config.token_key.clone(), config.issuer.clone()));
-        let (rbac, bearers) = (Arc::<Rbac>::default(), Arc::new(Bearers::new(config, tokens.clone())));
+        let (rbac, bearers) = (Arc::<Rbac>::default(), Arc::new(BearerAuthenticator::new(config, tokens.clone())));
         Self {
             authenticators: vec![
                 Box::new(front_proxy::FrontProxy),
-                Box::new(certificate::Certificate),
+                Box::new(certificate::CertificateAuthenticator),
                 Box::new(bearers.clone()),
             ],
             authorizers: vec![
                 Box::new(authorize::Privileged),
-                Box::new(node::Nodes(rbac.clone())),
+                Box::new(node::NodeAuthorizer(rbac.clone())),
                 Box::new(rbac.clone()),
             ],
             rbac,
@@ -98,35 +96,33 @@ impl Access {
         }
     }
 
-    /// The keys of service account tokens, if there are any.
+    /// The keys for service account tokens, if configured.
     pub(crate) fn tokens(&self) -> Option<&TokenKeys> {
         self.tokens.keys()
     }
 
-    /// Bearer tokens of every kind.
-    pub(crate) fn bearers(&self) -> &Bearers {
+    pub(crate) fn bearers(&self) -> &BearerAuthenticator {
         &self.bearers
     }
 
-    /// What is counted, in Prometheus' text form.
+    /// Metrics in the Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
         self.bearers.metrics()
     }
 
-    /// The roles and who has them.
     pub(crate) fn rbac(&self) -> &Arc<Rbac> {
         &self.rbac
     }
 
-    /// What the authorizers say: the first that has an opinion decides.
-    pub(crate) fn decide(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Decision {
-        let opinions = self.authorizers.iter().map(|authorizer| authorizer.decide(view, user, asked));
-        match opinions.into_iter().find(|decision| *decision != Decision::Unknown) {
-            Some(Decision::Allowed(_)) if self.exceeds_wildcard(view, user, asked) => Decision::Denied(format!(
+    /// Runs the authorizer chain. The first authorizer with an opinion decides.
+    pub(crate) fn decide(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> Decision {
+        let decisions = self.authorizers.iter().map(|authorizer| authorizer.decide(view, user, attributes));
+        match decisions.into_iter().find(|decision| *decision != Decision::NoOpinion) {
+            Some(Decision::Allowed(_)) if self.exceeds_wildcard(view, user, attributes) => Decision::Denied(format!(
                 "a wildcard does not grant this route; name {} in nonResourceURLs",
-                asked.path
+                attributes.path
             )),
-            decision => decision.unwrap_or(Decision::Unknown),
+            decision => decision.unwrap_or(Decision::NoOpinion),
         }
     }
 
@@ -138,29 +134,29 @@ impl Access {
         &self,
         view: &View,
         user: &UserInfo,
-        asked: &Attributes,
+        attributes: &Attributes,
         field_selector: &str,
     ) -> Result<(), Status> {
-        if node::selects_own_objects(user, asked, field_selector) {
-            audit::authorized(asked, &Decision::Allowed(String::new()));
+        if node::selects_own_objects(user, attributes, field_selector) {
+            audit::record_authorization(attributes, &Decision::Allowed(String::new()));
             return Ok(());
         }
-        self.authorize(view, user, asked)
+        self.authorize(view, user, attributes)
     }
 
-    /// Whether a user may.
+    /// Authorizes a request and records the decision in the audit log.
     ///
     /// # Errors
-    /// 403 in upstream's words.
-    pub fn authorize(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Result<(), Status> {
-        let decision = self.decide(view, user, asked);
-        audit::authorized(asked, &decision);
+    /// 403, worded as upstream words it.
+    pub fn authorize(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> Result<(), Status> {
+        let decision = self.decide(view, user, attributes);
+        audit::record_authorization(attributes, &decision);
         match decision {
             Decision::Allowed(_) => Ok(()),
-            Decision::Unknown => Err(authorize::refusal(user, asked)),
+            Decision::NoOpinion => Err(authorize::forbidden(user, attributes)),
             Decision::Denied(reason) => {
-                let refusal = authorize::refusal(user, asked);
-                Err(Status { message: format!("{}: {reason}", refusal.message), ..refusal })
+                let status = authorize::forbidden(user, attributes);
+                Err(Status { message: format!("{}: {reason}", status.message), ..status })
             }
         }
     }

@@ -5,15 +5,15 @@
 use super::{Attributes, Authorizer, Decision, Rbac, UserInfo};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::rbac::v1::RoleRef;
-use raftsman_api::kind::read;
+use raftsman_api::kind::decoded;
 use raftsman_api::value::At;
-use raftsman_api::volumes::VOLUME_NODE;
+use raftsman_api::volumes::VOLUME_NODE_INDEX;
 use raftsman_api::{devices, references};
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
 use std::sync::Arc;
 
-const PREFIX: &str = "system:node:";
+const NODE_USER_PREFIX: &str = "system:node:";
 const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
 /// The namespace of the nodes' Leases.
@@ -21,9 +21,9 @@ pub(crate) const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// Annotation of a mirror pod: the API's copy of a pod that a node runs from its own manifest.
 pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-/// The node that a user is, if it is one.
+/// The node name of a user, if the user is a node.
 pub(crate) fn node_name(user: &UserInfo) -> Option<&str> {
-    user.name.strip_prefix(PREFIX).filter(|_| user.is_in(raftsman_pki::NODES_GROUP))
+    user.name.strip_prefix(NODE_USER_PREFIX).filter(|_| user.is_in_group(raftsman_pki::NODES_GROUP))
 }
 
 /// Whether a node wrote this pod itself. What such a pod references gives the node no access.
@@ -33,16 +33,16 @@ pub fn is_mirror_pod(pod: &Pod) -> bool {
 
 /// Whether a PersistentVolume lives on the node or is bound to a claim of one of its pods.
 pub fn node_uses_volume(view: &View, node: &str, volume: &str) -> bool {
-    let mut local = view.by_index(VOLUME_NODE, node);
+    let mut local = view.by_index(VOLUME_NODE_INDEX, node);
     local.any(|object| object.key.resource.plural() == VOLUMES && object.key.name() == volume)
         || mounted_volumes(view, node).any(|object| object.key.name() == volume)
 }
 
 /// Whether the request lists only the node's own objects, by the field selector `spec.nodeName=NODE`.
-pub(super) fn selects_own_objects(user: &UserInfo, asked: &Attributes, field_selector: &str) -> bool {
+pub(super) fn selects_own_objects(user: &UserInfo, attributes: &Attributes, field_selector: &str) -> bool {
     let Some(node) = node_name(user).filter(|node| !node.is_empty()) else { return false };
     let selectable = matches!(
-        (asked.group.as_str(), asked.resource.as_str(), asked.verb.as_str()),
+        (attributes.group.as_str(), attributes.resource.as_str(), attributes.verb.as_str()),
         ("", "pods", "list" | "watch")
             | ("certificates.k8s.io", "podcertificaterequests", "list" | "watch")
             | ("resource.k8s.io", "resourceslices", "list" | "watch" | "deletecollection")
@@ -56,7 +56,7 @@ pub(super) fn selects_own_objects(user: &UserInfo, asked: &Attributes, field_sel
 
 /// The node's pods, without mirror pods.
 fn pods<'a>(view: &'a View, node: &str) -> impl Iterator<Item = (&'a Arc<Object>, Arc<Pod>)> + use<'a> {
-    let pods = view.by_index("pod-node", node).filter_map(|object| Some((object, object.typed(read::<Pod>).ok()?)));
+    let pods = view.by_index("pod-node", node).filter_map(|object| Some((object, object.typed(decoded::<Pod>).ok()?)));
     pods.filter(|(_, pod)| !is_mirror_pod(pod))
 }
 
@@ -65,18 +65,18 @@ fn pod_references(name: &str, pod: &Pod) -> Vec<(&'static str, String)> {
     let Some(spec) = &pod.spec else { return Vec::new() };
     let mut all = Vec::from_iter(references::of_pod(spec));
     all.extend(spec.service_account_name.clone().map(|account| ("serviceaccounts", account)));
-    all.extend(devices::of_pod(pod).filter_map(|(_, source)| Some(("resourceclaims", source.claim()?.to_owned()))));
+    all.extend(devices::pod_claims(pod).filter_map(|(_, source)| Some(("resourceclaims", source.claim()?.to_owned()))));
     let ephemeral = spec.volumes.iter().flatten().filter(|volume| volume.ephemeral.is_some());
     all.extend(ephemeral.map(|volume| (CLAIMS, format!("{name}-{}", volume.name))));
     all
 }
 
 /// Whether one of the node's pods references the object.
-fn is_referenced(view: &View, node: &str, resource: &str, asked: &Attributes) -> bool {
-    let is_asked = |(own, name): &(&str, String)| *own == resource && *name == asked.name;
-    let mut neighbors = pods(view, node).filter(|(object, _)| object.key.namespace() == asked.namespace);
-    !asked.name.is_empty()
-        && neighbors.any(|(object, pod)| pod_references(object.key.name(), &pod).iter().any(is_asked))
+fn is_referenced(view: &View, node: &str, resource: &str, attributes: &Attributes) -> bool {
+    let is_requested = |(referenced, name): &(&str, String)| *referenced == resource && *name == attributes.name;
+    let mut neighbors = pods(view, node).filter(|(object, _)| object.key.namespace() == attributes.namespace);
+    !attributes.name.is_empty()
+        && neighbors.any(|(object, pod)| pod_references(object.key.name(), &pod).iter().any(is_requested))
 }
 
 /// The volumes that are bound to the claims of the node's pods.
@@ -90,58 +90,59 @@ fn mounted_volumes<'a>(view: &'a View, node: &str) -> impl Iterator<Item = &'a A
 /// The volume of a claim. Its author chooses `volumeName`, so the volume must point back at the claim.
 fn bound_volume<'a>(view: &'a View, namespace: &str, name: &str) -> Option<&'a Arc<Object>> {
     let claim = view.get(&Key::new(&Resource::from(CLAIMS), namespace, name))?;
-    let volume = claim.typed(read::<PersistentVolumeClaim>).ok()?.spec.as_ref()?.volume_name.clone()?;
+    let volume = claim.typed(decoded::<PersistentVolumeClaim>).ok()?.spec.as_ref()?.volume_name.clone()?;
     let volume = view.get(&Key::new(&Resource::from(VOLUMES), "", &volume))?;
-    let owner = volume.typed(read::<PersistentVolume>).ok()?.spec.as_ref()?.claim_ref.as_ref()?.uid.clone()?;
+    let owner = volume.typed(decoded::<PersistentVolume>).ok()?.spec.as_ref()?.claim_ref.as_ref()?.uid.clone()?;
     (*owner == *claim.meta.uid).then_some(volume)
 }
 
 /// Whether a CSI driver needs the Secret on this node for a mounted volume.
-fn is_volume_secret(view: &View, node: &str, asked: &Attributes) -> bool {
+fn is_volume_secret(view: &View, node: &str, attributes: &Attributes) -> bool {
     mounted_volumes(view, node).any(|volume| {
         let volume: Value = serde_json::from_slice(&volume.json).unwrap_or_default();
         let secrets = ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"];
         let mut secrets = secrets.into_iter().filter_map(|field| volume.at("spec.csi").get(field));
-        secrets.any(|secret| secret.text("namespace") == asked.namespace && secret.text("name") == asked.name)
+        secrets.any(|secret| secret.text("namespace") == attributes.namespace && secret.text("name") == attributes.name)
     })
 }
 
 /// Whether the object exists and has the node in `spec.nodeName`.
-fn is_assigned(view: &View, node: &str, resource: &str, asked: &Attributes) -> bool {
-    let object = view.get(&Key::new(&Resource::new(&asked.group, resource), &asked.namespace, &asked.name));
+fn is_assigned(view: &View, node: &str, resource: &str, attributes: &Attributes) -> bool {
+    let object =
+        view.get(&Key::new(&Resource::new(&attributes.group, resource), &attributes.namespace, &attributes.name));
     let object = object.and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
     object.is_some_and(|object| object.text("spec.nodeName") == node)
 }
 
 /// Authorizes users named `system:node:NAME` in the group `system:nodes`.
-pub(super) struct Nodes(pub Arc<Rbac>);
+pub(super) struct NodeAuthorizer(pub Arc<Rbac>);
 
-impl Nodes {
-    fn allows(&self, view: &View, node: &str, asked: &Attributes) -> bool {
-        let (resource, subresource) = asked.resource.split_once('/').unwrap_or((&asked.resource, ""));
-        let request = (asked.verb.as_str(), subresource);
+impl NodeAuthorizer {
+    fn allows(&self, view: &View, node: &str, attributes: &Attributes) -> bool {
+        let (resource, subresource) = attributes.resource.split_once('/').unwrap_or((&attributes.resource, ""));
+        let request = (attributes.verb.as_str(), subresource);
         let reads = matches!(request, ("get" | "list" | "watch", ""));
         let writes_status = matches!(request, ("update" | "patch", "status"));
         let accesses_one = matches!(request, ("get" | "update" | "patch" | "delete", ""));
         let (gets, creates) = (request == ("get", ""), request == ("create", ""));
-        let referenced = || is_referenced(view, node, resource, asked);
-        let assigned = || is_assigned(view, node, resource, asked);
-        let own_name = asked.name == node;
-        match (asked.group.as_str(), resource) {
-            ("", "secrets") => reads && (referenced() || is_volume_secret(view, node, asked)),
+        let referenced = || is_referenced(view, node, resource, attributes);
+        let assigned = || is_assigned(view, node, resource, attributes);
+        let own_name = attributes.name == node;
+        match (attributes.group.as_str(), resource) {
+            ("", "secrets") => reads && (referenced() || is_volume_secret(view, node, attributes)),
             ("", "configmaps") => reads && referenced(),
             ("", CLAIMS) => (gets || writes_status) && referenced(),
-            ("", VOLUMES) => gets && node_uses_volume(view, node, &asked.name),
+            ("", VOLUMES) => gets && node_uses_volume(view, node, &attributes.name),
             ("", "serviceaccounts") => (gets || request == ("create", "token")) && referenced(),
             ("", "nodes") => {
                 creates || (reads || writes_status || matches!(request, ("update" | "patch", ""))) && own_name
             }
             ("", "pods") => {
-                let ends = matches!(request, ("delete", "") | ("create", "eviction"));
-                creates || (reads || writes_status || ends) && assigned()
+                let removes = matches!(request, ("delete", "") | ("create", "eviction"));
+                creates || (reads || writes_status || removes) && assigned()
             }
             ("coordination.k8s.io", "leases") => {
-                asked.namespace == LEASE_NAMESPACE && (creates || accesses_one && own_name)
+                attributes.namespace == LEASE_NAMESPACE && (creates || accesses_one && own_name)
             }
             ("storage.k8s.io", "csinodes") => creates || accesses_one && own_name,
             ("storage.k8s.io", "volumeattachments") => gets && assigned(),
@@ -151,18 +152,18 @@ impl Nodes {
             _ => {
                 let role =
                     RoleRef { kind: "ClusterRole".to_owned(), name: "system:node".to_owned(), ..RoleRef::default() };
-                self.0.role(view, &role, "").is_some_and(|rules| rules.iter().any(|rule| rule.allows(asked)))
+                self.0.role(view, &role, "").is_some_and(|rules| rules.iter().any(|rule| rule.allows(attributes)))
             }
         }
     }
 }
 
-impl Authorizer for Nodes {
-    fn decide(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Decision {
+impl Authorizer for NodeAuthorizer {
+    fn decide(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> Decision {
         match node_name(user) {
-            Some(node) if !node.is_empty() && self.allows(view, node, asked) => Decision::Allowed(String::new()),
+            Some(node) if !node.is_empty() && self.allows(view, node, attributes) => Decision::Allowed(String::new()),
             // RBAC may grant a node more.
-            _ => Decision::Unknown,
+            _ => Decision::NoOpinion,
         }
     }
 }

@@ -17,12 +17,12 @@ pub(crate) fn canonical_path(path: &str) -> String {
 }
 
 /// The verb on all resources that a privileged route amounts to. `None` for other requests.
-pub(crate) fn equivalent_verb(asked: &Attributes) -> Option<&'static str> {
-    if !asked.resource.is_empty() {
+pub(crate) fn equivalent_verb(attributes: &Attributes) -> Option<&'static str> {
+    if !attributes.resource.is_empty() {
         return None;
     }
-    let path = canonical_path(&asked.path);
-    match asked.verb.as_str() {
+    let path = canonical_path(&attributes.path);
+    match attributes.verb.as_str() {
         "get" | "head" => (path == BACKUP).then_some("list"),
         _ => path.starts_with(PREFIX).then_some("*"),
     }
@@ -30,13 +30,17 @@ pub(crate) fn equivalent_verb(asked: &Attributes) -> Option<&'static str> {
 
 impl Access {
     /// Whether a request that some role allows is a privileged route which the user reaches by a wildcard only.
-    pub(super) fn exceeds_wildcard(&self, view: &View, user: &UserInfo, asked: &Attributes) -> bool {
-        let Some(verb) = equivalent_verb(asked) else { return false };
+    pub(super) fn exceeds_wildcard(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> bool {
+        let Some(verb) = equivalent_verb(attributes) else { return false };
         let (verb, group, resource) = (verb.to_owned(), "*".to_owned(), "*".to_owned());
         let everything = Attributes { verb, group, resource, ..Attributes::default() };
         if matches!(self.decide(view, user, &everything), Decision::Allowed(_)) {
             return false;
         }
-        !self.rbac.rules(view, user, "").iter().any(|rule| rule.urls.contains(&asked.path) && rule.allows(asked))
+        !self
+            .rbac
+            .rules(view, user, "")
+            .iter()
+            .any(|rule| rule.urls.contains(&attributes.path) && rule.allows(attributes))
     }
 }

@@ -1,4 +1,5 @@
-//! Reviews, which are answered and never stored: `kubectl auth whoami` and `kubectl auth can-i`, and what services ask of others.
+//! The review APIs (TokenReview, SubjectAccessReview, SelfSubjectReview and their variants), which are evaluated and
+//! never stored. They back `kubectl auth whoami`, `kubectl auth can-i` and delegated authentication and authorization.
 
 use super::{Access, Attributes, Decision, MASTERS, Rule, UserInfo};
 use raftsman_api::reviews::REVIEWS;
@@ -7,30 +8,31 @@ use raftsman_api::value::{At, set, set_default};
 use raftsman_state::View;
 use serde_json::{Value, json};
 
-/// By what reviews are answered.
-pub(crate) struct Judge<'a> {
+/// The state that reviews are evaluated against.
+pub(crate) struct ReviewContext<'a> {
     pub(crate) access: &'a Access,
     pub(crate) view: &'a View,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub(crate) now: i64,
 }
 
-/// Answers a review; `None` if there is none of this group, plural and namespace.
+/// Evaluates a review; `None` if the group, plural and namespace name no review resource.
 pub(crate) fn review(
-    judge: &Judge<'_>,
+    context: &ReviewContext<'_>,
     group: &str,
     plural: &str,
     namespace: &str,
     user: &UserInfo,
     body: &Value,
 ) -> Option<Result<Value, Status>> {
-    let info =
-        REVIEWS.iter().find(|one| (one.group, one.plural, one.namespaced) == (group, plural, !namespace.is_empty()))?;
-    Some(answer(judge, info.group, info.kind, info.plural, namespace, user, body))
+    let info = REVIEWS
+        .iter()
+        .find(|info| (info.group, info.plural, info.namespaced) == (group, plural, !namespace.is_empty()))?;
+    Some(evaluate(context, info.group, info.kind, info.plural, namespace, user, body))
 }
 
-fn answer(
-    judge: &Judge<'_>,
+fn evaluate(
+    context: &ReviewContext<'_>,
     group: &str,
     kind: &str,
     plural: &str,
@@ -38,48 +40,48 @@ fn answer(
     user: &UserInfo,
     body: &Value,
 ) -> Result<Value, Status> {
-    let (mut answer, version) = (body.clone(), format!("{group}/v1"));
-    if !answer.is_object() {
+    let (mut response, version) = (body.clone(), format!("{group}/v1"));
+    if !response.is_object() {
         return Err(Status::bad_request(format!("the body must be a {kind} as a JSON object")));
     }
-    for (field, own) in [("apiVersion", version.as_str()), ("kind", kind)] {
+    for (field, expected) in [("apiVersion", version.as_str()), ("kind", kind)] {
         let given = body.text(field);
-        if !given.is_empty() && given != own {
-            return Err(Status::bad_request(format!("{field} is {given:?} where {own:?} is expected")));
+        if !given.is_empty() && given != expected {
+            return Err(Status::bad_request(format!("{field} is {given:?} where {expected:?} is expected")));
         }
-        set(&mut answer, field, own);
+        set(&mut response, field, expected);
     }
-    set_default(&mut answer, "metadata", json!({}));
+    set_default(&mut response, "metadata", json!({}));
     let invalid = |cause: Cause| Status::invalid(group, kind, "", vec![cause]);
     let status = match plural {
         "selfsubjectreviews" => json!({ "userInfo": user.to_json() }),
         "tokenreviews" if body.text("spec.token").is_empty() => {
             return Err(Status::bad_request("token is required for TokenReview in authentication"));
         }
-        "tokenreviews" => token(judge, body),
+        "tokenreviews" => token_review_status(context, body),
         "selfsubjectrulesreviews" if body.text("spec.namespace").is_empty() => {
             return Err(Status::bad_request("no namespace on request"));
         }
-        "selfsubjectrulesreviews" => rules(judge, user, body.text("spec.namespace")),
-        "selfsubjectaccessreviews" => allowed(judge, user, &attributes(body).map_err(invalid)?),
+        "selfsubjectrulesreviews" => rules_review_status(context, user, body.text("spec.namespace")),
+        "selfsubjectaccessreviews" => access_review_status(context, user, &parse_attributes(body).map_err(invalid)?),
         _ => {
-            let asked = attributes(body).map_err(invalid)?;
-            if asked.namespace != namespace && !namespace.is_empty() {
-                let why = "must match metadata.namespace";
-                return Err(invalid(Cause::invalid("spec.resourceAttributes.namespace", asked.namespace, why)));
+            let attributes = parse_attributes(body).map_err(invalid)?;
+            if attributes.namespace != namespace && !namespace.is_empty() {
+                let reason = "must match metadata.namespace";
+                return Err(invalid(Cause::invalid("spec.resourceAttributes.namespace", attributes.namespace, reason)));
             }
-            allowed(judge, &subject(body).map_err(invalid)?, &asked)
+            access_review_status(context, &subject(body).map_err(invalid)?, &attributes)
         }
     };
-    set(&mut answer, "status", status);
-    Ok(answer)
+    set(&mut response, "status", status);
+    Ok(response)
 }
 
-fn allowed(judge: &Judge<'_>, user: &UserInfo, asked: &Attributes) -> Value {
-    let (allowed, denied, reason) = match judge.access.decide(judge.view, user, asked) {
+fn access_review_status(context: &ReviewContext<'_>, user: &UserInfo, attributes: &Attributes) -> Value {
+    let (allowed, denied, reason) = match context.access.decide(context.view, user, attributes) {
         Decision::Allowed(reason) => (true, false, reason),
         Decision::Denied(reason) => (false, true, reason),
-        Decision::Unknown => (false, false, String::new()),
+        Decision::NoOpinion => (false, false, String::new()),
     };
     let mut status = json!({ "allowed": allowed });
     if denied {
@@ -91,61 +93,66 @@ fn allowed(judge: &Judge<'_>, user: &UserInfo, asked: &Attributes) -> Value {
     status
 }
 
-fn rules(judge: &Judge<'_>, user: &UserInfo, namespace: &str) -> Value {
-    let mut rules = judge.access.rbac().rules(judge.view, user, namespace);
-    if user.is_in(MASTERS) {
-        let every = || vec!["*".to_owned()];
-        rules.push(Rule { verbs: every(), api_groups: every(), resources: every(), ..Rule::default() });
-        rules.push(Rule { verbs: every(), urls: every(), ..Rule::default() });
+fn rules_review_status(context: &ReviewContext<'_>, user: &UserInfo, namespace: &str) -> Value {
+    let mut rules = context.access.rbac().rules(context.view, user, namespace);
+    if user.is_in_group(MASTERS) {
+        let wildcard = || vec!["*".to_owned()];
+        rules.push(Rule { verbs: wildcard(), api_groups: wildcard(), resources: wildcard(), ..Rule::default() });
+        rules.push(Rule { verbs: wildcard(), urls: wildcard(), ..Rule::default() });
     }
     let (paths, resources): (Vec<_>, Vec<_>) = rules.into_iter().partition(|rule| !rule.urls.is_empty());
     json!({ "resourceRules": resources, "nonResourceRules": paths, "incomplete": false })
 }
 
-/// Whom a token proves to others that ask the cluster.
-fn token(judge: &Judge<'_>, body: &Value) -> Value {
-    let refused = |why: String| json!({ "user": {}, "error": why });
+/// Authenticates the token of a TokenReview.
+fn token_review_status(context: &ReviewContext<'_>, body: &Value) -> Value {
+    let rejected = |reason: String| json!({ "user": {}, "error": reason });
     let audiences = body.list("spec.audiences").iter().filter_map(Value::as_str);
     let mut audiences: Vec<String> = audiences.map(str::to_owned).collect();
     if audiences.is_empty() {
-        audiences.push(judge.access.bearers().audience().to_owned());
+        audiences.push(context.access.bearers().audience().to_owned());
     }
-    match judge.access.bearers().user(body.text("spec.token"), &audiences, judge.view, judge.now) {
-        Ok((user, meant)) => json!({ "authenticated": true, "user": user.to_json(), "audiences": meant }),
-        Err(why) => refused(why),
+    match context.access.bearers().authenticate_for_audiences(
+        body.text("spec.token"),
+        &audiences,
+        context.view,
+        context.now,
+    ) {
+        Ok((user, matched)) => json!({ "authenticated": true, "user": user.to_json(), "audiences": matched }),
+        Err(reason) => rejected(reason),
     }
 }
 
-/// The user that the review is about: in the groups that it names, and no others.
+/// The user that the review is about, in exactly the groups that the review lists.
 fn subject(body: &Value) -> Result<UserInfo, Cause> {
-    let user = UserInfo::of_review(body.at("spec"));
+    let user = UserInfo::from_review_spec(body.at("spec"));
     if user.name.is_empty() && user.groups.is_empty() {
         return Err(Cause::invalid("spec.user", "", "at least one of user or group must be specified"));
     }
     Ok(user)
 }
 
-/// What the review asks for.
-fn attributes(body: &Value) -> Result<Attributes, Cause> {
+fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
     let (resource, path) = (body.at("spec.resourceAttributes"), body.at("spec.nonResourceAttributes"));
     match (resource.is_null(), path.is_null()) {
         (true, true) => {
-            let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
-            Err(Cause::invalid("spec.resourceAttributes", Value::Null, why))
+            let reason = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+            Err(Cause::invalid("spec.resourceAttributes", Value::Null, reason))
         }
         (false, false) => {
-            let why = "cannot be specified in combination with resourceAttributes";
-            Err(Cause::invalid("spec.nonResourceAttributes", path.clone(), why))
+            let reason = "cannot be specified in combination with resourceAttributes";
+            Err(Cause::invalid("spec.nonResourceAttributes", path.clone(), reason))
         }
         (true, false) => {
-            let of = |name: &str| path.text(name).to_owned();
-            Ok(Attributes { verb: of("verb"), path: of("path"), ..Attributes::default() })
+            let field = |name: &str| path.text(name).to_owned();
+            Ok(Attributes { verb: field("verb"), path: field("path"), ..Attributes::default() })
         }
         (false, true) => {
-            let of = |name: &str| resource.text(name).to_owned();
-            let part = of("subresource");
-            let resource = if part.is_empty() { of("resource") } else { format!("{}/{part}", of("resource")) };
-            let (verb, group, namespace, name) = (of("verb"), of("group"), of("namespace"), of("name"));
+            let field = |name: &str| resource.text(name).to_owned();
+            let subresource = field("subresource");
+            let resource =
+                if subresource.is_empty() { field("resource") } else { format!("{}/{subresource}", field("resource")) };
+            let (verb, group, namespace, name) = (field("verb"), field("group"), field("namespace"), field("name"));
             Ok(Attributes { verb, group, resource, namespace, name, path: String::new() })
         }
     }
@@ -157,19 +164,19 @@ mod tests {
     use super::*;
     use raftsman_api::reviews::GROUPS;
 
-    fn asked(plural: &str, namespace: &str, spec: Value) -> Result<Value, Status> {
+    fn run_review(plural: &str, namespace: &str, spec: Value) -> Result<Value, Status> {
         let admin = UserInfo::new("admin", [MASTERS.to_owned()]);
         let group = if plural == "tokenreviews" { GROUPS[0] } else { GROUPS[1] };
         let (access, view) = (Access::new(&crate::config::ApiConfig::default()), View::default());
-        let judge = Judge { access: &access, view: &view, now: 0 };
-        review(&judge, group, plural, namespace, &admin, &json!({ "spec": spec })).unwrap()
+        let context = ReviewContext { access: &access, view: &view, now: 0 };
+        review(&context, group, plural, namespace, &admin, &json!({ "spec": spec })).unwrap()
     }
 
     #[test]
-    fn others_are_judged_by_their_own_groups() {
+    fn subject_is_authorized_by_its_own_groups() {
         let pods = json!({ "verb": "get", "resource": "pods", "namespace": "x" });
         let allowed = |plural: &str, namespace: &str, spec: Value| {
-            asked(plural, namespace, spec).map(|review| review["status"]["allowed"].as_bool().unwrap())
+            run_review(plural, namespace, spec).map(|review| review["status"]["allowed"].as_bool().unwrap())
         };
         let jane = json!({ "user": "jane", "resourceAttributes": pods });
         let master = json!({ "groups": [MASTERS], "resourceAttributes": pods });
@@ -183,9 +190,9 @@ mod tests {
     }
 
     #[test]
-    fn without_a_key_a_token_is_nobodys() {
-        let review = asked("tokenreviews", "", json!({ "token": "x" })).unwrap();
+    fn token_review_fails_without_signing_key() {
+        let review = run_review("tokenreviews", "", json!({ "token": "x" })).unwrap();
         assert_eq!((review["status"]["authenticated"].as_bool(), review["status"]["error"].is_string()), (None, true));
-        assert_eq!(asked("tokenreviews", "", json!({})).unwrap_err().code, 400);
+        assert_eq!(run_review("tokenreviews", "", json!({})).unwrap_err().code, 400);
     }
 }

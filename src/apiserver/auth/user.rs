@@ -1,63 +1,60 @@
-//! Users.
+//! Authenticated user identities.
 
 use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The group of everyone who was authenticated.
+/// The group of all authenticated users.
 pub const AUTHENTICATED: &str = "system:authenticated";
-/// The group of everyone else.
+/// The group of anonymous requests.
 pub const UNAUTHENTICATED: &str = "system:unauthenticated";
 /// The group that may do everything.
 pub const MASTERS: &str = "system:masters";
 
-/// Nobody in particular.
 const ANONYMOUS: &str = "system:anonymous";
-/// How service accounts' user names begin.
-const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
+const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 
-/// A user as authentication found them (`authentication.k8s.io/v1 UserInfo`).
+/// An authenticated user (`authentication.k8s.io/v1 UserInfo`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UserInfo {
-    /// Name: a certificate's common name.
+    /// For a client certificate, the common name.
     pub name: String,
-    /// Tells users apart that had the same name one after the other; empty if nothing does.
+    /// Distinguishes users that had the same name at different times; may be empty.
     pub uid: String,
-    /// Groups: a certificate's organisations, and `system:authenticated`.
+    /// For a client certificate, its organizations and `system:authenticated`.
     pub groups: Vec<String>,
-    /// What else authentication knows.
+    /// Additional attributes from the authenticator.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl UserInfo {
-    /// A user of these groups, authenticated.
+    /// An authenticated user in these groups.
     pub fn new(name: impl Into<String>, groups: impl IntoIterator<Item = String>) -> Self {
         Self { name: name.into(), groups: groups.into_iter().collect(), ..Self::default() }.authenticated()
     }
 
-    /// The same user, in the group of those who were authenticated.
+    /// Adds the group `system:authenticated`.
     #[must_use]
     pub(super) fn authenticated(mut self) -> Self {
-        if !self.is_in(AUTHENTICATED) {
+        if !self.is_in_group(AUTHENTICATED) {
             self.groups.push(AUTHENTICATED.to_owned());
         }
         self
     }
 
-    /// Whoever says nothing of themselves.
+    /// The user of requests without credentials.
     pub fn anonymous() -> Self {
         Self { name: ANONYMOUS.to_owned(), groups: vec![UNAUTHENTICATED.to_owned()], ..Self::default() }
     }
 
-    /// Nobody knows who this is.
     pub fn is_anonymous(&self) -> bool {
         self.name == ANONYMOUS
     }
 
-    /// The user of this name, in the groups that the name says it is in: a service account, or a part of the cluster.
+    /// The user with this name, in the groups that the name implies for service accounts and nodes.
     pub fn named(name: impl Into<String>) -> Self {
         let name = name.into();
-        let groups = match service_account(&name) {
+        let groups = match split_service_account(&name) {
             Some((namespace, _)) => service_account_groups(namespace),
             None if name.starts_with("system:node:") => vec!["system:nodes".to_owned()],
             None => Vec::new(),
@@ -65,17 +62,15 @@ impl UserInfo {
         Self::new(name, groups)
     }
 
-    /// A service account.
     pub fn service_account(namespace: &str, name: &str) -> Self {
-        Self::named(format!("{SERVICE_ACCOUNT}{namespace}:{name}"))
+        Self::named(format!("{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}"))
     }
 
-    /// Is in a group.
-    pub fn is_in(&self, group: &str) -> bool {
-        self.groups.iter().any(|own| own == group)
+    pub fn is_in_group(&self, group: &str) -> bool {
+        self.groups.iter().any(|name| name == group)
     }
 
-    /// As a review answers it.
+    /// The JSON form used in reviews.
     pub(crate) fn to_json(&self) -> Value {
         let mut user = json!({ "username": self.name, "groups": self.groups });
         if !self.uid.is_empty() {
@@ -87,9 +82,9 @@ impl UserInfo {
         user
     }
 
-    /// Whom a `SubjectAccessReview` asks about.
-    pub(crate) fn of_review(spec: &Value) -> Self {
-        let texts = |list: &Value| {
+    /// The subject of a `SubjectAccessReview`.
+    pub(crate) fn from_review_spec(spec: &Value) -> Self {
+        let strings = |list: &Value| {
             let items = list.as_array().into_iter().flatten();
             items.filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>()
         };
@@ -97,15 +92,15 @@ impl UserInfo {
         Self {
             name: spec.text("user").to_owned(),
             uid: spec.text("uid").to_owned(),
-            groups: texts(spec.at("groups")),
-            extra: extra.map(|(key, values)| (key.clone(), texts(values))).collect(),
+            groups: strings(spec.at("groups")),
+            extra: extra.map(|(key, values)| (key.clone(), strings(values))).collect(),
         }
     }
 }
 
-/// Namespace and name of the service account that a user is.
-pub(super) fn service_account(user: &str) -> Option<(&str, &str)> {
-    user.strip_prefix(SERVICE_ACCOUNT)?.split_once(':')
+/// Splits a service account's user name into namespace and name.
+pub(super) fn split_service_account(user: &str) -> Option<(&str, &str)> {
+    user.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')
 }
 
 fn service_account_groups(namespace: &str) -> Vec<String> {
@@ -117,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_the_system_say_their_groups() {
+    fn system_names_imply_groups() {
         let groups = |name: &str| UserInfo::named(name).groups;
         let account = ["system:serviceaccounts", "system:serviceaccounts:a", AUTHENTICATED];
         assert_eq!(groups("system:serviceaccount:a:b"), account);

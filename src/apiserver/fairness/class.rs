@@ -1,9 +1,9 @@
-//! A flow schema at work: where its requests get their seats.
+//! A FlowSchema at runtime: acquires seats for its requests from its priority level.
 
-use super::counts::Counts;
-use super::level::{Level, Place, Refused};
-use super::matching::{About, Question, Rule};
-use super::work::Work;
+use super::counts::FlowStats;
+use super::level::{Level, Permit, Rejection};
+use super::matching::{RequestDigest, RequestTarget, Rule};
+use super::work::WorkEstimate;
 use http::Response;
 use http::header::{HeaderName, HeaderValue};
 use raftsman_api::status::Status;
@@ -13,218 +13,218 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Requests wait no longer for their seats.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// The longest that a request waits for its seats.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A client that takes no piece of a long list for so long is slower than the server.
-const SLOW: Duration = Duration::from_millis(100);
+/// A client that reads no chunk of a large list for this long is slower than the server.
+const SLOW_CLIENT_TIMEOUT: Duration = Duration::from_millis(100);
 
-const SCHEMA: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
-const LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
+const FLOW_SCHEMA_UID_HEADER: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
+const PRIORITY_LEVEL_UID_HEADER: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
 
-/// What tells flows of a schema apart.
+/// How the requests of a schema are divided into flows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Distinguisher {
-    Nothing,
+    None,
     User,
     Namespace,
 }
 
 /// A flow schema and its priority level.
-pub(crate) struct Class {
+pub(crate) struct FlowClass {
     pub(super) name: Arc<str>,
     pub(super) level_name: Arc<str>,
-    /// Of the schema and of the level.
+    /// The UIDs of the schema and of the level.
     pub(super) uids: [HeaderValue; 2],
     pub(super) rules: Vec<Rule>,
     pub(super) distinguisher: Distinguisher,
-    /// Without a level that limits, nobody waits.
+    /// `None` for an exempt level, whose requests never wait.
     pub(super) level: Option<Arc<Level>>,
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<FlowStats>,
 }
 
-/// What a request holds while it is answered.
-pub(crate) struct Seat(Held);
+/// Held by a request while it executes.
+pub(crate) struct Seat(SeatState);
 
-enum Held {
-    Free(Arc<Counts>),
-    /// Its seats, and its turn if it is a long list.
-    Taken {
-        _place: Place,
-        turn: Option<Place>,
+enum SeatState {
+    Exempt(Arc<FlowStats>),
+    /// The request's seats and, for a large list, its slot in the level's list queue.
+    Limited {
+        _permit: Permit,
+        list_permit: Option<Permit>,
     },
 }
 
-/// What a long list holds while it is sent.
-pub(crate) struct Sending {
-    pieces: Arc<AtomicUsize>,
+/// Held by a large list while it is streamed.
+pub(crate) struct StreamingSeat {
+    chunks: Arc<AtomicUsize>,
     _end: oneshot::Sender<()>,
 }
 
 impl Seat {
-    /// Keeps the seat of a long list while it is sent; others need it no more. A client that reads slowly gives it back: it costs
-    /// little at a time.
-    pub(crate) fn for_sending(self) -> Option<Sending> {
-        if !matches!(self.0, Held::Taken { turn: Some(_), .. }) {
+    /// Keeps the seat of a large list while it is streamed; other requests release theirs. A slow client loses the
+    /// seat, because it costs little at a time.
+    pub(crate) fn hold_while_streaming(self) -> Option<StreamingSeat> {
+        if !matches!(self.0, SeatState::Limited { list_permit: Some(_), .. }) {
             return None;
         }
         let (end, mut ended) = oneshot::channel();
-        let pieces = Arc::<AtomicUsize>::default();
-        let taken = pieces.clone();
+        let chunks = Arc::<AtomicUsize>::default();
+        let sent = chunks.clone();
         tokio::spawn(async move {
             let mut seen = 0;
-            while tokio::time::timeout(SLOW, &mut ended).await.is_err() {
-                let now = taken.load(Relaxed);
+            while tokio::time::timeout(SLOW_CLIENT_TIMEOUT, &mut ended).await.is_err() {
+                let now = sent.load(Relaxed);
                 if now == std::mem::replace(&mut seen, now) {
                     break;
                 }
             }
             drop(self);
         });
-        Some(Sending { pieces, _end: end })
+        Some(StreamingSeat { chunks, _end: end })
     }
 }
 
-impl Sending {
-    /// The client has taken another piece.
-    pub(crate) fn piece(&self) {
-        self.pieces.fetch_add(1, Relaxed);
+impl StreamingSeat {
+    /// Records that the client has read another chunk.
+    pub(crate) fn record_chunk(&self) {
+        self.chunks.fetch_add(1, Relaxed);
     }
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        if let Held::Free(counts) = &self.0 {
+        if let SeatState::Exempt(counts) = &self.0 {
             counts.exempt.fetch_sub(1, Relaxed);
         }
     }
 }
 
-/// How a request stands that has asked for its seat.
-pub(crate) enum Standing {
+/// The outcome of requesting a seat.
+pub(crate) enum SeatRequest {
     Seated(Seat),
-    Waits(Box<Waiting>),
-    Refused(u64),
+    Queued(Box<QueuedRequest>),
+    Rejected(u64),
 }
 
-/// A request that waits for its seats, or for its turn before it asks for them.
-pub(crate) struct Waiting {
-    place: Option<Place>,
-    told: Option<oneshot::Receiver<()>>,
-    list: Option<List>,
-    since: Instant,
+/// A request that waits for its seats, or for a list slot before it requests them.
+pub(crate) struct QueuedRequest {
+    permit: Option<Permit>,
+    dispatched: Option<oneshot::Receiver<()>>,
+    list: Option<PendingList>,
+    queued_at: Instant,
     level: Arc<Level>,
-    counts: Arc<Counts>,
+    counts: Arc<FlowStats>,
 }
 
-impl Drop for Waiting {
+impl Drop for QueuedRequest {
     fn drop(&mut self) {
-        if self.place.is_some() {
-            // Its client has gone.
-            self.counts.refuse("cancelled");
-            self.counts.wait(self.since.elapsed(), false);
+        if self.permit.is_some() {
+            // The client disconnected.
+            self.counts.record_rejection("cancelled");
+            self.counts.record_wait(self.queued_at.elapsed(), false);
         }
     }
 }
 
-/// A long list that waits for its turn: what it will ask of its level then.
-struct List {
+/// A large list that waits for a list slot, with what it will then request from its level.
+struct PendingList {
     schema: Arc<str>,
     hash: u64,
     flow: String,
-    work: Work,
+    work: WorkEstimate,
 }
 
-impl List {
-    /// Asks for its seats, and waits for them.
-    async fn seat(self, level: &Arc<Level>) -> Result<Place, Refused> {
-        let (place, told) = level.arrive(&self.schema, (self.hash, &self.flow), self.work)?;
-        let Some(told) = told else { return Ok(place) };
-        match tokio::time::timeout(PATIENCE, told).await {
-            Ok(Ok(())) => Ok(place),
-            _ => Err(Refused("time-out", level.refuse())),
+impl PendingList {
+    /// Requests the list's seats and waits for them.
+    async fn acquire(self, level: &Arc<Level>) -> Result<Permit, Rejection> {
+        let (permit, dispatched) = level.arrive(&self.schema, (self.hash, &self.flow), self.work)?;
+        let Some(dispatched) = dispatched else { return Ok(permit) };
+        match tokio::time::timeout(QUEUE_TIMEOUT, dispatched).await {
+            Ok(Ok(())) => Ok(permit),
+            _ => Err(Rejection("time-out", level.record_rejection())),
         }
     }
 }
 
-/// 429, and after how many seconds to ask again.
-pub(crate) fn too_many(seconds: u64) -> Status {
+/// A 429 with the number of seconds after which to retry.
+pub(crate) fn too_many_requests(seconds: u64) -> Status {
     Status {
         details: Some(serde_json::json!({ "retryAfterSeconds": seconds })),
         ..Status::new(429, "TooManyRequests", "Too many requests, please try again later.")
     }
 }
 
-impl Standing {
+impl SeatRequest {
     /// Waits for the seat.
     ///
     /// # Errors
     /// 429.
-    pub(crate) async fn seat(self) -> Result<Seat, Status> {
+    pub(crate) async fn wait(self) -> Result<Seat, Status> {
         match self {
             Self::Seated(seat) => Ok(seat),
-            Self::Refused(seconds) => Err(too_many(seconds)),
-            Self::Waits(mut waiting) => {
-                if let Some(told) = waiting.told.take() {
-                    let begun = matches!(tokio::time::timeout(PATIENCE, told).await, Ok(Ok(())));
-                    waiting.counts.wait(waiting.since.elapsed(), begun);
-                    if !begun {
-                        drop(waiting.place.take());
-                        waiting.counts.refuse("time-out");
-                        return Err(too_many(waiting.level.refuse()));
+            Self::Rejected(seconds) => Err(too_many_requests(seconds)),
+            Self::Queued(mut waiting) => {
+                if let Some(dispatched) = waiting.dispatched.take() {
+                    let started = matches!(tokio::time::timeout(QUEUE_TIMEOUT, dispatched).await, Ok(Ok(())));
+                    waiting.counts.record_wait(waiting.queued_at.elapsed(), started);
+                    if !started {
+                        drop(waiting.permit.take());
+                        waiting.counts.record_rejection("time-out");
+                        return Err(too_many_requests(waiting.level.record_rejection()));
                     }
                 }
-                let place = waiting.place.take().ok_or_else(|| too_many(1))?;
+                let permit = waiting.permit.take().ok_or_else(|| too_many_requests(1))?;
                 let seat = match waiting.list.take() {
-                    None => Held::Taken { _place: place, turn: None },
-                    Some(list) => match list.seat(&waiting.level).await {
-                        Ok(seat) => Held::Taken { _place: seat, turn: Some(place) },
-                        Err(Refused(reason, seconds)) => {
-                            waiting.counts.refuse(reason);
-                            return Err(too_many(seconds));
+                    None => SeatState::Limited { _permit: permit, list_permit: None },
+                    Some(list) => match list.acquire(&waiting.level).await {
+                        Ok(seat) => SeatState::Limited { _permit: seat, list_permit: Some(permit) },
+                        Err(Rejection(reason, seconds)) => {
+                            waiting.counts.record_rejection(reason);
+                            return Err(too_many_requests(seconds));
                         }
                     },
                 };
-                waiting.counts.begun.fetch_add(1, Relaxed);
+                waiting.counts.dispatched.fetch_add(1, Relaxed);
                 Ok(Seat(seat))
             }
         }
     }
 }
 
-/// Of requests that nobody has said anything about.
-impl Default for Class {
+/// The class of requests that no FlowSchema matches.
+impl Default for FlowClass {
     fn default() -> Self {
         Self {
             name: Arc::default(),
             level_name: Arc::default(),
             uids: [const { HeaderValue::from_static("") }; 2],
             rules: Vec::new(),
-            distinguisher: Distinguisher::Nothing,
+            distinguisher: Distinguisher::None,
             level: None,
             counts: Arc::default(),
         }
     }
 }
 
-impl Class {
-    pub(super) fn is_about(&self, question: &Question<'_>) -> bool {
-        self.rules.iter().any(|rule| rule.is_about(question))
+impl FlowClass {
+    pub(super) fn matches(&self, request: &RequestDigest<'_>) -> bool {
+        self.rules.iter().any(|rule| rule.matches(request))
     }
 
-    /// Asks for a seat; how much work the request is, is only asked if it matters.
-    pub(crate) fn ask(&self, question: &Question<'_>, work: impl FnOnce() -> Work) -> Standing {
+    /// Requests a seat. `work` is called only if the level is limited.
+    pub(crate) fn request_seat(&self, request: &RequestDigest<'_>, work: impl FnOnce() -> WorkEstimate) -> SeatRequest {
         let Some(level) = &self.level else {
             self.counts.exempt.fetch_add(1, Relaxed);
-            self.counts.begun.fetch_add(1, Relaxed);
-            return Standing::Seated(Seat(Held::Free(self.counts.clone())));
+            self.counts.dispatched.fetch_add(1, Relaxed);
+            return SeatRequest::Seated(Seat(SeatState::Exempt(self.counts.clone())));
         };
-        let flow = match (self.distinguisher, question.about) {
-            (Distinguisher::User, _) => question.user.name.as_str(),
-            (Distinguisher::Namespace, About::Objects { namespace, .. }) => namespace,
+        let flow = match (self.distinguisher, request.target) {
+            (Distinguisher::User, _) => request.user.name.as_str(),
+            (Distinguisher::Namespace, RequestTarget::Resource { namespace, .. }) => namespace,
             _ => "",
         };
-        // The same on all masters and at all times, so that tables can be compared.
+        // The hash is the same on all masters and across restarts, so that debug tables can be compared.
         let mut hash = DefaultHasher::new();
         hash.write(self.name.as_bytes());
         hash.write_u8(0xff);
@@ -232,36 +232,36 @@ impl Class {
         let work = work();
         let hash = hash.finish();
         let lists = level.lists.as_ref().filter(|_| work.seats > 1);
-        let list = lists.map(|_| List { schema: self.name.clone(), hash, flow: flow.to_owned(), work });
+        let list = lists.map(|_| PendingList { schema: self.name.clone(), hash, flow: flow.to_owned(), work });
         let arrived = match lists {
-            Some(lists) => lists.arrive(&self.name, (hash, flow), Work::ONE),
+            Some(lists) => lists.arrive(&self.name, (hash, flow), WorkEstimate::ONE),
             None => level.arrive(&self.name, (hash, flow), work),
         };
         match arrived {
-            Ok((place, None)) if list.is_none() => {
-                self.counts.begun.fetch_add(1, Relaxed);
-                Standing::Seated(Seat(Held::Taken { _place: place, turn: None }))
+            Ok((permit, None)) if list.is_none() => {
+                self.counts.dispatched.fetch_add(1, Relaxed);
+                SeatRequest::Seated(Seat(SeatState::Limited { _permit: permit, list_permit: None }))
             }
-            Ok((place, told)) => Standing::Waits(Box::new(Waiting {
-                place: Some(place),
-                told,
+            Ok((permit, dispatched)) => SeatRequest::Queued(Box::new(QueuedRequest {
+                permit: Some(permit),
+                dispatched,
                 list,
-                since: Instant::now(),
+                queued_at: Instant::now(),
                 level: level.clone(),
                 counts: self.counts.clone(),
             })),
-            Err(Refused(reason, seconds)) => {
-                self.counts.refuse(reason);
-                Standing::Refused(seconds)
+            Err(Rejection(reason, seconds)) => {
+                self.counts.record_rejection(reason);
+                SeatRequest::Rejected(seconds)
             }
         }
     }
 
-    /// Says in an answer which schema and level its request was of: not by name, for what they are called is not for everybody.
-    pub(crate) fn mark<B>(&self, mut answer: Response<B>) -> Response<B> {
+    /// Adds the schema and level to a response, by UID because their names may be confidential.
+    pub(crate) fn add_headers<B>(&self, mut response: Response<B>) -> Response<B> {
         let [schema, level] = &self.uids;
-        answer.headers_mut().insert(SCHEMA, schema.clone());
-        answer.headers_mut().insert(LEVEL, level.clone());
-        answer
+        response.headers_mut().insert(FLOW_SCHEMA_UID_HEADER, schema.clone());
+        response.headers_mut().insert(PRIORITY_LEVEL_UID_HEADER, level.clone());
+        response
     }
 }

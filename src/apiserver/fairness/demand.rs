@@ -1,59 +1,60 @@
-//! How many seats a priority level could have used of late.
+//! Tracks a priority level's recent seat demand.
 
 use std::time::Duration;
 
-/// What a level could use, as a function of time.
+/// Integrates seat demand over time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Demand {
-    now: f64,
+    current: f64,
     since: Duration,
-    most: f64,
+    peak: f64,
     time: f64,
     sum: f64,
     squares: f64,
     smoothed: f64,
 }
 
-/// How much of the smoothed demand stays after each look: half of it after five minutes.
-const STAYS: f64 = 0.977;
+/// The share of the smoothed demand that remains after each sample: a half-life of five minutes.
+const SMOOTHING_COEFFICIENT: f64 = 0.977;
 
-/// What a level's limit follows from.
+/// The inputs for adjusting a level's concurrency limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Seen {
-    /// The most since the last look.
-    pub most: f64,
-    /// What it is likely to need: rises at once and falls slowly.
+pub(super) struct DemandStats {
+    /// The high watermark since the last sample.
+    pub peak: f64,
+    /// The expected demand: rises immediately and decays slowly.
     pub smoothed: f64,
 }
 
 impl Demand {
-    /// From now on it is this.
+    /// Sets the current demand.
     pub(super) fn set(&mut self, now: Duration, seats: u32) {
-        self.pass(now);
-        self.now = f64::from(seats);
-        self.most = self.most.max(self.now);
+        self.advance(now);
+        self.current = f64::from(seats);
+        self.peak = self.peak.max(self.current);
     }
 
-    fn pass(&mut self, now: Duration) {
+    fn advance(&mut self, now: Duration) {
         let time = now.saturating_sub(self.since).as_secs_f64();
         self.since = self.since.max(now);
         self.time += time;
-        self.sum += self.now * time;
-        self.squares += self.now * self.now * time;
+        self.sum += self.current * time;
+        self.squares += self.current * self.current * time;
     }
 
-    /// What it was since the last look.
-    pub(super) fn look(&mut self, now: Duration) -> Seen {
-        self.pass(now);
+    /// Returns the statistics since the last sample and starts a new period.
+    pub(super) fn sample(&mut self, now: Duration) -> DemandStats {
+        self.advance(now);
         if self.time > 0.0 {
             let average = self.sum / self.time;
             let deviation = (self.squares / self.time - average * average).max(0.0).sqrt();
             let envelope = average + deviation;
-            self.smoothed = envelope.max(STAYS * self.smoothed + (1.0 - STAYS) * envelope);
+            self.smoothed =
+                envelope.max(SMOOTHING_COEFFICIENT * self.smoothed + (1.0 - SMOOTHING_COEFFICIENT) * envelope);
         }
-        let seen = Seen { most: self.most, smoothed: self.smoothed };
-        (self.time, self.sum, self.squares, self.most) = (0.0, 0.0, 0.0, self.now);
-        seen
+        let stats = DemandStats { peak: self.peak, smoothed: self.smoothed };
+        (self.time, self.sum, self.squares, self.peak) = (0.0, 0.0, 0.0, self.current);
+        stats
     }
 }
 
@@ -62,14 +63,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn demand_is_remembered_for_a_while() {
+    fn smoothed_demand_decays_slowly() {
         let mut demand = Demand::default();
         let at = Duration::from_secs;
         demand.set(at(0), 10);
         demand.set(at(5), 0);
-        let seen = demand.look(at(10));
-        assert_eq!((seen.most, seen.smoothed), (10.0, 10.0), "an average of 5 and a deviation of 5");
-        let later = demand.look(at(20));
-        assert!(later.most == 0.0 && (9.7..9.8).contains(&later.smoothed), "{later:?}");
+        let stats = demand.sample(at(10));
+        assert_eq!((stats.peak, stats.smoothed), (10.0, 10.0), "an average of 5 and a deviation of 5");
+        let later = demand.sample(at(20));
+        assert!(later.peak == 0.0 && (9.7..9.8).contains(&later.smoothed), "{later:?}");
     }
 }

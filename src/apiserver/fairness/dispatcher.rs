@@ -1,71 +1,72 @@
-//! Who of a priority level's requests is answered now, who waits, and who is next: fair queueing as a pure value.
+//! Fair queuing for one priority level, without I/O or a clock (upstream's `QueueSet`): decides which requests execute
+//! and which wait.
 //!
-//! Each flow has some of the queues ([`deal`]). All queues that have work are to get the same number of seats, so there is a common
-//! progress: the seat-seconds that each of them could have had so far. A queue's next request begins, in this reckoning, when all
-//! before it have had what they took; the one that would end first is next. A queue that had nothing to do gains nothing by it.
+//! Each flow is dealt some of the queues ([`deal`]). All active queues should get the same number of seats, which
+//! defines a virtual time: the seat-seconds that each of them could have used so far. A queue's next request starts, in
+//! virtual time, when all earlier ones have been served; the request with the earliest virtual finish is dispatched
+//! next. An idle queue earns no credit.
 
-use super::deal::deal;
-use super::demand::{Demand, Seen};
-use super::work::Work;
+use super::demand::{Demand, DemandStats};
+use super::shuffle_sharding::deal;
+use super::work::WorkEstimate;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
 use std::time::Duration;
 
-/// What a request is thought to take, until it is known.
-const GUESS: Duration = Duration::from_millis(3);
+/// The assumed duration of a request until its actual duration is known.
+const ESTIMATED_SERVICE_TIME: Duration = Duration::from_millis(3);
 
-/// How a level queues.
+/// The queuing configuration of a level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Queueing {
-    /// Without queues, who finds no seat is refused.
+pub(super) struct QueuingConfig {
+    /// With zero queues, a request that finds no free seat is rejected.
     pub queues: u32,
-    /// Queues that a flow is dealt to.
-    pub hand: u32,
-    /// Requests that may wait in each.
-    pub length: u32,
+    /// The number of queues dealt to each flow.
+    pub hand_size: u32,
+    /// The number of requests that may wait in each queue.
+    pub length_limit: u32,
 }
 
-/// A request that waits or is answered. It is good until it is given back by [`Dispatcher::leave`].
+/// Identifies a waiting or executing request. Valid until it is passed to [`Dispatcher::leave`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u32);
 
-/// What becomes of a request that arrives.
+/// What happens to an arriving request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// It is answered now.
-    Begins(Ticket),
-    /// [`Dispatcher::next_begun`] will tell when.
-    Waits(Ticket),
+    Executing(Ticket),
+    /// [`Dispatcher::pop_dispatched`] will report when the request starts.
+    Queued(Ticket),
     /// All seats are taken, and there are no queues.
     NoSeat,
-    /// All seats are taken, and so many wait that it would have to wait long.
+    /// All seats are taken, and the queue is at its length limit.
     QueueFull,
 }
 
-/// A request as tables show it.
+/// A request as debug tables show it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry<'a, L> {
     pub label: &'a L,
-    /// Its queue, if there are queues, and its place in it while it waits.
+    /// The request's queue, if there are queues, and its position there while it waits.
     pub queue: Option<u32>,
-    pub place: Option<usize>,
-    pub work: Work,
+    pub position: Option<usize>,
+    pub work: WorkEstimate,
     pub arrived: Duration,
-    pub begun: Option<Duration>,
+    pub started: Option<Duration>,
 }
 
-/// A queue as tables show it.
+/// A queue as debug tables show it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct QueueEntry {
     pub index: u32,
     pub waiting: usize,
     pub executing: u32,
     pub seats: u32,
-    /// What its waiting requests need at first, and at most.
-    pub seats_first: u32,
-    pub seats_waiting: u32,
+    /// The sums of the waiting requests' initial seats and of their maximum seats.
+    pub initial_seats: u32,
+    pub max_seats: u32,
     /// Seat-nanoseconds.
-    pub next: u128,
+    pub virtual_start: u128,
     pub work: u128,
 }
 
@@ -73,45 +74,45 @@ pub(super) struct QueueEntry {
 struct Request<L> {
     label: L,
     queue: Option<u32>,
-    work: Work,
+    work: WorkEstimate,
     arrived: Duration,
-    /// The common progress then.
-    progress: u128,
-    begun: Option<Duration>,
+    /// The virtual time at arrival.
+    virtual_time: u128,
+    started: Option<Duration>,
 }
 
-/// A queue that has work. Others are not kept: there may be very many.
+/// An active queue. Idle queues are not stored because there may be very many.
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<Ticket>,
     executing: u32,
     seats: u32,
-    /// Where its next request begins, in seat-nanoseconds of progress.
-    next: u128,
-    /// What those that wait will take.
+    /// The virtual start of the next request, in seat-nanoseconds.
+    virtual_start: u128,
+    /// The estimated work of the waiting requests.
     work: u128,
 }
 
-/// The seats and queues of a priority level. Time is passed in and never goes back.
+/// The seats and queues of a priority level. The caller passes in the time, which never goes backward.
 #[derive(Debug, Default)]
 pub(super) struct Dispatcher<L> {
-    rules: Queueing,
+    config: QueuingConfig,
     seats: u32,
-    /// Tickets are places in it.
+    /// Indexed by ticket.
     requests: Vec<Request<L>>,
     free: Vec<Ticket>,
     queues: HashMap<u32, Queue>,
-    progress: u128,
+    virtual_time: u128,
     now: Duration,
-    /// The queue that was served last, and how many requests were dealt to queues: so that equals take turns.
-    last: u32,
+    /// The queue served last, and the number of requests dealt to queues. Both break ties round-robin.
+    last_served: u32,
     dealt: usize,
     used: u32,
     waiting: usize,
-    seats_wanted: u32,
+    seats_queued: u32,
     /// Seats that stay taken for a while after their requests have ended.
     lingering: BinaryHeap<Reverse<(Duration, u32)>>,
-    begun: Vec<Ticket>,
+    started: Vec<Ticket>,
     demand: Demand,
 }
 
@@ -119,78 +120,75 @@ fn seat_time(seats: u32, time: Duration) -> u128 {
     u128::from(seats) * time.as_nanos()
 }
 
-/// What a request is thought to take of the common progress.
-fn cost(work: Work) -> u128 {
-    seat_time(work.seats, GUESS) + seat_time(work.after, work.linger)
+/// The estimated work of a request, in seat-nanoseconds.
+fn cost(work: WorkEstimate) -> u128 {
+    seat_time(work.seats, ESTIMATED_SERVICE_TIME) + seat_time(work.final_seats, work.linger)
 }
 
 impl<L: Default> Dispatcher<L> {
-    /// Changes its rules. Those who wait go on to, in the queues that they have.
-    pub(super) fn configure(&mut self, now: Duration, rules: Queueing, seats: u32) {
-        self.pass(now);
-        (self.rules, self.seats) = (rules, seats);
+    /// Changes the configuration. Waiting requests stay in their queues.
+    pub(super) fn configure(&mut self, now: Duration, config: QueuingConfig, seats: u32) {
+        self.advance(now);
+        (self.config, self.seats) = (config, seats);
         self.dispatch();
     }
 
-    /// Gives it so many seats.
     pub(super) fn resize(&mut self, now: Duration, seats: u32) {
-        self.configure(now, self.rules, seats);
+        self.configure(now, self.config, seats);
     }
 
-    /// Its seats.
     pub(super) fn seats(&self) -> u32 {
         self.seats
     }
 
-    /// Seats that are taken.
     #[cfg(test)]
     pub(super) fn used(&self) -> u32 {
         self.used
     }
 
-    /// How many wait.
     pub(super) fn waiting(&self) -> usize {
         self.waiting
     }
 
-    /// Nobody waits or is answered.
+    /// Whether no request is waiting or executing.
     pub(super) fn is_idle(&self) -> bool {
         self.requests.len() == self.free.len()
     }
 
-    /// What it could have used since it was asked last.
-    pub(super) fn demand(&mut self, now: Duration) -> Seen {
-        self.pass(now);
-        self.demand.look(now)
+    /// The seat demand since the last call.
+    pub(super) fn demand(&mut self, now: Duration) -> DemandStats {
+        self.advance(now);
+        self.demand.sample(now)
     }
 
-    /// The next of those who waited and are answered now.
-    pub(super) fn next_begun(&mut self) -> Option<Ticket> {
-        self.begun.pop()
+    /// Pops a request that was waiting and has now been dispatched.
+    pub(super) fn pop_dispatched(&mut self) -> Option<Ticket> {
+        self.started.pop()
     }
 
-    /// What the caller keeps with a request: at first what was kept with an earlier one, whose memory it may use.
+    /// The caller's data for a request. It initially holds an earlier request's data, so that allocations can be
+    /// reused.
     pub(super) fn label(&mut self, ticket: Ticket) -> Option<&mut L> {
         self.requests.get_mut(ticket.0 as usize).map(|request| &mut request.label)
     }
 
-    /// When somebody who waits may begin though nobody leaves: [`Dispatcher::pass`] is to be called then.
-    pub(super) fn due(&self) -> Option<Duration> {
-        let Reverse((due, _)) = self.lingering.peek().filter(|_| self.waiting > 0)?;
-        Some(*due)
+    /// When lingering seats are next released while requests wait. Call [`Dispatcher::advance`] at that time.
+    pub(super) fn release_at(&self) -> Option<Duration> {
+        let Reverse((release_at, _)) = self.lingering.peek().filter(|_| self.waiting > 0)?;
+        Some(*release_at)
     }
 
-    /// Lets time pass.
-    pub(super) fn pass(&mut self, now: Duration) {
+    /// Advances the time and releases expired lingering seats.
+    pub(super) fn advance(&mut self, now: Duration) {
         let time = now.saturating_sub(self.now);
         self.now = self.now.max(now);
         if !self.queues.is_empty() {
-            let busy = self.used.saturating_add(self.seats_wanted).min(self.seats);
-            self.progress += seat_time(busy, time) / self.queues.len() as u128;
+            let busy = self.used.saturating_add(self.seats_queued).min(self.seats);
+            self.virtual_time += seat_time(busy, time) / self.queues.len() as u128;
         }
         let mut released = false;
-        while let Some(Reverse((due, seats))) = self.lingering.peek().copied()
-            && due <= self.now
+        while let Some(Reverse((release_at, seats))) = self.lingering.peek().copied()
+            && release_at <= self.now
         {
             self.lingering.pop();
             self.used = self.used.saturating_sub(seats);
@@ -198,69 +196,70 @@ impl<L: Default> Dispatcher<L> {
         }
         if released {
             self.dispatch();
-            self.note();
+            self.record_demand();
         }
     }
 
-    /// A request arrives: of which flow, and how wide it is.
-    pub(super) fn arrive(&mut self, now: Duration, flow: u64, work: Work) -> Arrival {
-        self.pass(now);
-        if self.rules.queues == 0 {
+    /// Admits, queues or rejects a request of the flow with this hash.
+    pub(super) fn arrive(&mut self, now: Duration, flow: u64, work: WorkEstimate) -> Arrival {
+        self.advance(now);
+        if self.config.queues == 0 {
             if !self.fits(work) {
                 return Arrival::NoSeat;
             }
-            let ticket = self.enter(None, work);
-            self.begin(ticket);
-            self.note();
-            return Arrival::Begins(ticket);
+            let ticket = self.allocate(None, work);
+            self.start(ticket);
+            self.record_demand();
+            return Arrival::Executing(ticket);
         }
-        let index = self.choose(flow);
-        let waits_there = self.queues.get(&index).map_or(0, |queue| queue.waiting.len());
-        if self.used >= self.seats && waits_there >= self.rules.length as usize {
+        let index = self.shortest_queue(flow);
+        let queue_len = self.queues.get(&index).map_or(0, |queue| queue.waiting.len());
+        if self.used >= self.seats && queue_len >= self.config.length_limit as usize {
             return Arrival::QueueFull;
         }
-        let ticket = self.enter(Some(index), work);
-        let (progress, begins) = (self.progress, self.waiting == 0 && self.fits(work));
+        let ticket = self.allocate(Some(index), work);
+        let (virtual_time, starts_now) = (self.virtual_time, self.waiting == 0 && self.fits(work));
         let queue = self.queues.entry(index).or_default();
-        if waits_there == 0 {
-            // Not before it came, whatever the queue had not used until then.
-            queue.next = queue.next.max(progress);
+        if queue_len == 0 {
+            // An idle queue earns no credit: a request cannot start before it arrived.
+            queue.virtual_start = queue.virtual_start.max(virtual_time);
         }
-        if begins {
-            self.begin(ticket);
-            self.note();
-            return Arrival::Begins(ticket);
+        if starts_now {
+            self.start(ticket);
+            self.record_demand();
+            return Arrival::Executing(ticket);
         }
         queue.waiting.push_back(ticket);
         queue.work += cost(work);
         self.waiting += 1;
-        self.seats_wanted = self.seats_wanted.saturating_add(work.width());
+        self.seats_queued = self.seats_queued.saturating_add(work.width());
         self.dispatch();
-        self.note();
-        // It may have overtaken who waits for more seats than are free.
-        match self.begun.iter().position(|begun| *begun == ticket) {
-            Some(place) => {
-                self.begun.swap_remove(place);
-                Arrival::Begins(ticket)
+        self.record_demand();
+        // The request may have overtaken one that waits for more seats than are free.
+        match self.started.iter().position(|started| *started == ticket) {
+            Some(position) => {
+                self.started.swap_remove(position);
+                Arrival::Executing(ticket)
             }
-            None => Arrival::Waits(ticket),
+            None => Arrival::Queued(ticket),
         }
     }
 
-    /// A request has been answered, or waits no longer.
+    /// Removes a request that has finished or stopped waiting.
     pub(super) fn leave(&mut self, now: Duration, ticket: Ticket) {
-        self.pass(now);
+        self.advance(now);
         let Some(request) = self.requests.get(ticket.0 as usize) else { return };
-        let (work, place, begun) = (request.work, request.queue, request.begun);
+        let (work, queue_index, started) = (request.work, request.queue, request.started);
         self.free.push(ticket);
-        self.begun.retain(|other| *other != ticket);
-        let mut queue = place.and_then(|index| self.queues.get_mut(&index));
-        match begun {
-            Some(begun) => {
+        self.started.retain(|other| *other != ticket);
+        let mut queue = queue_index.and_then(|index| self.queues.get_mut(&index));
+        match started {
+            Some(started) => {
                 if let Some(queue) = &mut queue {
-                    // What it took takes the place of what it was thought to take.
-                    let took = seat_time(work.seats, self.now.saturating_sub(begun));
-                    queue.next = (queue.next + took).saturating_sub(seat_time(work.seats, GUESS));
+                    // Replace the estimated duration with the actual one.
+                    let actual = seat_time(work.seats, self.now.saturating_sub(started));
+                    queue.virtual_start =
+                        (queue.virtual_start + actual).saturating_sub(seat_time(work.seats, ESTIMATED_SERVICE_TIME));
                     queue.executing = queue.executing.saturating_sub(1);
                     queue.seats = queue.seats.saturating_sub(work.width());
                 }
@@ -276,56 +275,56 @@ impl<L: Default> Dispatcher<L> {
                     queue.work = queue.work.saturating_sub(cost(work));
                 }
                 self.waiting = self.waiting.saturating_sub(1);
-                self.seats_wanted = self.seats_wanted.saturating_sub(work.width());
+                self.seats_queued = self.seats_queued.saturating_sub(work.width());
             }
         }
-        if let Some(index) = place {
-            self.settle(index);
+        if let Some(index) = queue_index {
+            self.update_queue(index);
         }
         self.dispatch();
-        self.note();
+        self.record_demand();
     }
 
-    /// Whether there are seats for it. One that is wider than all of them begins when nobody else is answered.
-    fn fits(&self, work: Work) -> bool {
+    /// Whether enough seats are free. A request wider than the level starts when nothing else is executing.
+    fn fits(&self, work: WorkEstimate) -> bool {
         let free = self.seats.saturating_sub(self.used);
         free >= work.width() || self.used == 0 && self.seats > 0
     }
 
-    fn note(&mut self) {
-        self.demand.set(self.now, self.used.saturating_add(self.seats_wanted));
+    fn record_demand(&mut self) {
+        self.demand.set(self.now, self.used.saturating_add(self.seats_queued));
     }
 
-    fn enter(&mut self, queue: Option<u32>, work: Work) -> Ticket {
-        let (arrived, progress) = (self.now, self.progress);
+    fn allocate(&mut self, queue: Option<u32>, work: WorkEstimate) -> Ticket {
+        let (arrived, virtual_time) = (self.now, self.virtual_time);
         if let Some(ticket) = self.free.pop()
             && let Some(request) = self.requests.get_mut(ticket.0 as usize)
         {
             let label = std::mem::take(&mut request.label);
-            *request = Request { label, queue, work, arrived, progress, begun: None };
+            *request = Request { label, queue, work, arrived, virtual_time, started: None };
             return ticket;
         }
-        self.requests.push(Request { label: L::default(), queue, work, arrived, progress, begun: None });
+        self.requests.push(Request { label: L::default(), queue, work, arrived, virtual_time, started: None });
         Ticket(u32::try_from(self.requests.len() - 1).unwrap_or(u32::MAX))
     }
 
-    fn begin(&mut self, ticket: Ticket) {
+    fn start(&mut self, ticket: Ticket) {
         let Some(request) = self.requests.get_mut(ticket.0 as usize) else { return };
-        request.begun = Some(self.now);
+        request.started = Some(self.now);
         self.used = self.used.saturating_add(request.work.width());
         if let Some(queue) = request.queue.and_then(|index| self.queues.get_mut(&index)) {
             queue.executing += 1;
             queue.seats = queue.seats.saturating_add(request.work.width());
-            queue.next += cost(request.work);
+            queue.virtual_start += cost(request.work);
         }
     }
 
-    /// The queue of a flow in which the least work waits.
-    fn choose(&mut self, flow: u64) -> u32 {
-        let (hand, count) = deal(flow, self.rules.queues, self.rules.hand.max(1));
+    /// The queue with the least waiting work in a flow's hand.
+    fn shortest_queue(&mut self, flow: u64) -> u32 {
+        let (hand, count) = deal(flow, self.config.queues, self.config.hand_size.max(1));
         self.dealt = self.dealt.wrapping_add(1);
-        let turn = self.dealt;
-        let card = |place: usize| hand.get((place + turn) % count.max(1)).copied().unwrap_or(0);
+        let offset = self.dealt;
+        let card = |position: usize| hand.get((position + offset) % count.max(1)).copied().unwrap_or(0);
         if self.waiting == 0 {
             return card(0);
         }
@@ -333,28 +332,34 @@ impl<L: Default> Dispatcher<L> {
         (0..count).map(card).min_by_key(work).unwrap_or(0)
     }
 
-    /// After a change of who waits first in a queue, or of whether anybody is there.
-    fn settle(&mut self, index: u32) {
+    /// Updates a queue's virtual start after its head changed, or removes the queue if it is idle.
+    fn update_queue(&mut self, index: u32) {
         let Some(queue) = self.queues.get_mut(&index) else { return };
         match queue.waiting.front().and_then(|ticket| self.requests.get(ticket.0 as usize)) {
-            Some(first) => queue.next = queue.next.max(first.progress),
+            Some(first) => queue.virtual_start = queue.virtual_start.max(first.virtual_time),
             None if queue.executing == 0 => drop(self.queues.remove(&index)),
             None => {}
         }
     }
 
-    /// Begins whatever can begin.
+    /// Starts as many waiting requests as fit.
     fn dispatch(&mut self) {
         while self.waiting > 0 && self.used < self.seats {
-            // The queue whose first request would end first; of equals the next one after the last.
+            // Pick the queue whose head has the earliest virtual finish; break ties round-robin.
             let first = self.queues.iter().filter_map(|(index, queue)| {
                 let ticket = *queue.waiting.front()?;
                 let work = self.requests.get(ticket.0 as usize)?.work;
-                Some((queue.next + cost(work), index.wrapping_sub(self.last).wrapping_sub(1), *index, ticket, work))
+                Some((
+                    queue.virtual_start + cost(work),
+                    index.wrapping_sub(self.last_served).wrapping_sub(1),
+                    *index,
+                    ticket,
+                    work,
+                ))
             });
             let Some((_, _, index, ticket, work)) = first.min_by_key(|found| (found.0, found.1)) else { return };
             if !self.fits(work) {
-                // Nobody overtakes it, or it would wait for ever.
+                // No request may overtake this one, or it could starve.
                 return;
             }
             if let Some(queue) = self.queues.get_mut(&index) {
@@ -362,45 +367,45 @@ impl<L: Default> Dispatcher<L> {
                 queue.work = queue.work.saturating_sub(cost(work));
             }
             self.waiting -= 1;
-            self.seats_wanted = self.seats_wanted.saturating_sub(work.width());
-            self.last = index;
-            self.begin(ticket);
-            self.begun.push(ticket);
-            self.settle(index);
+            self.seats_queued = self.seats_queued.saturating_sub(work.width());
+            self.last_served = index;
+            self.start(ticket);
+            self.started.push(ticket);
+            self.update_queue(index);
         }
     }
 
-    /// All requests that wait or are answered.
+    /// All waiting and executing requests.
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_, L>> {
         let free: std::collections::HashSet<u32> = self.free.iter().map(|ticket| ticket.0).collect();
         let taken = (0_u32..).zip(&self.requests).filter(move |(number, _)| !free.contains(number));
         taken.map(move |(number, request)| {
             let queue = request.queue.and_then(|index| self.queues.get(&index));
-            let place = queue.and_then(|queue| queue.waiting.iter().position(|ticket| ticket.0 == number));
+            let position = queue.and_then(|queue| queue.waiting.iter().position(|ticket| ticket.0 == number));
             Entry {
                 label: &request.label,
                 queue: request.queue,
-                place,
+                position,
                 work: request.work,
                 arrived: request.arrived,
-                begun: request.begun,
+                started: request.started,
             }
         })
     }
 
-    /// The queues that have work, in their order.
+    /// The active queues, sorted by index.
     pub(super) fn queues(&self) -> Vec<QueueEntry> {
         let entry = |(index, queue): (&u32, &Queue)| {
             let waiting = queue.waiting.iter().filter_map(|ticket| self.requests.get(ticket.0 as usize));
-            let waiting: Vec<Work> = waiting.map(|request| request.work).collect();
+            let waiting: Vec<WorkEstimate> = waiting.map(|request| request.work).collect();
             QueueEntry {
                 index: *index,
                 waiting: queue.waiting.len(),
                 executing: queue.executing,
                 seats: queue.seats,
-                seats_first: waiting.iter().map(|work| work.seats).sum(),
-                seats_waiting: waiting.iter().map(Work::width).sum(),
-                next: queue.next,
+                initial_seats: waiting.iter().map(|work| work.seats).sum(),
+                max_seats: waiting.iter().map(WorkEstimate::width).sum(),
+                virtual_start: queue.virtual_start,
                 work: queue.work,
             }
         };

@@ -1,10 +1,10 @@
-//! A priority level at work: its dispatcher, and those who wait for it.
+//! A limited priority level at runtime: its dispatcher and the requests waiting on it.
 
 use super::backoff::Backoff;
-use super::demand::Seen;
-use super::dispatcher::{Arrival, Dispatcher, Entry, QueueEntry, Queueing, Ticket};
+use super::demand::DemandStats;
+use super::dispatcher::{Arrival, Dispatcher, Entry, QueueEntry, QueuingConfig, Ticket};
 use super::shares::Limits;
-use super::work::Work;
+use super::work::WorkEstimate;
 use parking_lot::{Mutex, MutexGuard};
 use std::num::NonZero;
 use std::sync::Arc;
@@ -12,60 +12,60 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// What is known of a request while it is here.
+/// The data kept with a request while it waits or executes.
 #[derive(Debug, Default)]
-pub(super) struct Label {
+pub(super) struct RequestLabel {
     pub schema: Arc<str>,
-    /// What tells its flow from others of the schema. Its memory is used again for the next request.
+    /// The flow distinguisher. Its allocation is reused for the next request.
     pub flow: String,
-    tell: Option<oneshot::Sender<()>>,
+    notify: Option<oneshot::Sender<()>>,
 }
 
-/// A priority level that limits. It is the same for as long as its object has this name.
+/// A limited priority level. The instance lives as long as a PriorityLevelConfiguration of this name exists.
 pub(super) struct Level {
     pub name: Arc<str>,
-    /// Where its long lists take turns before they take seats. None of them ever waits for a disk: a few at once would keep all
-    /// processors from everybody else, and those that wait keep no seats from anybody.
+    /// The queue that large lists pass through before they take seats. Lists never wait for a disk, so a few at once
+    /// would use every CPU; those that wait here hold no seats.
     pub lists: Option<Arc<Level>>,
-    began: Instant,
-    line: Mutex<Line>,
+    created_at: Instant,
+    state: Mutex<LevelState>,
 }
 
-/// How long lists queue for their turns.
-const LISTS: Queueing = Queueing { queues: 64, hand: 6, length: 50 };
+/// The queuing configuration for large lists.
+const LIST_QUEUING: QueuingConfig = QueuingConfig { queues: 64, hand_size: 6, length_limit: 50 };
 
 #[derive(Default)]
-struct Line {
-    dispatcher: Dispatcher<Label>,
+struct LevelState {
+    dispatcher: Dispatcher<RequestLabel>,
     limits: Limits,
-    hand: u32,
+    hand_size: u32,
     backoff: Backoff,
-    /// Somebody will look when the next seat is free again.
-    timed: bool,
+    /// A timer is set for the next release of lingering seats.
+    timer_set: bool,
 }
 
-/// A seat, or a place in a queue: given back when it is dropped.
-pub(super) struct Place {
+/// A seat or a position in a queue, released on drop.
+pub(super) struct Permit {
     level: Arc<Level>,
     ticket: Ticket,
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut line = self.level.line.lock();
-        line.dispatcher.leave(self.level.now(), self.ticket);
-        self.level.tell(&mut line);
+        let mut state = self.level.state.lock();
+        state.dispatcher.leave(self.level.now(), self.ticket);
+        self.level.wake_dispatched(&mut state);
     }
 }
 
-/// Why a request is refused at once, in the words of metrics, and how many seconds it is to stay away.
-pub(super) struct Refused(pub &'static str, pub u64);
+/// An immediate rejection: the metrics reason and the `Retry-After` seconds.
+pub(super) struct Rejection(pub &'static str, pub u64);
 
-/// A level as tables and metrics show it.
-pub(super) struct Shown<'a>(MutexGuard<'a, Line>);
+/// A locked view of a level, for debug tables and metrics.
+pub(super) struct LevelGuard<'a>(MutexGuard<'a, LevelState>);
 
-impl Shown<'_> {
-    pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_, Label>> {
+impl LevelGuard<'_> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_, RequestLabel>> {
         self.0.dispatcher.entries()
     }
 
@@ -84,121 +84,123 @@ impl Shown<'_> {
 
 impl Level {
     pub(super) fn new(name: &str) -> Self {
-        let lists = Self { name: name.into(), lists: None, began: Instant::now(), line: Mutex::default() };
+        let lists = Self { name: name.into(), lists: None, created_at: Instant::now(), state: Mutex::default() };
         let lists = Arc::new(lists);
-        lists.configure(LISTS, Limits::default());
-        // One processor stays for everything else.
-        let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
-        lists.give(u32::try_from(processors.saturating_sub(1)).unwrap_or(u32::MAX).max(1));
-        Self { name: name.into(), lists: Some(lists), began: Instant::now(), line: Mutex::default() }
+        lists.configure(LIST_QUEUING, Limits::default());
+        // Leave one CPU for everything else.
+        let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
+        lists.set_seats(u32::try_from(cpus.saturating_sub(1)).unwrap_or(u32::MAX).max(1));
+        Self { name: name.into(), lists: Some(lists), created_at: Instant::now(), state: Mutex::default() }
     }
 
-    /// Time as its dispatcher knows it.
+    /// The dispatcher's clock.
     pub(super) fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.created_at.elapsed()
     }
 
-    pub(super) fn shown(&self) -> Shown<'_> {
-        Shown(self.line.lock())
+    pub(super) fn inspect(&self) -> LevelGuard<'_> {
+        LevelGuard(self.state.lock())
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.line.lock().dispatcher.is_idle()
+        self.state.lock().dispatcher.is_idle()
     }
 
-    /// What its object says, and what follows for its seats.
-    pub(super) fn configure(self: &Arc<Self>, rules: Queueing, limits: Limits) {
-        let mut line = self.line.lock();
-        let seats = line.dispatcher.seats();
-        line.dispatcher.configure(self.now(), rules, seats);
-        (line.limits, line.hand) = (limits, rules.hand);
-        self.tell(&mut line);
+    /// Applies the level's queuing configuration and seat limits.
+    pub(super) fn configure(self: &Arc<Self>, config: QueuingConfig, limits: Limits) {
+        let mut state = self.state.lock();
+        let seats = state.dispatcher.seats();
+        state.dispatcher.configure(self.now(), config, seats);
+        (state.limits, state.hand_size) = (limits, config.hand_size);
+        self.wake_dispatched(&mut state);
     }
 
-    /// Its limits, and what it could have used since this was asked last.
-    pub(super) fn look(&self) -> (Limits, Seen) {
-        let mut line = self.line.lock();
-        (line.limits, line.dispatcher.demand(self.now()))
+    /// The level's limits and its seat demand since the last call.
+    pub(super) fn sample_demand(&self) -> (Limits, DemandStats) {
+        let mut state = self.state.lock();
+        (state.limits, state.dispatcher.demand(self.now()))
     }
 
-    /// Gives it so many seats.
-    pub(super) fn give(self: &Arc<Self>, seats: u32) {
-        let mut line = self.line.lock();
-        line.dispatcher.resize(self.now(), seats);
-        self.tell(&mut line);
+    pub(super) fn set_seats(self: &Arc<Self>, seats: u32) {
+        let mut state = self.state.lock();
+        state.dispatcher.resize(self.now(), seats);
+        self.wake_dispatched(&mut state);
     }
 
-    /// A request arrives. With the receiver it waits, until that is told.
+    /// Admits or queues a request. If a receiver is returned, the request must wait for it.
     ///
     /// # Errors
-    /// Nobody may wait, or enough do.
+    /// No seat is free, and the level has no queues or the queue is full.
     pub(super) fn arrive(
         self: &Arc<Self>,
         schema: &Arc<str>,
         (hash, flow): (u64, &str),
-        work: Work,
-    ) -> Result<(Place, Option<oneshot::Receiver<()>>), Refused> {
-        let mut line = self.line.lock();
+        work: WorkEstimate,
+    ) -> Result<(Permit, Option<oneshot::Receiver<()>>), Rejection> {
+        let mut state = self.state.lock();
         let now = self.now();
-        let most = line.widest();
-        let (ticket, waits) = match line.dispatcher.arrive(now, hash, work.within(most)) {
-            Arrival::Begins(ticket) => (ticket, false),
-            Arrival::Waits(ticket) => (ticket, true),
-            Arrival::NoSeat => return Err(Refused("concurrency-limit", line.backoff.refuse(now.as_secs()))),
-            Arrival::QueueFull => return Err(Refused("queue-full", line.backoff.refuse(now.as_secs()))),
+        let max_seats = state.max_request_seats();
+        let (ticket, waits) = match state.dispatcher.arrive(now, hash, work.capped(max_seats)) {
+            Arrival::Executing(ticket) => (ticket, false),
+            Arrival::Queued(ticket) => (ticket, true),
+            Arrival::NoSeat => {
+                return Err(Rejection("concurrency-limit", state.backoff.record_rejection(now.as_secs())));
+            }
+            Arrival::QueueFull => return Err(Rejection("queue-full", state.backoff.record_rejection(now.as_secs()))),
         };
-        let mut told = None;
-        if let Some(label) = line.dispatcher.label(ticket) {
+        let mut dispatched = None;
+        if let Some(label) = state.dispatcher.label(ticket) {
             if !Arc::ptr_eq(&label.schema, schema) {
                 label.schema = schema.clone();
             }
             label.flow.clear();
             label.flow.push_str(flow);
             if waits {
-                let (tell, receiver) = oneshot::channel();
-                (label.tell, told) = (Some(tell), Some(receiver));
+                let (notify, receiver) = oneshot::channel();
+                (label.notify, dispatched) = (Some(notify), Some(receiver));
             }
         }
-        self.tell(&mut line);
-        drop(line);
-        Ok((Place { level: self.clone(), ticket }, told))
+        self.wake_dispatched(&mut state);
+        drop(state);
+        Ok((Permit { level: self.clone(), ticket }, dispatched))
     }
 
-    /// Somebody waited in vain: how many seconds they are to stay away.
-    pub(super) fn refuse(&self) -> u64 {
+    /// Records a queue timeout and returns the `Retry-After` seconds.
+    pub(super) fn record_rejection(&self) -> u64 {
         let second = self.now().as_secs();
-        self.line.lock().backoff.refuse(second)
+        self.state.lock().backoff.record_rejection(second)
     }
 
-    /// Tells those who begin, and has somebody look again when seats become free by themselves.
-    fn tell(self: &Arc<Self>, line: &mut Line) {
-        while let Some(ticket) = line.dispatcher.next_begun() {
-            if let Some(tell) = line.dispatcher.label(ticket).and_then(|label| label.tell.take()) {
-                // Who has just gone gives the seat back.
-                let _ = tell.send(());
+    /// Wakes dispatched requests and sets a timer for the next release of lingering seats.
+    fn wake_dispatched(self: &Arc<Self>, state: &mut LevelState) {
+        while let Some(ticket) = state.dispatcher.pop_dispatched() {
+            if let Some(notify) = state.dispatcher.label(ticket).and_then(|label| label.notify.take()) {
+                // A request that was just cancelled releases the seat on drop.
+                let _ = notify.send(());
             }
         }
-        if !line.timed
-            && let Some(due) = line.dispatcher.due()
+        if !state.timer_set
+            && let Some(due) = state.dispatcher.release_at()
             && let Ok(runtime) = Handle::try_current()
         {
-            line.timed = true;
+            state.timer_set = true;
             let (level, wait) = (self.clone(), due.saturating_sub(self.now()));
             runtime.spawn(async move {
                 tokio::time::sleep(wait).await;
-                let mut line = level.line.lock();
-                line.timed = false;
-                line.dispatcher.pass(level.now());
-                level.tell(&mut line);
+                let mut state = level.state.lock();
+                state.timer_set = false;
+                state.dispatcher.advance(level.now());
+                level.wake_dispatched(&mut state);
             });
         }
     }
 }
 
-impl Line {
-    /// Most seats that one request may take: a small part of all, and so that a flow's queues have room for one each.
-    fn widest(&self) -> u32 {
+impl LevelState {
+    /// The most seats that one request may take: a small share of the level, and few enough that one such request fits
+    /// for each queue in a flow's hand.
+    fn max_request_seats(&self) -> u32 {
         let nominal = self.limits.nominal;
-        nominal.saturating_mul(3).div_ceil(20).min(nominal / self.hand.max(1)).max(1)
+        nominal.saturating_mul(3).div_ceil(20).min(nominal / self.hand_size.max(1)).max(1)
     }
 }

@@ -1,6 +1,6 @@
-//! What Prometheus is told, under upstream's names.
+//! Priority and fairness metrics, under upstream's names.
 
-use super::counts::{BOUNDS, Waits};
+use super::counts::{WAIT_BUCKETS, WaitHistogram};
 use super::plan::Plan;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 const PREFIX: &str = "apiserver_flowcontrol_";
 
-/// Samples of one name: labels and value.
+/// A metric family. Each sample is its labels and value.
 struct Family {
     name: &'static str,
     kind: &'static str,
@@ -20,88 +20,93 @@ fn family(name: &'static str, kind: &'static str, help: &'static str) -> Family 
     Family { name, kind, help, samples: Vec::new() }
 }
 
-fn of_level(level: &str) -> String {
+fn level_labels(level: &str) -> String {
     format!("priority_level=\"{level}\"")
 }
 
-fn of_class(level: &str, schema: &str) -> String {
-    format!("{},flow_schema=\"{schema}\"", of_level(level))
+fn class_labels(level: &str, schema: &str) -> String {
+    format!("{},flow_schema=\"{schema}\"", level_labels(level))
 }
 
 fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Requests and seats, of those that wait and of those that are answered.
+/// The request and seat counts of waiting and of executing requests.
 #[derive(Default)]
-struct Now {
+struct InFlight {
     waiting: [i64; 2],
     executing: [i64; 2],
 }
 
-pub(super) fn text(plan: &Plan) -> String {
+pub(super) fn render(plan: &Plan) -> String {
     let mut limits = [
-        family("nominal_limit_seats", "gauge", "Seats of each priority level by its share."),
-        family("lower_limit_seats", "gauge", "Seats that each priority level keeps whatever others need."),
-        family("upper_limit_seats", "gauge", "Seats that each priority level has at most."),
-        family("current_limit_seats", "gauge", "Seats that each priority level has now."),
+        family(
+            "nominal_limit_seats",
+            "gauge",
+            "Nominal number of seats of each priority level, according to its shares.",
+        ),
+        family("lower_limit_seats", "gauge", "Minimum number of seats of each priority level after lending."),
+        family("upper_limit_seats", "gauge", "Maximum number of seats of each priority level after borrowing."),
+        family("current_limit_seats", "gauge", "Current number of seats of each priority level."),
     ];
-    let mut now: BTreeMap<(String, String), Now> = BTreeMap::new();
+    let mut in_flight: BTreeMap<(String, String), InFlight> = BTreeMap::new();
     for level in &plan.levels {
         let mut seats = level.limits.nominal;
         if let Some(level) = &level.level {
-            let shown = level.shown();
-            seats = shown.seats();
-            let lists = level.lists.as_ref().map(|lists| lists.shown());
-            // Those whose turn it is are among the others.
-            let waiting = lists.iter().flat_map(|lists| lists.entries()).filter(|entry| entry.begun.is_none());
-            for entry in shown.entries().chain(waiting) {
-                let now = now.entry((level.name.to_string(), entry.label.schema.to_string())).or_default();
-                let counted = if entry.begun.is_some() { &mut now.executing } else { &mut now.waiting };
+            let guard = level.inspect();
+            seats = guard.seats();
+            let lists = level.lists.as_ref().map(|lists| lists.inspect());
+            // Lists that hold a list slot are already among the level's own entries.
+            let waiting = lists.iter().flat_map(|lists| lists.entries()).filter(|entry| entry.started.is_none());
+            for entry in guard.entries().chain(waiting) {
+                let in_flight = in_flight.entry((level.name.to_string(), entry.label.schema.to_string())).or_default();
+                let counted = if entry.started.is_some() { &mut in_flight.executing } else { &mut in_flight.waiting };
                 counted[0] += 1;
                 counted[1] += i64::from(entry.work.width());
             }
         }
-        let of = level.limits;
-        for (family, seats) in limits.iter_mut().zip([of.nominal, of.lower, of.upper, seats]) {
-            family.samples.push((of_level(&level.name), i64::from(seats)));
+        let bounds = level.limits;
+        for (family, seats) in limits.iter_mut().zip([bounds.nominal, bounds.lower, bounds.upper, seats]) {
+            family.samples.push((level_labels(&level.name), i64::from(seats)));
         }
     }
     let mut gauges = [
-        family("current_inqueue_requests", "gauge", "Requests that wait for seats."),
-        family("current_inqueue_seats", "gauge", "Seats that waiting requests need."),
+        family("current_inqueue_requests", "gauge", "Number of requests waiting for seats."),
+        family("current_inqueue_seats", "gauge", "Number of seats needed by waiting requests."),
         family(
             "current_executing_requests",
             "gauge",
-            "Requests that are answered, watches only until they have begun.",
+            "Number of executing requests. Watches count only during their initial stage.",
         ),
-        family("current_executing_seats", "gauge", "Seats that these requests take."),
+        family("current_executing_seats", "gauge", "Number of seats occupied by executing requests."),
     ];
-    let mut begun = family("dispatched_requests_total", "counter", "Requests that were answered.");
-    let mut refused = family("rejected_requests_total", "counter", "Requests that were refused.");
+    let mut dispatched = family("dispatched_requests_total", "counter", "Number of requests executed.");
+    let mut rejected = family("rejected_requests_total", "counter", "Number of requests rejected.");
     let mut waits = String::new();
     for class in &plan.classes {
-        let labels = of_class(&class.level_name, &class.name);
-        let mut now = now.remove(&(class.level_name.to_string(), class.name.to_string())).unwrap_or_default();
+        let labels = class_labels(&class.level_name, &class.name);
+        let mut in_flight =
+            in_flight.remove(&(class.level_name.to_string(), class.name.to_string())).unwrap_or_default();
         if class.level.is_none() {
-            now.executing = [class.counts.exempt.load(Relaxed); 2];
+            in_flight.executing = [class.counts.exempt.load(Relaxed); 2];
         }
-        let [waiting, executing] = [now.waiting, now.executing];
+        let [waiting, executing] = [in_flight.waiting, in_flight.executing];
         for (family, value) in gauges.iter_mut().zip([waiting[0], waiting[1], executing[0], executing[1]]) {
             family.samples.push((labels.clone(), value));
         }
-        begun.samples.push((labels.clone(), signed(class.counts.begun.load(Relaxed))));
-        for (reason, count) in class.counts.refused().filter(|(_, count)| *count > 0) {
-            refused.samples.push((format!("{labels},reason=\"{reason}\""), signed(count)));
+        dispatched.samples.push((labels.clone(), signed(class.counts.dispatched.load(Relaxed))));
+        for (reason, count) in class.counts.rejected().filter(|(_, count)| *count > 0) {
+            rejected.samples.push((format!("{labels},reason=\"{reason}\""), signed(count)));
         }
         if class.level.is_some() {
-            for (answered, waited) in [true, false].into_iter().zip(class.counts.waits()) {
-                histogram(&mut waits, &format!("{labels},execute=\"{answered}\""), &waited);
+            for (executed, waited) in [true, false].into_iter().zip(class.counts.waits()) {
+                histogram(&mut waits, &format!("{labels},execute=\"{executed}\""), &waited);
             }
         }
     }
     let mut out = String::new();
-    for Family { name, kind, help, samples } in limits.iter().chain(&gauges).chain([&begun, &refused]) {
+    for Family { name, kind, help, samples } in limits.iter().chain(&gauges).chain([&dispatched, &rejected]) {
         let _ = writeln!(out, "# HELP {PREFIX}{name} {help}\n# TYPE {PREFIX}{name} {kind}");
         for (labels, value) in samples {
             let _ = writeln!(out, "{PREFIX}{name}{{{labels}}} {value}");
@@ -114,12 +119,12 @@ pub(super) fn text(plan: &Plan) -> String {
     out
 }
 
-fn histogram(out: &mut String, labels: &str, waits: &Waits) {
+fn histogram(out: &mut String, labels: &str, waits: &WaitHistogram) {
     if waits.count == 0 {
         return;
     }
     let name = format!("{PREFIX}request_wait_duration_seconds");
-    for (bound, count) in BOUNDS.iter().zip(waits.buckets) {
+    for (bound, count) in WAIT_BUCKETS.iter().zip(waits.buckets) {
         let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{bound}\"}} {count}");
     }
     let _ = writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", waits.count);

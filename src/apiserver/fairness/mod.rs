@@ -1,13 +1,12 @@
-//! API priority and fairness: one client cannot starve the rest.
+//! API Priority and Fairness (`flowcontrol.apiserver.k8s.io`): keeps one client from starving the rest.
 //!
-//! Each request belongs to the first flow schema that is about it, and takes seats of that schema's priority level while it is
-//! answered. Where there are none it waits in one of the level's queues, and flows take turns. The rules are those of
-//! `flowcontrol.apiserver.k8s.io`; what they say together is worked out when one of them has changed.
+//! A request belongs to the first FlowSchema that matches it and occupies seats of that schema's priority level while
+//! it executes. When no seats are free it waits in one of the level's queues, which are served fairly. The
+//! configuration is recompiled when a FlowSchema or PriorityLevelConfiguration changes.
 
 mod backoff;
 mod class;
 mod counts;
-mod deal;
 mod demand;
 mod dispatcher;
 mod level;
@@ -15,6 +14,7 @@ mod matching;
 mod metrics;
 mod plan;
 mod shares;
+mod shuffle_sharding;
 #[cfg(test)]
 mod simulation;
 mod tables;
@@ -22,9 +22,9 @@ mod tables;
 mod tests;
 mod work;
 
-pub(crate) use class::{Class, Seat, Sending, too_many};
-pub(crate) use matching::{About, Question};
-pub(crate) use work::Work;
+pub(crate) use class::{FlowClass, Seat, StreamingSeat, too_many_requests};
+pub(crate) use matching::{RequestDigest, RequestTarget};
+pub(crate) use work::WorkEstimate;
 
 use parking_lot::Mutex;
 use plan::Plan;
@@ -33,63 +33,66 @@ use raftsman_state::{Resource, Table, View};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// Between two looks at what priority levels need.
-pub(crate) const ADJUSTING: Duration = Duration::from_secs(10);
+/// How often priority levels' concurrency limits are adjusted to their demand.
+pub(crate) const ADJUSTMENT_INTERVAL: Duration = Duration::from_secs(10);
 
-static OBJECTS: LazyLock<[Resource; 2]> = LazyLock::new(|| [FLOW_SCHEMAS, PRIORITY_LEVELS].map(Resource::from));
+static CONFIG_RESOURCES: LazyLock<[Resource; 2]> =
+    LazyLock::new(|| [FLOW_SCHEMAS, PRIORITY_LEVELS].map(Resource::from));
 
-/// Seats for requests, and who gets them.
-pub(crate) struct Fairness {
+/// Assigns the server's seats to requests.
+pub(crate) struct FlowController {
     seats: u32,
-    known: Mutex<Known>,
+    cached: Mutex<CachedPlan>,
 }
 
 #[derive(Default)]
-struct Known {
-    /// Of the newest view so far: none of the same revision says anything else.
+struct CachedPlan {
+    /// The revision of the newest view so far. Views of the same revision are identical.
     revision: Option<u64>,
     newest: [u64; 2],
     plan: Arc<Plan>,
 }
 
-impl Fairness {
-    /// So many seats for all priority levels together.
+impl FlowController {
+    /// `seats` is the total for all priority levels.
     pub(crate) fn new(seats: usize) -> Self {
-        Self { seats: u32::try_from(seats).unwrap_or(u32::MAX), known: Mutex::default() }
+        Self { seats: u32::try_from(seats).unwrap_or(u32::MAX), cached: Mutex::default() }
     }
 
     fn plan(&self, view: &View) -> Arc<Plan> {
-        let mut known = self.known.lock();
-        // An older view than the last one is of a request that began before.
-        if known.revision.is_none_or(|seen| view.revision() > seen) {
-            let newest = OBJECTS.each_ref().map(|resource| view.table(resource).map_or(0, Table::newest));
-            if known.revision.is_none() || known.newest != newest {
-                known.plan = Arc::new(Plan::of(view, self.seats, &known.plan));
-                known.newest = newest;
+        let mut cached = self.cached.lock();
+        // An older view belongs to a request that started earlier.
+        if cached.revision.is_none_or(|seen| view.revision() > seen) {
+            let newest =
+                CONFIG_RESOURCES.each_ref().map(|resource| view.table(resource).map_or(0, Table::newest_revision));
+            if cached.revision.is_none() || cached.newest != newest {
+                cached.plan = Arc::new(Plan::build(view, self.seats, &cached.plan));
+                cached.newest = newest;
             }
-            known.revision = Some(view.revision());
+            cached.revision = Some(view.revision());
         }
-        known.plan.clone()
+        cached.plan.clone()
     }
 
-    /// What a request belongs to.
-    pub(crate) fn class(&self, view: &View, question: &Question<'_>) -> Arc<Class> {
-        self.plan(view).class(question).cloned().unwrap_or_default()
+    /// The flow schema and priority level of a request.
+    pub(crate) fn classify(&self, view: &View, request: &RequestDigest<'_>) -> Arc<FlowClass> {
+        self.plan(view).classify(request).cloned().unwrap_or_default()
     }
 
-    /// Has priority levels lend each other what they did not need of late. To be called every [`ADJUSTING`].
+    /// Lets priority levels lend each other the seats that they have not needed recently. Call every
+    /// [`ADJUSTMENT_INTERVAL`].
     pub(crate) fn adjust(&self) {
-        let plan = self.known.lock().plan.clone();
+        let plan = self.cached.lock().plan.clone();
         plan.adjust();
     }
 
-    /// In Prometheus' text form.
+    /// Metrics in the Prometheus text format.
     pub(crate) fn metrics(&self, view: &View) -> String {
-        metrics::text(&self.plan(view))
+        metrics::render(&self.plan(view))
     }
 
-    /// A table for people by its path below `/debug/api_priority_and_fairness/`; `None` if there is none of this name.
-    pub(crate) fn table(&self, view: &View, name: &str) -> Option<String> {
+    /// The debug table at `/debug/api_priority_and_fairness/NAME`; `None` for an unknown name.
+    pub(crate) fn debug_table(&self, view: &View, name: &str) -> Option<String> {
         tables::table(&self.plan(view), name)
     }
 }

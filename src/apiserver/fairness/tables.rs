@@ -1,4 +1,4 @@
-//! Tables for people, as upstream writes them: `kubectl get --raw /debug/api_priority_and_fairness/dump_priority_levels`.
+//! Debug tables in upstream's format: `kubectl get --raw /debug/api_priority_and_fairness/dump_priority_levels`.
 
 use super::level::Level;
 use super::plan::Plan;
@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
 
-/// Columns are as wide as their widest cell, and at least so wide.
-const NARROWEST: usize = 8;
+const MIN_COLUMN_WIDTH: usize = 8;
 
-/// The time of what has not happened.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+/// Go's zero time, shown for requests that have not started.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 pub(super) fn table(plan: &Plan, name: &str) -> Option<String> {
     let rows = match name {
@@ -25,14 +24,14 @@ pub(super) fn table(plan: &Plan, name: &str) -> Option<String> {
 
 type Row = Vec<String>;
 
-fn head(names: &[&str]) -> Vec<Row> {
+fn header(names: &[&str]) -> Vec<Row> {
     vec![names.iter().map(|name| (*name).to_owned()).collect()]
 }
 
 fn aligned(rows: &[Row]) -> String {
     let mut widths: Vec<usize> = Vec::new();
     for row in rows {
-        widths.resize(widths.len().max(row.len()), NARROWEST);
+        widths.resize(widths.len().max(row.len()), MIN_COLUMN_WIDTH);
         // With the comma and a space.
         row.iter().zip(&mut widths).for_each(|(cell, width)| *width = (*width).max(cell.chars().count() + 2));
     }
@@ -52,7 +51,7 @@ fn aligned(rows: &[Row]) -> String {
 }
 
 fn priority_levels(plan: &Plan) -> Vec<Row> {
-    let mut rows = head(&[
+    let mut rows = header(&[
         "PriorityLevelName",
         "ActiveQueues",
         "IsIdle",
@@ -64,46 +63,46 @@ fn priority_levels(plan: &Plan) -> Vec<Row> {
         "TimedoutRequests",
         "CancelledRequests",
     ]);
-    let here = plan.levels.iter().map(|level| (level.name.as_str(), level.level.as_ref(), false));
-    let leaving = plan.leaving.iter().map(|level| (&*level.name, Some(level), true));
-    let mut levels: Vec<(&str, Option<&Arc<Level>>, bool)> = here.chain(leaving).collect();
+    let current = plan.levels.iter().map(|level| (level.name.as_str(), level.level.as_ref(), false));
+    let quiescing = plan.quiescing.iter().map(|level| (&*level.name, Some(level), true));
+    let mut levels: Vec<(&str, Option<&Arc<Level>>, bool)> = current.chain(quiescing).collect();
     levels.sort_unstable_by_key(|(name, ..)| *name);
-    for (name, level, leaving) in levels {
-        let (mut begun, mut refused, mut late, mut gone, mut exempt) = (0, 0, 0, 0, 0);
+    for (name, level, quiescing) in levels {
+        let (mut dispatched, mut rejected, mut timed_out, mut cancelled, mut exempt) = (0, 0, 0, 0, 0);
         for class in plan.classes.iter().filter(|class| *class.level_name == *name) {
-            begun += class.counts.begun.load(Relaxed);
+            dispatched += class.counts.dispatched.load(Relaxed);
             exempt += class.counts.exempt.load(Relaxed);
-            for (reason, count) in class.counts.refused() {
-                refused += count;
-                late += if reason == "time-out" { count } else { 0 };
-                gone += if reason == "cancelled" { count } else { 0 };
+            for (reason, count) in class.counts.rejected() {
+                rejected += count;
+                timed_out += if reason == "time-out" { count } else { 0 };
+                cancelled += if reason == "cancelled" { count } else { 0 };
             }
         }
         let (mut waiting, mut executing, mut active) = (0, exempt, 0);
         if let Some(level) = level {
-            let shown = level.shown();
-            waiting = shown.waiting();
-            executing = i64::try_from(shown.entries().count() - waiting).unwrap_or(i64::MAX);
-            active = shown.queues().iter().filter(|queue| queue.waiting > 0).count();
+            let guard = level.inspect();
+            waiting = guard.waiting();
+            executing = i64::try_from(guard.entries().count() - waiting).unwrap_or(i64::MAX);
+            active = guard.queues().iter().filter(|queue| queue.waiting > 0).count();
         }
         rows.push(vec![
             name.to_owned(),
             active.to_string(),
             (waiting == 0 && executing == 0).to_string(),
-            leaving.to_string(),
+            quiescing.to_string(),
             waiting.to_string(),
             executing.to_string(),
-            begun.to_string(),
-            refused.to_string(),
-            late.to_string(),
-            gone.to_string(),
+            dispatched.to_string(),
+            rejected.to_string(),
+            timed_out.to_string(),
+            cancelled.to_string(),
         ]);
     }
     rows
 }
 
 fn limited(plan: &Plan) -> impl Iterator<Item = &Arc<Level>> {
-    plan.levels.iter().filter_map(|level| level.level.as_ref()).chain(&plan.leaving)
+    plan.levels.iter().filter_map(|level| level.level.as_ref()).chain(&plan.quiescing)
 }
 
 /// Seat-nanoseconds as upstream shows seat-seconds.
@@ -111,9 +110,9 @@ fn seat_seconds(nanoseconds: u128) -> String {
     format!("{}.{:08}ss", nanoseconds / 1_000_000_000, nanoseconds % 1_000_000_000 / 10)
 }
 
-/// Those that have work.
+/// The active queues.
 fn queues(plan: &Plan) -> Vec<Row> {
-    let mut rows = head(&[
+    let mut rows = header(&[
         "PriorityLevelName",
         "Index",
         "PendingRequests",
@@ -125,16 +124,16 @@ fn queues(plan: &Plan) -> Vec<Row> {
         "TotalWorkSum",
     ]);
     for level in limited(plan) {
-        for queue in level.shown().queues() {
+        for queue in level.inspect().queues() {
             rows.push(vec![
                 level.name.to_string(),
                 queue.index.to_string(),
                 queue.waiting.to_string(),
                 queue.executing.to_string(),
                 queue.seats.to_string(),
-                seat_seconds(queue.next),
-                queue.seats_first.to_string(),
-                queue.seats_waiting.to_string(),
+                seat_seconds(queue.virtual_start),
+                queue.initial_seats.to_string(),
+                queue.max_seats.to_string(),
                 seat_seconds(queue.work),
             ]);
         }
@@ -142,9 +141,9 @@ fn queues(plan: &Plan) -> Vec<Row> {
     rows
 }
 
-/// Those that wait or are answered; the exempt ones are counted alone.
+/// The waiting and executing requests. Exempt requests are only counted, so they are not listed.
 fn requests(plan: &Plan) -> Vec<Row> {
-    let mut rows = head(&[
+    let mut rows = header(&[
         "PriorityLevelName",
         "FlowSchemaName",
         "QueueIndex",
@@ -157,26 +156,26 @@ fn requests(plan: &Plan) -> Vec<Row> {
         "StartTime",
     ]);
     for level in limited(plan) {
-        let shown = level.shown();
+        let guard = level.inspect();
         let (now, clock) = (level.now(), SystemTime::now());
-        let at = |then| {
+        let format_time = |then| {
             let then = clock.checked_sub(now.saturating_sub(then)).unwrap_or(clock);
             time::from_system(then).to_string()
         };
-        let place = |place: Option<String>| place.unwrap_or_else(|| "-1".to_owned());
-        for entry in shown.entries() {
+        let index = |index: Option<String>| index.unwrap_or_else(|| "-1".to_owned());
+        for entry in guard.entries() {
             rows.push(vec![
                 level.name.to_string(),
                 entry.label.schema.to_string(),
-                place(entry.queue.map(|queue| queue.to_string())),
-                place(entry.place.map(|place| place.to_string())),
+                index(entry.queue.map(|queue| queue.to_string())),
+                index(entry.position.map(|index| index.to_string())),
                 entry.label.flow.clone(),
-                at(entry.arrived),
+                format_time(entry.arrived),
                 entry.work.seats.to_string(),
-                entry.work.after.to_string(),
-                // As Go writes it, which knows no nanosecond of nothing.
+                entry.work.final_seats.to_string(),
+                // Go formats zero as `0s`, not `0ns`.
                 if entry.work.linger.is_zero() { "0s".to_owned() } else { format!("{:?}", entry.work.linger) },
-                entry.begun.map_or_else(|| NEVER.to_owned(), at),
+                entry.started.map_or_else(|| ZERO_TIME.to_owned(), format_time),
             ]);
         }
     }

@@ -1,9 +1,9 @@
-//! What follows for a whole server from its flow schemas and priority levels.
+//! Tests of flow control for a whole server, driven by its FlowSchemas and priority levels.
 #![allow(clippy::unwrap_used)]
 
-use super::{About, Fairness, Question, Work};
+use super::{FlowController, RequestDigest, RequestTarget, WorkEstimate};
 use crate::auth::UserInfo;
-use raftsman_api::flow_control::first_objects;
+use raftsman_api::flow_control::bootstrap_objects;
 use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn, View};
 use serde_json::Value;
 use std::hint::black_box;
@@ -20,14 +20,14 @@ fn put(state: &mut State, resource: &str, name: &str, object: &Value) {
     state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
 }
 
-/// A cluster as it begins.
-fn first() -> State {
+/// The state of a new cluster.
+fn entry() -> State {
     let mut state = State::default();
-    first_objects().iter().for_each(|first| put(&mut state, first.resource, first.name, &first.object));
+    bootstrap_objects().iter().for_each(|entry| put(&mut state, entry.resource, entry.name, &entry.object));
     state
 }
 
-fn limit(fairness: &Fairness, view: &View, kind: &str, level: &str) -> u32 {
+fn limit(fairness: &FlowController, view: &View, kind: &str, level: &str) -> u32 {
     let sample = format!("apiserver_flowcontrol_{kind}_limit_seats{{priority_level=\"{level}\"}} ");
     let text = fairness.metrics(view);
     text.lines().find_map(|line| line.strip_prefix(&sample)).unwrap().parse().unwrap()
@@ -35,23 +35,24 @@ fn limit(fairness: &Fairness, view: &View, kind: &str, level: &str) -> u32 {
 
 #[test]
 fn levels_lend_what_they_do_not_need_and_get_it_back() {
-    let (state, fairness) = (first(), Fairness::new(600));
+    let (state, fairness) = (entry(), FlowController::new(600));
     let view = state.view();
     assert_eq!(limit(&fairness, &view, "nominal", "workload-low"), 245);
     assert_eq!(limit(&fairness, &view, "lower", "workload-low"), 24);
-    let ask = |name: &str, groups: &[&str]| {
+    let request_seat = |name: &str, groups: &[&str]| {
         let user = UserInfo::new(name, groups.iter().map(|group| (*group).to_owned()));
-        let question = Question { user: &user, verb: "get", about: About::Path("/x") };
-        fairness.class(&view, &question).ask(&question, || Work::ONE)
+        let request = RequestDigest { user: &user, verb: "get", target: RequestTarget::Path("/x") };
+        fairness.classify(&view, &request).request_seat(&request, || WorkEstimate::ONE)
     };
-    // Each user waits in queues of its own: none of them is full.
-    let mut many: Vec<_> = (0..500).map(|number| ask(&format!("u{number}"), &[])).collect();
-    // The first look ends the time in which they came.
+    // Each user waits in its own queues, so none is full.
+    let mut many: Vec<_> = (0..500).map(|number| request_seat(&format!("u{number}"), &[])).collect();
+    // The first adjustment closes the period in which the requests arrived.
     fairness.adjust();
     fairness.adjust();
     assert!(limit(&fairness, &view, "current", "global-default") > 300);
     many.clear();
-    let others: Vec<_> = (0..300).map(|number| ask(&format!("a{number}"), &["system:serviceaccounts"])).collect();
+    let others: Vec<_> =
+        (0..300).map(|number| request_seat(&format!("a{number}"), &["system:serviceaccounts"])).collect();
     fairness.adjust();
     fairness.adjust();
     assert!(limit(&fairness, &view, "current", "workload-low") >= 245);
@@ -59,13 +60,13 @@ fn levels_lend_what_they_do_not_need_and_get_it_back() {
 }
 
 #[test]
-fn a_change_of_the_objects_is_a_change_of_the_rules() {
-    let (mut state, fairness) = (first(), Fairness::new(600));
+fn configuration_changes_take_effect() {
+    let (mut state, fairness) = (entry(), FlowController::new(600));
     let user = UserInfo::new("jane", []);
-    let question = Question { user: &user, verb: "get", about: About::Path("/x") };
-    let class = |state: &State| fairness.class(&state.view(), &question).name.to_string();
+    let request = RequestDigest { user: &user, verb: "get", target: RequestTarget::Path("/x") };
+    let class = |state: &State| fairness.classify(&state.view(), &request).name.to_string();
     assert_eq!(class(&state), "global-default");
-    let mut schema = first_objects().into_iter().find(|one| one.name == "service-accounts").unwrap().object;
+    let mut schema = bootstrap_objects().into_iter().find(|object| object.name == "service-accounts").unwrap().object;
     schema["spec"]["rules"][0]["subjects"][0]["group"]["name"] = "system:authenticated".into();
     put(&mut state, "flowcontrol.apiserver.k8s.io/flowschemas", "own", &schema);
     assert_eq!(class(&state), "own");
@@ -74,21 +75,22 @@ fn a_change_of_the_objects_is_a_change_of_the_rules() {
     assert_eq!(class(&state), "global-default");
 }
 
-/// Not a test: what a request pays on an idle server. `cargo test --release … -- --ignored --nocapture what_a_request_pays`.
+/// Measures the overhead per request on an idle server: `cargo test --release … -- --ignored --nocapture
+/// measure_request_overhead`.
 #[test]
 #[ignore = "a measurement"]
-fn what_a_request_pays() {
-    let (state, fairness) = (first(), Fairness::new(600));
+fn measure_request_overhead() {
+    let (state, fairness) = (entry(), FlowController::new(600));
     let view = state.view();
     for groups in [vec!["system:masters".to_owned()], Vec::new()] {
         let user = UserInfo::new("jane", groups);
-        let about = About::Objects { group: "", plural: "pods", part: "", namespace: "default" };
-        let question = Question { user: &user, verb: "get", about };
-        let begun = Instant::now();
+        let target = RequestTarget::Resource { group: "", plural: "pods", subresource: "", namespace: "default" };
+        let request = RequestDigest { user: &user, verb: "get", target };
+        let start = Instant::now();
         const TIMES: u32 = 1_000_000;
         for _ in 0..TIMES {
-            drop(black_box(fairness.class(&view, &question).ask(&question, || Work::ONE)));
+            drop(black_box(fairness.classify(&view, &request).request_seat(&request, || WorkEstimate::ONE)));
         }
-        println!("{:?}: {:?} a request", user.groups, begun.elapsed() / TIMES);
+        println!("{:?}: {:?} a request", user.groups, start.elapsed() / TIMES);
     }
 }

@@ -1,73 +1,73 @@
-//! How much work a request is, in seats: guessed before it begins.
+//! Estimates a request's work in seats before it starts (upstream's work estimator).
 
 use raftsman_state::Table;
 use std::time::Duration;
 
-/// Bytes of objects that one seat stands for.
-const BYTES: u64 = 100_000;
-/// However long a list, no more of it is in memory at once: it is written as its client reads.
-const AT_ONCE: u64 = 1_000_000;
-/// Watches that are told of a write within [`TELLING`] by one seat.
-const WATCHES: u32 = 10;
-const TELLING: Duration = Duration::from_millis(5);
-/// Most seats of one request.
-const MOST: u32 = 10;
+const BYTES_PER_SEAT: u64 = 100_000;
+/// No more of a list than this is in memory at once, because it is written as the client reads.
+const MAX_LIST_BYTES_IN_MEMORY: u64 = 1_000_000;
+/// The number of watches that one seat notifies of a write within [`WATCH_NOTIFY_DURATION`].
+const WATCHES_PER_SEAT: u32 = 10;
+const WATCH_NOTIFY_DURATION: Duration = Duration::from_millis(5);
+const MAX_SEATS: u32 = 10;
 
-/// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Work {
-    /// Seats while it is answered.
+pub(crate) struct WorkEstimate {
+    /// Seats while the request executes.
     pub seats: u32,
-    /// Seats for what it has others do afterwards.
-    pub after: u32,
-    /// How long that takes.
+    /// Seats for the work that follows the response, such as notifying watches.
+    pub final_seats: u32,
+    /// How long the final seats stay occupied.
     pub linger: Duration,
 }
 
-impl Work {
-    /// Of most requests.
-    pub(crate) const ONE: Self = Self { seats: 1, after: 0, linger: Duration::ZERO };
+impl WorkEstimate {
+    /// The estimate for most requests.
+    pub(crate) const ONE: Self = Self { seats: 1, final_seats: 0, linger: Duration::ZERO };
 
-    /// What it occupies from its beginning to its end.
+    /// The seats occupied for the request's whole duration.
     pub(super) fn width(&self) -> u32 {
-        self.seats.max(self.after).max(1)
+        self.seats.max(self.final_seats).max(1)
     }
 
-    /// A list, or a watch that begins with one, by what there is of its resource. Kubernetes adds for lists that etcd must
-    /// answer: here none is.
+    /// Estimates a list, or a watch that starts with one, from the size of its resource. Kubernetes adds a cost for
+    /// lists served from etcd; there are none here.
     pub(crate) fn list(table: Option<&Table>, limit: Option<i64>) -> Self {
         let Some(table) = table else { return Self::ONE };
         let objects = limit.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
         let objects = objects.map_or(table.len(), |limit| limit.min(table.len())) as u64;
-        // The first few stand for all.
+        // Sample the first few objects for the average size.
         let (count, bytes) = table
             .list(None, None)
             .take(4)
             .fold((0, 0), |(count, bytes), object| (count + 1, bytes + object.json.len() as u64));
-        let all = (objects * bytes).checked_div(count).unwrap_or(0).min(AT_ONCE);
-        Self { seats: u32::try_from(all.div_ceil(BYTES)).unwrap_or(MOST).clamp(1, MOST), ..Self::ONE }
+        let all = (objects * bytes).checked_div(count).unwrap_or(0).min(MAX_LIST_BYTES_IN_MEMORY);
+        Self {
+            seats: u32::try_from(all.div_ceil(BYTES_PER_SEAT)).unwrap_or(MAX_SEATS).clamp(1, MAX_SEATS),
+            ..Self::ONE
+        }
     }
 
-    /// A write that so many watches are told of.
+    /// Estimates a write that this many watches are notified of.
     pub(crate) fn write(watches: usize) -> Self {
         let watches = u32::try_from(watches).unwrap_or(u32::MAX);
-        if watches < WATCHES {
+        if watches < WATCHES_PER_SEAT {
             return Self::ONE;
         }
-        let after = watches.div_ceil(WATCHES);
-        Self { seats: 1, after, linger: TELLING }
+        let final_seats = watches.div_ceil(WATCHES_PER_SEAT);
+        Self { seats: 1, final_seats, linger: WATCH_NOTIFY_DURATION }
     }
 
-    /// The same work with fewer seats at a time: what comes afterwards takes longer then.
-    pub(super) fn within(self, most: u32) -> Self {
-        let most = most.clamp(1, MOST);
-        let after = self.after.min(most);
-        let linger = self.linger.saturating_mul(self.after).checked_div(after).unwrap_or(Duration::ZERO);
-        Self { seats: self.seats.min(most), after, linger }
+    /// The same work with at most `max_seats` at a time; the final phase takes correspondingly longer.
+    pub(super) fn capped(self, max_seats: u32) -> Self {
+        let max_seats = max_seats.clamp(1, MAX_SEATS);
+        let final_seats = self.final_seats.min(max_seats);
+        let linger = self.linger.saturating_mul(self.final_seats).checked_div(final_seats).unwrap_or(Duration::ZERO);
+        Self { seats: self.seats.min(max_seats), final_seats, linger }
     }
 }
 
-impl Default for Work {
+impl Default for WorkEstimate {
     fn default() -> Self {
         Self::ONE
     }
@@ -78,11 +78,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_to_many_takes_seats_after_its_answer() {
-        assert_eq!(Work::write(9), Work::ONE);
-        let told = Work::write(1000).within(8);
-        assert_eq!((told.width(), told.linger), (8, Duration::from_micros(62_500)));
-        assert_eq!(Work::write(usize::MAX).within(0).after, 1);
-        assert_eq!(Work::list(None, None), Work::ONE);
+    fn write_with_many_watches_holds_final_seats() {
+        assert_eq!(WorkEstimate::write(9), WorkEstimate::ONE);
+        let work = WorkEstimate::write(1000).capped(8);
+        assert_eq!((work.width(), work.linger), (8, Duration::from_micros(62_500)));
+        assert_eq!(WorkEstimate::write(usize::MAX).capped(0).final_seats, 1);
+        assert_eq!(WorkEstimate::list(None, None), WorkEstimate::ONE);
     }
 }

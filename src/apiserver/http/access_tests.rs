@@ -1,14 +1,14 @@
-//! What nodes, removed hosts and users with narrow roles are refused, through the HTTP front.
+//! Tests of access control through the HTTP handler: nodes, removed hosts and users with narrow roles.
 #![allow(clippy::unwrap_used)]
 
 use super::client::{Client, client, request};
-use super::running::running;
+use super::test_server::start_server;
 use crate::auth::UserInfo;
 use http_body_util::BodyExt as _;
 use raftsman_api::value::{At, set};
 use raftsman_pki::{MEMBER_RECORDS, REVOCATIONS};
 use raftsman_state::{Body, Key, Meta, Op, Txn};
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 pub(super) async fn call(c: &Client, user: &UserInfo, method: &str, path: &str, body: Value) -> (u16, String) {
     let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let response = c.front.handle(request(method, path, &[("content-type", kind)], body), Ok(user.clone())).await;
+    let response = c.handler.handle(request(method, path, &[("content-type", kind)], body), Ok(user.clone())).await;
     let code = response.status().as_u16();
     let body = response.into_body().collect().await.unwrap().to_bytes();
     (code, serde_json::from_slice::<Value>(&body).unwrap_or_default().text("message").to_owned())
@@ -77,7 +77,7 @@ async fn two_nodes() -> Client {
 }
 
 #[tokio::test]
-async fn a_node_reads_only_what_is_its_own() {
+async fn node_reads_only_its_own_objects() {
     let (c, node) = (two_nodes().await, UserInfo::named("system:node:n1"));
     for (path, expected) in [
         ("nodes/n1", 200),
@@ -102,7 +102,7 @@ async fn a_node_reads_only_what_is_its_own() {
 }
 
 #[tokio::test]
-async fn a_node_writes_only_what_is_its_own() {
+async fn node_writes_only_its_own_objects() {
     let (c, node) = (two_nodes().await, UserInfo::named("system:node:n1"));
     let with = |field: &str, value: Value| {
         let mut object = json!({});
@@ -133,7 +133,7 @@ async fn a_node_writes_only_what_is_its_own() {
         ("DELETE", "/api/v1/nodes/n1", Value::Null, 403),
         ("PATCH", "pods/own/status", with("status.phase", json!("Running")), 200),
         ("PATCH", "pods/own/status", with("metadata.labels.app", json!("x")), 403),
-        // Validation refuses it for every user, before validating admission runs.
+        // Validation rejects this for every user, before validating admission runs.
         ("PATCH", "pods/own/status", with("metadata.annotations", json!({ "kubernetes.io/config.mirror": "x" })), 422),
         ("PATCH", "pods/other/status", with("status.phase", json!("Running")), 403),
         ("DELETE", "pods/other", Value::Null, 403),
@@ -159,8 +159,8 @@ async fn a_node_writes_only_what_is_its_own() {
 
 #[tokio::test]
 async fn a_revoked_nodes_certificate_is_refused_and_a_later_one_is_not() {
-    let server = running().await;
-    let certificate = server.authority.sign("system:node:n1", "system:nodes", &[]);
+    let server = start_server().await;
+    let certificate = server.ca.sign("system:node:n1", "system:nodes", &[]);
     let code = async || server.get(Some(certificate.clone()), b"h2", "/api").await.0;
     // The test CA's certificates date from 1975.
     put(&**server.api.store(), REVOCATIONS, "node.n1", json!({ "issuedUntil": 1000 })).await;
@@ -177,7 +177,7 @@ async fn a_removed_master_is_no_front_proxy_but_may_stay_a_node() {
     let code = async |host: &UserInfo, secret: &str| {
         let headers = [("x-remote-user", "anybody"), ("x-remote-group", "system:masters")];
         let request = request("GET", &format!("{CORE}/secrets/{secret}"), &headers, "");
-        c.front.handle(request, Ok(host.clone())).await.status().as_u16()
+        c.handler.handle(request, Ok(host.clone())).await.status().as_u16()
     };
     assert_eq!([code(&master, "other").await, code(&both, "other").await], [200, 200]);
     put(&*c.store, MEMBER_RECORDS, "4", json!({ "name": "n1", "wants": "gone" })).await;
@@ -214,7 +214,7 @@ async fn a_wildcard_url_grants_no_privileged_route() {
 }
 
 #[tokio::test]
-async fn whoever_may_bind_a_role_may_do_so_before_it_exists() {
+async fn bind_verb_allows_binding_a_missing_role() {
     let c = client().await;
     let rule = |verb: &str, resource: &str| json!({ "verbs": [verb], "apiGroups": ["*"], "resources": [resource] });
     let creates = rule("create", "clusterrolebindings");
@@ -236,10 +236,10 @@ async fn a_services_proxy_dials_pods_only() {
     });
     create(&c, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slice).await;
     let (view, named) =
-        (c.store.view(), crate::reach::Named { plural: "services", namespace: "default", name: "s:80" });
-    assert!(crate::reach::Place::find(&view, 0, &named).is_ok(), "webhooks may be outside the cluster");
+        (c.store.view(), crate::dialer::TargetRef { plural: "services", namespace: "default", name: "s:80" });
+    assert!(crate::dialer::DialTarget::resolve(&view, 0, &named).is_ok(), "webhooks may be outside the cluster");
     // Checked first, so that no failure of this test ever connects to the address.
-    assert!(crate::reach::Place::find_pod(&view, 0, &named).is_err());
+    assert!(crate::dialer::DialTarget::resolve_pod(&view, 0, &named).is_err());
     let response = c.get(&format!("{CORE}/services/s:80/proxy/")).await;
     assert_eq!(response.text("message"), "no endpoints available for service \"s\"");
 }

@@ -1,12 +1,12 @@
-//! What the audit log says of requests.
+//! Tests of the audit events that requests produce.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::client::{Client, client_over, request};
+use super::client::{Client, client_with_api, request};
 use crate::Auditor;
-use crate::admission::{Admission, Review, built_in};
-use crate::auth::{Unknown, UserInfo};
+use crate::admission::{AdmissionContext, AdmissionPlugin, built_in};
+use crate::auth::{AuthnError, UserInfo};
 use crate::config::ApiConfig;
-use crate::outside::{Halt, Nobody};
+use crate::webhook_client::{NoopWebhookClient, PlanError};
 use crate::write::Api;
 use http_body_util::BodyExt as _;
 use raftsman_api::config::{AuditConfig, AuditLogConfig};
@@ -29,12 +29,12 @@ rules:
 
 struct Panicking;
 
-impl Admission for Panicking {
+impl AdmissionPlugin for Panicking {
     fn name(&self) -> &'static str {
         "Panicking"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         assert!(review.object.text("metadata.name") != "bad", "a bad name");
         Ok(())
     }
@@ -54,16 +54,16 @@ async fn audited(policy: &str) -> Audited {
     let auditor = Auditor::open(&config).unwrap();
     let store = Arc::new(MemoryStore::default());
     let config = ApiConfig { audit: Some(auditor.clone()), ..ApiConfig::default() };
-    let api = Arc::new(Api::with(store.clone(), config, Arc::new(Nobody), |access| {
+    let api = Arc::new(Api::with_admission(store.clone(), config, Arc::new(NoopWebhookClient), |access| {
         let mut all = built_in(access);
         all.push(Box::new(Panicking));
         all
     }));
-    Audited { client: client_over(api, store).await, auditor, dir }
+    Audited { client: client_with_api(api, store).await, auditor, dir }
 }
 
 impl Audited {
-    /// What was written since the beginning.
+    /// All events written so far.
     async fn events(&self) -> Vec<Value> {
         self.auditor.flush().await;
         let text = std::fs::read_to_string(self.dir.path().join("log")).unwrap();
@@ -76,17 +76,17 @@ impl Audited {
 }
 
 #[tokio::test]
-async fn an_event_says_what_upstreams_says() {
+async fn event_matches_upstream_format() {
     let a = audited(POLICY).await;
     let maps = "/api/v1/namespaces/default/configmaps";
     let body = r#"{ "metadata": { "name": "m" },
         "data": { "a": "b" } }"#;
     let headers = [("audit-id", "mine"), ("user-agent", "kubectl/v1"), ("x-forwarded-for", "10.1.1.1")];
-    let made = a.client.send("POST", &format!("{maps}?fieldManager=x"), &headers, body).await;
-    assert_eq!((made.code, made.headers["audit-id"].to_str().unwrap()), (201, "mine"));
+    let created = a.client.send("POST", &format!("{maps}?fieldManager=x"), &headers, body).await;
+    assert_eq!((created.code, created.headers["audit-id"].to_str().unwrap()), (201, "mine"));
     let mut event = a.last().await;
-    let answered = event["responseObject"].take();
-    assert_eq!((answered.text("metadata.name"), answered.has("metadata.managedFields")), ("m", false));
+    let response_object = event["responseObject"].take();
+    assert_eq!((response_object.text("metadata.name"), response_object.has("metadata.managedFields")), ("m", false));
     for time in ["requestReceivedTimestamp", "stageTimestamp"] {
         assert_eq!(event[time].take().as_str().unwrap().len(), "2026-01-02T03:04:05.000000Z".len());
     }
@@ -105,7 +105,7 @@ async fn an_event_says_what_upstreams_says() {
 }
 
 #[tokio::test]
-async fn a_secrets_contents_are_as_secret_as_the_policy_says() {
+async fn metadata_level_omits_secret_contents() {
     let a = audited(POLICY).await;
     let body = r#"{"metadata":{"name":"s"},"stringData":{"a":"hidden"}}"#;
     assert_eq!(a.client.send("POST", "/api/v1/namespaces/default/secrets", &[], body).await.code, 201);
@@ -121,20 +121,20 @@ async fn a_secrets_contents_are_as_secret_as_the_policy_says() {
 }
 
 #[tokio::test]
-async fn who_is_refused_is_in_the_log() {
+async fn logs_rejected_requests() {
     let a = audited(POLICY).await;
-    let ask = async |who: Result<UserInfo, Unknown>| {
-        let asked = request("GET", "/api/v1/namespaces/default/pods", &[("impersonate-user", "x")], "");
-        a.client.front.handle(asked, who).await.into_body().collect().await.unwrap();
+    let audit_request = async |user: Result<UserInfo, AuthnError>| {
+        let http_request = request("GET", "/api/v1/namespaces/default/pods", &[("impersonate-user", "x")], "");
+        a.client.handler.handle(http_request, user).await.into_body().collect().await.unwrap();
         a.last().await
     };
-    let jane = ask(Ok(UserInfo::new("jane", []))).await;
+    let jane = audit_request(Ok(UserInfo::new("jane", []))).await;
     assert_eq!((jane.int("responseStatus.code"), jane.text("responseStatus.reason")), (Some(403), "Forbidden"));
-    assert!(jane.at("impersonatedUser").is_null(), "she may not");
-    let admin = ask(Ok(UserInfo::new("admin", ["system:masters".to_owned()]))).await;
+    assert!(jane.at("impersonatedUser").is_null(), "jane may not impersonate");
+    let admin = audit_request(Ok(UserInfo::new("admin", ["system:masters".to_owned()]))).await;
     assert_eq!((admin.text("user.username"), admin.text("impersonatedUser.username")), ("admin", "x"));
     assert_eq!(admin["annotations"]["authorization.k8s.io/decision"], "forbid");
-    let forged = ask(Err(Unknown::Refused("forged".to_owned()))).await;
+    let forged = audit_request(Err(AuthnError::Rejected("forged".to_owned()))).await;
     assert_eq!((forged.text("stage"), forged.at("user")), ("ResponseStarted", &json!({})));
     assert_eq!((forged.int("responseStatus.code"), forged.text("responseStatus.status")), (Some(401), "Failure"));
 }
@@ -151,11 +151,11 @@ async fn a_watch_is_complete_when_it_ends() {
 }
 
 #[tokio::test]
-async fn admission_has_its_say() {
+async fn admission_adds_audit_annotations() {
     let a = audited(POLICY).await;
-    let make = async |path: &str, body: Value| {
-        let got = a.client.send("POST", path, &[], body.to_string()).await;
-        assert!(got.code < 300, "{}", got.json());
+    let create = async |path: &str, body: Value| {
+        let response = a.client.send("POST", path, &[], body.to_string()).await;
+        assert!(response.code < 300, "{}", response.json());
     };
     let labels = json!({ "metadata": { "labels": { "pod-security.kubernetes.io/audit": "restricted" } } });
     let merge = [("content-type", "application/merge-patch+json")];
@@ -172,18 +172,18 @@ async fn admission_has_its_say() {
             { "key": "none", "valueExpression": "null" },
         ],
     } });
-    make(&format!("{group}/validatingadmissionpolicies"), policy).await;
+    create(&format!("{group}/validatingadmissionpolicies"), policy).await;
     let binding =
         json!({ "metadata": { "name": "b" }, "spec": { "policyName": "names", "validationActions": ["Audit"] } });
-    make(&format!("{group}/validatingadmissionpolicybindings"), binding).await;
+    create(&format!("{group}/validatingadmissionpolicybindings"), binding).await;
     let pod = json!({ "metadata": { "name": "p" }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
-    make("/api/v1/namespaces/default/pods", pod).await;
-    let notes = a.last().await["annotations"].take();
-    assert_eq!(notes["pod-security.kubernetes.io/enforce-policy"], "privileged:latest");
-    let violations = notes["pod-security.kubernetes.io/audit-violations"].as_str().unwrap();
+    create("/api/v1/namespaces/default/pods", pod).await;
+    let annotations = a.last().await["annotations"].take();
+    assert_eq!(annotations["pod-security.kubernetes.io/enforce-policy"], "privileged:latest");
+    let violations = annotations["pod-security.kubernetes.io/audit-violations"].as_str().unwrap();
     assert!(violations.starts_with("would violate PodSecurity \"restricted:latest\": "), "{violations}");
-    assert_eq!((notes["names/name"].as_str(), notes.get("names/none")), (Some("is p"), None));
-    let failure = notes["validation.policy.admission.k8s.io/validation_failure"].as_str().unwrap();
+    assert_eq!((annotations["names/name"].as_str(), annotations.get("names/none")), (Some("is p"), None));
+    let failure = annotations["validation.policy.admission.k8s.io/validation_failure"].as_str().unwrap();
     let failure: Value = serde_json::from_str(failure).unwrap();
     let expected = json!([{
         "message": "not so", "policy": "names", "binding": "b", "expressionIndex": 0, "validationActions": ["Audit"],
@@ -192,7 +192,7 @@ async fn admission_has_its_say() {
 }
 
 #[tokio::test]
-async fn a_panic_has_a_stage_of_its_own() {
+async fn panic_is_logged_with_panic_stage() {
     let a = audited(POLICY).await;
     let path = "/api/v1/namespaces/default/configmaps";
     assert_eq!(a.client.send("POST", path, &[], r#"{"metadata":{"name":"bad"}}"#).await.code, 500);

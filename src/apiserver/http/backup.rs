@@ -1,8 +1,8 @@
-//! `/raftsman/v1/backup`.
+//! The backup endpoint, `/raftsman/v1/backup`.
 
-use super::Answer;
-use super::body::pieces;
-use super::{Front, Params};
+use super::HttpResponse;
+use super::body::streamed;
+use super::{Handler, Params};
 use crate::auth::{Attributes, MASTERS, UserInfo};
 use crate::backup::stream;
 use crate::write::store_error;
@@ -12,39 +12,42 @@ use raftsman_api::status::Status;
 use std::sync::Arc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Answers with a backup of a linearizable view; with `keys=true` the authority's keys are in it.
+/// Streams a backup of a linearizable view. With `keys=true` it includes the CA keys.
 ///
 /// # Errors
-/// Who asks may not; no quorum; the keys cannot be read.
+/// The user is not authorized, there is no quorum, or the keys cannot be read.
 pub(crate) async fn handle(
-    front: &Arc<Front>,
+    handler: &Arc<Handler>,
     method: &Method,
     params: &Params,
     user: &UserInfo,
-) -> Result<Answer, Status> {
+) -> Result<HttpResponse, Status> {
     let path = "/raftsman/v1/backup".to_owned();
-    front.authorize(user, &Attributes { verb: method.as_str().to_lowercase(), path, ..Attributes::default() })?;
+    handler.authorize(user, &Attributes { verb: method.as_str().to_lowercase(), path, ..Attributes::default() })?;
     if method != Method::GET {
-        return Err(Status::new(405, "MethodNotAllowed", "a backup is read with GET"));
+        return Err(Status::new(405, "MethodNotAllowed", "the backup endpoint supports only GET"));
     }
     let with_keys = params.has("keys") && params.text("keys") != "false";
-    if with_keys && !user.is_in(MASTERS) {
-        let message = format!("User {:?} cannot get the cluster's keys: that takes the group {MASTERS}", user.name);
+    if with_keys && !user.is_in_group(MASTERS) {
+        let message = format!(
+            "User {:?} cannot get the cluster's keys: membership in the group {MASTERS} is required",
+            user.name
+        );
         return Err(Status::new(403, "Forbidden", message));
     }
-    let Some(source) = front.backup.clone() else {
-        return Err(Status::new(404, "NotFound", "this server makes no backups"));
+    let Some(source) = handler.backup.clone() else {
+        return Err(Status::new(404, "NotFound", "backups are not enabled on this server"));
     };
-    let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
-    let manifest = source.manifest(&*front.api.store);
+    let view = handler.api.store.read().await.map_err(|error| store_error(&error))?;
+    let manifest = source.manifest(&*handler.api.store);
     let keys = if with_keys {
-        let read = tokio::task::spawn_blocking(move || source.keys()).await;
-        read.map_err(|error| error.to_string()).and_then(|keys| keys).map_err(Status::internal)?
+        let result = tokio::task::spawn_blocking(move || source.keys()).await;
+        result.map_err(|error| error.to_string()).and_then(|keys| keys).map_err(Status::internal)?
     } else {
         Vec::new()
     };
-    let mut answer = Response::new(pieces(ReceiverStream::new(stream(manifest, view, keys))));
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(answer)
+    let mut response = Response::new(streamed(ReceiverStream::new(stream(manifest, view, keys))));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
 }

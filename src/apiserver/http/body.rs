@@ -1,4 +1,4 @@
-//! Bodies of answers.
+//! Response bodies.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
@@ -9,88 +9,86 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, BrokenOff>> + Send>>;
+type ChunkStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyAborted>> + Send>>;
 type OnPanic = Box<dyn FnOnce(&(dyn Any + Send)) + Send>;
 
-/// The body of an answer: whole, or in pieces, each sent as it comes.
+/// A response body: buffered, or streamed in chunks as they are produced.
 pub(crate) enum Body {
-    /// Whole.
-    Whole(Full<Bytes>),
-    /// In pieces; with whom to tell if making them panics.
-    Pieces(Pieces, Option<OnPanic>),
+    Buffered(Full<Bytes>),
+    /// With a callback for a panic while producing chunks.
+    Streamed(ChunkStream, Option<OnPanic>),
 }
 
-/// The rest of an answer could not be made: its client sees it break off, not end.
+/// The rest of a response could not be produced. The client sees an aborted stream rather than a normal end.
 #[derive(Debug, thiserror::Error)]
 #[error("the response could not be completed")]
-pub(crate) struct BrokenOff;
+pub(crate) struct BodyAborted;
 
-/// A whole body.
-pub(crate) fn whole(bytes: impl Into<Bytes>) -> Body {
-    Body::Whole(Full::new(bytes.into()))
+pub(crate) fn buffered(bytes: impl Into<Bytes>) -> Body {
+    Body::Buffered(Full::new(bytes.into()))
 }
 
-/// A body in pieces.
-pub(crate) fn pieces(stream: impl Stream<Item = Bytes> + Send + 'static) -> Body {
-    Body::Pieces(Box::pin(stream.map(Ok)), None)
+pub(crate) fn streamed(stream: impl Stream<Item = Bytes> + Send + 'static) -> Body {
+    Body::Streamed(Box::pin(stream.map(Ok)), None)
 }
 
-/// The body of another server's response. A chunked one that breaks off does so for the client too. Any other just ends: its
-/// `Content-Length` tells the client, or its end is that of the connection, which many servers close without TLS `close_notify`.
+/// The body of a proxied response. If a chunked body aborts, it aborts for the client too. Any other body just ends:
+/// either its `Content-Length` tells the client, or it ends with the connection, which many servers close without TLS
+/// `close_notify`.
 pub(crate) fn relayed(body: Incoming, is_chunked: bool) -> Body {
-    let data = body.into_data_stream().take_while(move |piece| std::future::ready(is_chunked || piece.is_ok()));
-    Body::Pieces(Box::pin(data.map(|piece| piece.map_err(|_| BrokenOff))), None)
+    let data = body.into_data_stream().take_while(move |chunk| std::future::ready(is_chunked || chunk.is_ok()));
+    Body::Streamed(Box::pin(data.map(|chunk| chunk.map_err(|_| BodyAborted))), None)
 }
 
 impl Body {
-    /// Has `told` called if pieces are still to be made and that panics.
-    pub(super) fn on_panic(&mut self, told: impl FnOnce(&(dyn Any + Send)) + Send + 'static) {
-        if let Self::Pieces(_, on_panic) = self {
-            *on_panic = Some(Box::new(told));
+    /// Calls `callback` if producing a chunk of a streamed body panics.
+    pub(super) fn on_panic(&mut self, callback: impl FnOnce(&(dyn Any + Send)) + Send + 'static) {
+        if let Self::Streamed(_, on_panic) = self {
+            *on_panic = Some(Box::new(callback));
         }
     }
 
-    /// Has `told` called for each piece that is taken, and dropped after the last or when the client has gone.
-    pub(super) fn on_piece(&mut self, told: impl Fn() + Send + 'static) {
-        if let Self::Pieces(pieces, _) = self {
-            let rest = std::mem::replace(pieces, Box::pin(futures::stream::empty()));
-            *pieces = Box::pin(rest.inspect(move |_| told()));
+    /// Calls `callback` for each chunk that is read. Drops it after the last chunk or when the client disconnects.
+    pub(super) fn on_chunk(&mut self, callback: impl Fn() + Send + 'static) {
+        if let Self::Streamed(chunks, _) = self {
+            let rest = std::mem::replace(chunks, Box::pin(futures::stream::empty()));
+            *chunks = Box::pin(rest.inspect(move |_| callback()));
         }
     }
 }
 
 impl hyper::body::Body for Body {
     type Data = Bytes;
-    type Error = BrokenOff;
+    type Error = BodyAborted;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
-        let (pieces, on_panic) = match &mut *self {
-            Self::Whole(full) => return Pin::new(full).poll_frame(context).map_err(|never| match never {}),
-            Self::Pieces(pieces, on_panic) => (pieces, on_panic),
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyAborted>>> {
+        let (chunks, on_panic) = match &mut *self {
+            Self::Buffered(full) => return Pin::new(full).poll_frame(context).map_err(|never| match never {}),
+            Self::Streamed(chunks, on_panic) => (chunks, on_panic),
         };
-        match catch_unwind(AssertUnwindSafe(|| pieces.as_mut().poll_next(context))) {
-            Ok(polled) => polled.map(|piece| piece.map(|piece| piece.map(Frame::data))),
+        match catch_unwind(AssertUnwindSafe(|| chunks.as_mut().poll_next(context))) {
+            Ok(polled) => polled.map(|chunk| chunk.map(|chunk| chunk.map(Frame::data))),
             Err(panic) => {
-                if let Some(told) = on_panic.take() {
-                    told(&*panic);
+                if let Some(callback) = on_panic.take() {
+                    callback(&*panic);
                 }
-                *pieces = Box::pin(futures::stream::empty());
-                Poll::Ready(Some(Err(BrokenOff)))
+                *chunks = Box::pin(futures::stream::empty());
+                Poll::Ready(Some(Err(BodyAborted)))
             }
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(self, Self::Whole(full) if full.is_end_stream())
+        matches!(self, Self::Buffered(full) if full.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Whole(full) => full.size_hint(),
-            Self::Pieces(..) => SizeHint::default(),
+            Self::Buffered(full) => full.size_hint(),
+            Self::Streamed(..) => SizeHint::default(),
         }
     }
 }

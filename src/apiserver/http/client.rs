@@ -1,14 +1,14 @@
-//! A client in the same process, for tests.
+//! An in-process client for tests.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::Answer;
-use super::front::{Front, itself};
+use super::HttpResponse;
+use super::handler::{Handler, instance_id};
 use super::metrics::Metrics;
 use super::operations::{Operation, Operations};
-use super::running::begin;
+use super::test_server::bootstrap;
 use crate::auth::{MASTERS, UserInfo};
 use crate::config::ApiConfig;
-use crate::fairness::Fairness;
+use crate::fairness::FlowController;
 use crate::stream::NodeClients;
 use crate::write::Api;
 use bytes::Bytes;
@@ -22,51 +22,49 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio_util::sync::CancellationToken;
 
 pub(super) struct Client {
-    pub front: Arc<Front>,
+    pub handler: Arc<Handler>,
     pub store: Arc<MemoryStore>,
 }
 
-pub(super) struct Got {
+pub(super) struct TestResponse {
     pub code: u16,
     pub headers: http::HeaderMap,
     pub body: Bytes,
 }
 
-impl Got {
+impl TestResponse {
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap()
     }
 }
 
 pub(super) async fn client() -> Client {
-    client_of(ApiConfig::default()).await
+    client_with_config(ApiConfig::default()).await
 }
 
-/// A client of a server with these settings.
-pub(super) async fn client_of(config: ApiConfig) -> Client {
+pub(super) async fn client_with_config(config: ApiConfig) -> Client {
     let store = Arc::new(MemoryStore::default());
-    client_over(Api::new(store.clone(), config), store).await
+    client_with_api(Api::new(store.clone(), config), store).await
 }
 
-/// A client of a server over this write path.
-pub(super) async fn client_over(api: Arc<Api>, store: Arc<MemoryStore>) -> Client {
-    begin(&api).await;
-    let fairness = Fairness::new(api.config().in_flight);
-    let front = Front {
+pub(super) async fn client_with_api(api: Arc<Api>, store: Arc<MemoryStore>) -> Client {
+    bootstrap(&api).await;
+    let fairness = FlowController::new(api.config().max_in_flight);
+    let handler = Handler {
         fairness,
         operations: Arc::<Echo>::default(),
         api,
         nodes: Arc::new(NodeClients::plain()),
         metrics: Metrics::default(),
         feeds: Arc::default(),
-        aggregated: crate::aggregate::Aggregated::default(),
+        aggregator: crate::aggregate::Aggregator::default(),
         openapi: super::openapi::OpenApi::default(),
         shutdown: CancellationToken::new(),
         address: "127.0.0.1:6443".to_owned(),
-        itself: itself("127.0.0.1:6443"),
+        instance_id: instance_id("127.0.0.1:6443"),
         backup: Some(crate::BackupSource { cluster_id: "c-1".to_owned(), ..crate::BackupSource::default() }),
     };
-    Client { front: Arc::new(front), store }
+    Client { handler: Arc::new(handler), store }
 }
 
 pub(super) fn request(
@@ -83,36 +81,48 @@ pub(super) fn request(
 }
 
 impl Client {
-    pub async fn open(&self, method: &str, path: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Answer {
+    pub async fn open(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> HttpResponse {
         let user = UserInfo::new("admin", [MASTERS.to_owned()]);
-        self.front.handle(request(method, path, headers, body), Ok(user)).await
+        self.handler.handle(request(method, path, headers, body), Ok(user)).await
     }
 
-    pub async fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Got {
+    pub async fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> TestResponse {
         let (parts, body) = self.open(method, path, headers, body).await.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
-        Got { code: parts.status.as_u16(), headers: parts.headers, body }
+        TestResponse { code: parts.status.as_u16(), headers: parts.headers, body }
     }
 
     pub async fn get(&self, path: &str) -> Value {
         self.send("GET", path, &[], "").await.json()
     }
 
-    pub async fn config_map(&self, name: &str, label: &str) -> u64 {
+    pub async fn create_config_map(&self, name: &str, label: &str) -> u64 {
         let body = json!({ "metadata": { "name": name, "labels": { "l": label } } });
-        let made = self.send("POST", "/api/v1/namespaces/default/configmaps", &[], body.to_string()).await;
-        assert_eq!(made.code, 201, "{}", made.json());
-        revision(&made.json())
+        let created = self.send("POST", "/api/v1/namespaces/default/configmaps", &[], body.to_string()).await;
+        assert_eq!(created.code, 201, "{}", created.json());
+        revision(&created.json())
     }
 
-    pub async fn watch(&self, query: &str) -> Lines {
+    pub async fn watch(&self, query: &str) -> WatchStream {
         self.watch_at(&format!("/api/v1/namespaces/default/configmaps?watch=1&{query}")).await
     }
 
-    pub async fn watch_at(&self, path: &str) -> Lines {
-        let answer = self.open("GET", path, &[], "").await;
-        assert_eq!(answer.status(), StatusCode::OK);
-        Lines { body: answer.into_body(), held: Vec::new() }
+    pub async fn watch_at(&self, path: &str) -> WatchStream {
+        let response = self.open("GET", path, &[], "").await;
+        assert_eq!(response.status(), StatusCode::OK);
+        WatchStream { body: response.into_body(), buffer: Vec::new() }
     }
 }
 
@@ -124,33 +134,33 @@ pub(super) fn names(list: &Value) -> Vec<&str> {
     list["items"].as_array().unwrap().iter().map(|item| item["metadata"]["name"].as_str().unwrap()).collect()
 }
 
-/// The lines of a watch.
-pub(super) struct Lines {
+/// Reads the newline-delimited events of a watch.
+pub(super) struct WatchStream {
     body: super::body::Body,
-    held: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
-impl Lines {
+impl WatchStream {
     pub async fn next(&mut self) -> Option<Value> {
         loop {
-            if let Some(end) = self.held.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.held.drain(..=end).collect();
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.buffer.drain(..=end).collect();
                 return Some(serde_json::from_slice(&line).unwrap());
             }
             let frame = self.body.frame().await?.unwrap();
-            self.held.extend_from_slice(&frame.into_data().unwrap());
+            self.buffer.extend_from_slice(&frame.into_data().unwrap());
         }
     }
 
     pub async fn expect(&mut self, kind: &str, name: &str) -> Value {
         let event = self.next().await.unwrap();
-        let got = (event["type"].as_str().unwrap(), event["object"]["metadata"]["name"].as_str().unwrap_or(""));
-        assert_eq!(got, (kind, name), "{event}");
+        let actual = (event["type"].as_str().unwrap(), event["object"]["metadata"]["name"].as_str().unwrap_or(""));
+        assert_eq!(actual, (kind, name), "{event}");
         event["object"].clone()
     }
 }
 
-/// Says who asked for what, or how often.
+/// Fake operations that echo the user and path, or count calls.
 #[derive(Default)]
 struct Echo(AtomicU64);
 
@@ -164,11 +174,11 @@ impl Operations for Echo {
         path == ["move"]
     }
 
-    async fn carry_out(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
-        if operation.words() == ["missing"] {
+    async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
+        if operation.segments() == ["missing"] {
             return Ok(None);
         }
-        if operation.words() == ["count"] {
+        if operation.segments() == ["count"] {
             return Ok(Some((200, json!({ "count": self.0.fetch_add(1, Ordering::Relaxed) + 1 }))));
         }
         let user = operation.user.map(|user| user.name);

@@ -1,35 +1,33 @@
-//! Who is connected to a server.
+//! Tracks the clients connected to a server.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use tokio::sync::watch;
 
-/// The addresses of a server's clients, for whoever wants to follow them.
+/// A watchable set of the connected clients' addresses.
 #[derive(Debug, Clone, Default)]
-pub struct Clients(watch::Sender<BTreeSet<SocketAddr>>);
+pub struct ConnectedClients(watch::Sender<BTreeSet<SocketAddr>>);
 
-/// A client, until this is dropped.
+/// Keeps a client in the set until dropped.
 #[derive(Debug)]
-pub struct Connected {
-    clients: Clients,
+pub struct ClientGuard {
+    clients: ConnectedClients,
     peer: SocketAddr,
 }
 
-impl Clients {
-    /// They, and each change.
+impl ConnectedClients {
     pub fn subscribe(&self) -> watch::Receiver<BTreeSet<SocketAddr>> {
         self.0.subscribe()
     }
 
-    /// One has come.
-    pub fn connected(&self, peer: SocketAddr) -> Connected {
-        self.0.send_if_modified(|all| all.insert(peer));
-        Connected { clients: self.clone(), peer }
+    pub fn register(&self, peer: SocketAddr) -> ClientGuard {
+        self.0.send_if_modified(|peers| peers.insert(peer));
+        ClientGuard { clients: self.clone(), peer }
     }
 }
 
-impl Drop for Connected {
+impl Drop for ClientGuard {
     fn drop(&mut self) {
-        self.clients.0.send_if_modified(|all| all.remove(&self.peer));
+        self.clients.0.send_if_modified(|peers| peers.remove(&self.peer));
     }
 }

@@ -1,15 +1,15 @@
-//! Custom kinds, as clients meet them.
+//! Tests of custom resources through the HTTP API.
 #![allow(clippy::unwrap_used)]
 
 use super::client::{Client, client, names, revision};
-use raftsman_store::border::Store as _;
+use raftsman_store::interface::Store as _;
 use serde_json::{Value, json};
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const SLAS: &str = "/apis/example.com/v1/namespaces/default/apislas";
 const JSON: (&str, &str) = ("content-type", "application/json");
 
-fn definition() -> Value {
+fn sla_crd() -> Value {
     let schema = json!({ "type": "object", "properties": {
         "spec": { "type": "object", "required": ["percent"], "properties": {
             "percent": { "type": "number", "maximum": 100 },
@@ -17,7 +17,7 @@ fn definition() -> Value {
         } },
         "status": { "type": "object", "properties": { "replicas": { "type": "integer" } } },
     } });
-    let parts = json!({ "status": {}, "scale": {
+    let subresources = json!({ "status": {}, "scale": {
         "specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas",
     } });
     json!({
@@ -26,7 +26,7 @@ fn definition() -> Value {
             "group": "example.com", "scope": "Namespaced",
             "names": { "plural": "apislas", "kind": "ApiSla", "shortNames": ["sla"] },
             "versions": [
-                { "name": "v1", "served": true, "storage": true, "schema": { "openAPIV3Schema": schema }, "subresources": parts,
+                { "name": "v1", "served": true, "storage": true, "schema": { "openAPIV3Schema": schema }, "subresources": subresources,
                   "additionalPrinterColumns": [{ "name": "Percent", "type": "number", "jsonPath": ".spec.percent" }] },
                 { "name": "v1beta1", "served": true, "storage": false, "schema": { "openAPIV3Schema": schema } },
             ],
@@ -34,45 +34,45 @@ fn definition() -> Value {
     })
 }
 
-/// A client of a server that serves the kind.
-async fn served() -> Client {
+/// A client of a server with an established CRD.
+async fn client_with_crd() -> Client {
     let c = client().await;
-    serve(&c, definition()).await;
+    establish(&c, sla_crd()).await;
     c
 }
 
-/// Makes a definition whose names are accepted, as the leader's controller does it.
-async fn serve(c: &Client, definition: Value) {
-    let made = c.send("POST", DEFINITIONS, &[JSON], definition.to_string()).await;
-    assert_eq!(made.code, 201, "{}", made.json());
+/// Creates a CRD and accepts its names, as the leader's controller would.
+async fn establish(c: &Client, crd: Value) {
+    let created = c.send("POST", CRDS, &[JSON], crd.to_string()).await;
+    assert_eq!(created.code, 201, "{}", created.json());
     assert_eq!(c.send("GET", SLAS, &[], "").await.code, 404, "not before its names are accepted");
     let status = json!({ "status": {
-        "acceptedNames": made.json()["spec"]["names"],
+        "acceptedNames": created.json()["spec"]["names"],
         "conditions": [{ "type": "Established", "status": "True", "lastTransitionTime": null, "reason": "", "message": "" }],
     } });
-    let path = format!("{DEFINITIONS}/apislas.example.com/status");
+    let path = format!("{CRDS}/apislas.example.com/status");
     let merge = ("content-type", "application/merge-patch+json");
     let accepted = c.send("PATCH", &path, &[merge], status.to_string()).await;
     assert_eq!(accepted.code, 200, "{}", accepted.json());
 }
 
 #[tokio::test]
-async fn clients_are_told_that_there_are_no_definitions() {
-    // By an empty list kubectl knows that a kind is absent, and says so.
-    let none = client().await.get(DEFINITIONS).await;
+async fn lists_no_crds_as_an_empty_list() {
+    // kubectl needs the empty list to report that a kind does not exist.
+    let none = client().await.get(CRDS).await;
     assert_eq!((none["kind"].as_str(), &none["items"]), (Some("CustomResourceDefinitionList"), &json!([])));
 }
 
 #[tokio::test]
-async fn who_asks_for_a_deprecated_version_is_told_so() {
+async fn deprecated_version_returns_a_warning() {
     let old = SLAS.replace("/v1/", "/v1beta1/");
     let advice = "example.com/v1beta1 ApiSla is deprecated; use example.com/v1 ApiSla";
-    for (words, told) in [(Value::Null, advice), (json!("gone in May"), "gone in May")] {
-        let (c, mut definition) = (client().await, definition());
-        definition["spec"]["versions"][1]["deprecated"] = true.into();
-        definition["spec"]["versions"][1]["deprecationWarning"] = words;
-        serve(&c, definition).await;
-        assert_eq!(c.send("GET", &old, &[], "").await.headers["warning"], format!("299 - \"{told}\""));
+    for (warning, expected) in [(Value::Null, advice), (json!("gone in May"), "gone in May")] {
+        let (c, mut crd) = (client().await, sla_crd());
+        crd["spec"]["versions"][1]["deprecated"] = true.into();
+        crd["spec"]["versions"][1]["deprecationWarning"] = warning;
+        establish(&c, crd).await;
+        assert_eq!(c.send("GET", &old, &[], "").await.headers["warning"], format!("299 - \"{expected}\""));
         assert!(!c.send("GET", SLAS, &[], "").await.headers.contains_key("warning"));
     }
     let endpoints = client().await.send("GET", "/api/v1/endpoints", &[], "").await;
@@ -87,14 +87,14 @@ fn sla(name: &str, percent: f64) -> String {
 }
 
 #[tokio::test]
-async fn a_custom_kind_is_used_as_any_other() {
-    let c = served().await;
-    let made = c.send("POST", SLAS, &[JSON], sla("a", 99.5)).await;
-    assert_eq!((made.code, &made.json()["spec"]), (201, &json!({ "percent": 99.5, "replicas": 1 })));
-    let refused = c.send("POST", SLAS, &[JSON], sla("b", 101.0)).await;
-    assert_eq!(refused.code, 422);
+async fn custom_resource_supports_the_usual_verbs() {
+    let c = client_with_crd().await;
+    let created = c.send("POST", SLAS, &[JSON], sla("a", 99.5)).await;
+    assert_eq!((created.code, &created.json()["spec"]), (201, &json!({ "percent": 99.5, "replicas": 1 })));
+    let rejected = c.send("POST", SLAS, &[JSON], sla("b", 101.0)).await;
+    assert_eq!(rejected.code, 422);
     assert_eq!(
-        refused.json()["message"],
+        rejected.json()["message"],
         "ApiSla.example.com \"b\" is invalid: spec.percent: Invalid value: 101.0: spec.percent in body should be less than or equal to 100"
     );
     let table = ("accept", "application/json;as=Table;v=v1;g=meta.k8s.io,application/json");
@@ -104,13 +104,13 @@ async fn a_custom_kind_is_used_as_any_other() {
     let other = c.get(&SLAS.replace("v1", "v1beta1")).await;
     assert_eq!(other["items"][0]["apiVersion"], "example.com/v1beta1");
     assert_eq!(other["apiVersion"], "example.com/v1beta1");
-    let gone = c.send("DELETE", &format!("{SLAS}/a"), &[], "").await;
-    assert_eq!((gone.code, &gone.json()["status"]), (200, &json!("Success")));
+    let deleted = c.send("DELETE", &format!("{SLAS}/a"), &[], "").await;
+    assert_eq!((deleted.code, &deleted.json()["status"]), (200, &json!("Success")));
 }
 
 #[tokio::test]
-async fn its_parts_are_written_on_paths_of_their_own() {
-    let c = served().await;
+async fn status_and_scale_subresources_work() {
+    let c = client_with_crd().await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
     let merge = ("content-type", "application/merge-patch+json");
     let change = json!({ "spec": { "percent": 2 }, "status": { "replicas": 3 } }).to_string();
@@ -128,8 +128,8 @@ async fn its_parts_are_written_on_paths_of_their_own() {
 }
 
 #[tokio::test]
-async fn discovery_and_openapi_know_it() {
-    let c = served().await;
+async fn crd_appears_in_discovery_and_openapi() {
+    let c = client_with_crd().await;
     let groups = c.get("/apis").await;
     let group = groups["groups"].as_array().unwrap().iter().find(|group| group["name"] == "example.com").unwrap();
     assert_eq!(group["preferredVersion"]["version"], "v1");
@@ -139,7 +139,7 @@ async fn discovery_and_openapi_know_it() {
     assert!(index["paths"]["apis/example.com/v1"]["serverRelativeURL"].is_string());
     let document = c.get("/openapi/v3/apis/example.com/v1").await;
     assert!(document["components"]["schemas"]["com.example.v1.ApiSla"].is_object());
-    // kubectl apply sends what this says.
+    // `kubectl apply` chooses its patch type from these.
     let path = "/apis/example.com/v1/namespaces/{namespace}/apislas/{name}";
     let content = document["paths"][path]["patch"]["requestBody"]["content"].as_object().unwrap();
     assert!(content.contains_key("application/merge-patch+json"));
@@ -147,55 +147,55 @@ async fn discovery_and_openapi_know_it() {
 }
 
 #[tokio::test]
-async fn a_schema_that_is_asked_for_by_its_hash_need_not_be_asked_for_again() {
-    let c = served().await;
+async fn openapi_document_requested_by_hash_is_cacheable() {
+    let c = client_with_crd().await;
     let index = c.get("/openapi/v3").await;
-    let named = index["paths"]["apis/example.com/v1"]["serverRelativeURL"].as_str().unwrap().to_owned();
-    for (path, kept) in [(named.as_str(), true), ("/openapi/v3/apis/example.com/v1?hash=older", false)] {
-        let answer = c.send("GET", path, &[], "").await;
-        let control = answer.headers.get("cache-control").map_or("", |value| value.to_str().unwrap());
-        assert_eq!((answer.code, control.contains("max-age=")), (200, kept), "{path}: {control}");
+    let hashed_url = index["paths"]["apis/example.com/v1"]["serverRelativeURL"].as_str().unwrap().to_owned();
+    for (path, cacheable) in [(hashed_url.as_str(), true), ("/openapi/v3/apis/example.com/v1?hash=older", false)] {
+        let response = c.send("GET", path, &[], "").await;
+        let control = response.headers.get("cache-control").map_or("", |value| value.to_str().unwrap());
+        assert_eq!((response.code, control.contains("max-age=")), (200, cacheable), "{path}: {control}");
     }
 }
 
 #[tokio::test]
-async fn unknown_fields_are_told_or_refused_as_the_request_wishes() {
-    let c = served().await;
+async fn field_validation_rejects_or_prunes_unknown_fields() {
+    let c = client_with_crd().await;
     let body = json!({ "metadata": { "name": "a" }, "spec": { "percent": 1, "percnet": 2 } }).to_string();
     let strict = c.send("POST", &format!("{SLAS}?fieldValidation=Strict"), &[JSON], body.clone()).await;
     assert_eq!(strict.code, 400);
     assert!(strict.json()["message"].as_str().unwrap().contains("unknown field \"spec.percnet\""), "{}", strict.json());
-    let made = c.send("POST", SLAS, &[JSON], body).await;
-    assert_eq!((made.code, &made.json()["spec"]["percnet"]), (201, &Value::Null));
+    let created = c.send("POST", SLAS, &[JSON], body).await;
+    assert_eq!((created.code, &created.json()["spec"]["percnet"]), (201, &Value::Null));
 }
 
 #[tokio::test]
-async fn a_deleted_definition_waits_for_its_objects_and_takes_no_new_ones() {
-    let c = served().await;
+async fn terminating_crd_waits_for_objects_and_rejects_creates() {
+    let c = client_with_crd().await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
-    let path = format!("{DEFINITIONS}/apislas.example.com");
+    let path = format!("{CRDS}/apislas.example.com");
     let marked = c.send("DELETE", &path, &[], "").await.json();
     assert!(marked["metadata"]["deletionTimestamp"].is_string(), "{marked}");
-    let refused = c.send("POST", SLAS, &[JSON], sla("b", 1.0)).await;
-    assert_eq!(refused.code, 405);
-    assert_eq!(refused.json()["message"], "create not allowed while custom resource definition is terminating");
+    let rejected = c.send("POST", SLAS, &[JSON], sla("b", 1.0)).await;
+    assert_eq!(rejected.code, 405);
+    assert_eq!(rejected.json()["message"], "create not allowed while custom resource definition is terminating");
 }
 
 #[tokio::test]
-async fn the_history_of_a_kind_goes_with_its_definition() {
+async fn deleting_a_crd_drops_its_watch_history() {
     let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
     let api = crate::write::Api::new(store.clone(), crate::ApiConfig::default());
-    let c = super::client::client_over(api, store.clone()).await;
-    serve(&c, definition()).await;
+    let c = super::client::client_with_api(api, store.clone()).await;
+    establish(&c, sla_crd()).await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
     assert_eq!(c.send("DELETE", &format!("{SLAS}/a"), &[], "").await.code, 200);
-    let held = || store.view().table(&"example.com/apislas".into()).unwrap().history_len();
-    assert_eq!(held(), 2);
-    let path = format!("{DEFINITIONS}/apislas.example.com");
+    let history_len = || store.view().table(&"example.com/apislas".into()).unwrap().history_len();
+    assert_eq!(history_len(), 2);
+    let path = format!("{CRDS}/apislas.example.com");
     c.send("DELETE", &path, &[], "").await;
     let merge = ("content-type", "application/merge-patch+json");
-    let let_go = c.send("PATCH", &path, &[merge], r#"{"metadata":{"finalizers":null}}"#).await;
-    assert_eq!((let_go.code, held()), (200, 0), "{}", let_go.json());
+    let finalized = c.send("PATCH", &path, &[merge], r#"{"metadata":{"finalizers":null}}"#).await;
+    assert_eq!((finalized.code, history_len()), (200, 0), "{}", finalized.json());
 }
 
 #[tokio::test]
@@ -220,14 +220,14 @@ async fn events_are_the_same_in_both_groups() {
     }
 }
 
-/// Turns `spec.percent` of v1 into `spec.share` of v2, and back; then its function changes the response.
+/// Converts `spec.percent` of v1 to `spec.share` of v2 and back, then lets its function alter the response.
 struct Converter(fn(&mut Value));
 
 #[async_trait::async_trait]
-impl crate::outside::Outside for Converter {
-    async fn ask(&self, question: &crate::outside::Question) -> Result<Value, String> {
-        let request = &question.body["request"];
-        if question.body["kind"] == "AdmissionReview" {
+impl crate::webhook_client::WebhookClient for Converter {
+    async fn call(&self, call: &crate::webhook_client::WebhookRequest) -> Result<Value, String> {
+        let request = &call.body["request"];
+        if call.body["kind"] == "AdmissionReview" {
             return Ok(annotate_with_spec(request));
         }
         let version = request["desiredAPIVersion"].as_str().unwrap();
@@ -255,48 +255,52 @@ fn annotate_with_spec(request: &Value) -> Value {
     json!({ "response": { "uid": request["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch } })
 }
 
-/// A client of a server whose kind has a version v2 that a webhook converts.
-async fn converting() -> Client {
-    converting_with(Converter(|_| {})).await
+/// A client of a server whose CRD has a version v2 that a webhook converts.
+async fn client_with_conversion() -> Client {
+    client_with_converter(Converter(|_| {})).await
 }
 
-async fn converting_with(converter: Converter) -> Client {
+async fn client_with_converter(converter: Converter) -> Client {
     let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
-    let api = crate::write::Api::asking(store.clone(), crate::ApiConfig::default(), std::sync::Arc::new(converter));
-    let c = super::client::client_over(api, store).await;
+    let api = crate::write::Api::with_webhook_client(
+        store.clone(),
+        crate::ApiConfig::default(),
+        std::sync::Arc::new(converter),
+    );
+    let c = super::client::client_with_api(api, store).await;
     let version = |name: &str, field: &str, storage: bool| {
         let spec = json!({ "type": "object", "properties": { field: { "type": "integer" } } });
         json!({ "name": name, "served": true, "storage": storage,
             "selectableFields": [{ "jsonPath": format!(".spec.{field}") }],
             "schema": { "openAPIV3Schema": { "type": "object", "properties": { "spec": spec } } } })
     };
-    let mut definition = definition();
-    definition["spec"]["versions"] = json!([version("v1", "percent", true), version("v2", "share", false)]);
-    definition["spec"]["conversion"] = json!({ "strategy": "Webhook", "webhook": {
+    let mut crd = sla_crd();
+    crd["spec"]["versions"] = json!([version("v1", "percent", true), version("v2", "share", false)]);
+    crd["spec"]["conversion"] = json!({ "strategy": "Webhook", "webhook": {
         "conversionReviewVersions": ["v1"], "clientConfig": { "url": "https://hooks.example.com/convert" },
     } });
-    serve(&c, definition).await;
+    establish(&c, crd).await;
     c
 }
 
 #[tokio::test]
 async fn versions_that_differ_are_converted_by_a_webhook() {
-    let c = converting().await;
-    let second = SLAS.replace("v1", "v2");
-    let made = json!({ "metadata": { "name": "a" }, "spec": { "share": 5 } });
-    let made = c.send("POST", &second, &[JSON], made.to_string()).await;
-    assert_eq!((made.code, &made.json()["spec"]), (201, &json!({ "share": 5 })), "{}", made.json());
+    let c = client_with_conversion().await;
+    let v2_path = SLAS.replace("v1", "v2");
+    let created = json!({ "metadata": { "name": "a" }, "spec": { "share": 5 } });
+    let created = c.send("POST", &v2_path, &[JSON], created.to_string()).await;
+    assert_eq!((created.code, &created.json()["spec"]), (201, &json!({ "share": 5 })), "{}", created.json());
     assert_eq!(c.get(&format!("{SLAS}/a")).await["spec"], json!({ "percent": 5 }));
     let merge = ("content-type", "application/merge-patch+json");
-    let patched = c.send("PATCH", &format!("{second}/a"), &[merge], r#"{"spec":{"share":6}}"#).await;
+    let patched = c.send("PATCH", &format!("{v2_path}/a"), &[merge], r#"{"spec":{"share":6}}"#).await;
     assert_eq!(patched.json()["spec"], json!({ "share": 6 }), "{}", patched.json());
-    assert_eq!(c.get(&second).await["items"][0]["spec"], json!({ "share": 6 }));
+    assert_eq!(c.get(&v2_path).await["items"][0]["spec"], json!({ "share": 6 }));
     assert_eq!(c.get(SLAS).await["items"][0]["spec"], json!({ "percent": 6 }));
 }
 
 #[tokio::test]
 async fn a_mutating_webhook_for_another_version_loses_no_fields() {
-    let c = converting().await;
+    let c = client_with_conversion().await;
     let configuration = json!({ "metadata": { "name": "hooks" }, "webhooks": [{
         "name": "slas.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "matchPolicy": "Equivalent",
         "clientConfig": { "url": "https://hooks.example.com/mutate" },
@@ -306,48 +310,49 @@ async fn a_mutating_webhook_for_another_version_loses_no_fields() {
     assert_eq!(c.send("POST", hooks, &[JSON], configuration.to_string()).await.code, 201);
     let create = async |name: &str| {
         let object = json!({ "metadata": { "name": name }, "spec": { "percent": 5 } });
-        let made = c.send("POST", SLAS, &[JSON], object.to_string()).await.json();
-        assert_eq!(made["spec"], json!({ "percent": 5 }), "{made}");
-        made["metadata"]["annotations"]["seen"].clone()
+        let created = c.send("POST", SLAS, &[JSON], object.to_string()).await.json();
+        assert_eq!(created["spec"], json!({ "percent": 5 }), "{created}");
+        created["metadata"]["annotations"]["seen"].clone()
     };
     assert_eq!(create("a").await, r#"{"share":5}"#);
 
     let merge = ("content-type", "application/merge-patch+json");
     let unconverted = r#"{"spec":{"conversion":{"strategy":"None","webhook":null}}}"#;
-    assert_eq!(c.send("PATCH", &format!("{DEFINITIONS}/apislas.example.com"), &[merge], unconverted).await.code, 200);
+    assert_eq!(c.send("PATCH", &format!("{CRDS}/apislas.example.com"), &[merge], unconverted).await.code, 200);
     assert_eq!(create("b").await, r#"{"percent":5}"#);
 }
 
 #[tokio::test]
 async fn fields_of_a_converted_version_select_objects() {
-    let c = converting().await;
-    let second = SLAS.replace("v1", "v2");
-    let make = async |name: &str, share: u32| {
-        let made = json!({ "metadata": { "name": name }, "spec": { "share": share } });
-        let made = c.send("POST", &second, &[JSON], made.to_string()).await;
-        assert_eq!(made.code, 201, "{}", made.json());
-        revision(&made.json())
+    let c = client_with_conversion().await;
+    let v2_path = SLAS.replace("v1", "v2");
+    let create = async |name: &str, share: u32| {
+        let created = json!({ "metadata": { "name": name }, "spec": { "share": share } });
+        let created = c.send("POST", &v2_path, &[JSON], created.to_string()).await;
+        assert_eq!(created.code, 201, "{}", created.json());
+        revision(&created.json())
     };
-    let mut all = c.watch_at(&format!("{second}?watch=1&fieldSelector=spec.share%3D5")).await;
-    make("a", 5).await;
-    let since = make("b", 6).await;
-    let selected = async |query: &str| names(&c.get(&format!("{second}?fieldSelector={query}")).await).join(" ");
+    let mut all = c.watch_at(&format!("{v2_path}?watch=1&fieldSelector=spec.share%3D5")).await;
+    create("a", 5).await;
+    let since = create("b", 6).await;
+    let selected = async |query: &str| names(&c.get(&format!("{v2_path}?fieldSelector={query}")).await).join(" ");
     assert_eq!(selected("spec.share%3D5").await, "a");
     assert_eq!(selected("spec.share%21%3D5").await, "b");
     assert_eq!(names(&c.get(&format!("{SLAS}?fieldSelector=spec.percent%3D6")).await), ["b"]);
-    let mut later = c.watch_at(&format!("{second}?watch=1&resourceVersion={since}&fieldSelector=spec.share%3D5")).await;
+    let mut later =
+        c.watch_at(&format!("{v2_path}?watch=1&resourceVersion={since}&fieldSelector=spec.share%3D5")).await;
     let merge = ("content-type", "application/merge-patch+json");
     for (name, patch) in [("b", r#"{"spec":{"share":5}}"#), ("a", r#"{"spec":{"share":7}}"#)] {
-        assert_eq!(c.send("PATCH", &format!("{second}/{name}"), &[merge], patch).await.code, 200);
+        assert_eq!(c.send("PATCH", &format!("{v2_path}/{name}"), &[merge], patch).await.code, 200);
     }
     all.expect("ADDED", "a").await;
     for lines in [&mut all, &mut later] {
         lines.expect("ADDED", "b").await;
         lines.expect("DELETED", "a").await;
     }
-    // Nothing but what is selected goes.
-    assert_eq!(c.send("DELETE", &format!("{second}?fieldSelector=spec.share%3D5"), &[], "").await.code, 200);
-    assert_eq!(names(&c.get(&second).await), ["a"]);
+    // Only the selected objects are deleted.
+    assert_eq!(c.send("DELETE", &format!("{v2_path}?fieldSelector=spec.share%3D5"), &[], "").await.code, 200);
+    assert_eq!(names(&c.get(&v2_path).await), ["a"]);
     all.expect("DELETED", "b").await;
 }
 
@@ -371,23 +376,27 @@ async fn a_conversion_response_must_be_about_the_objects_that_were_sent() {
             "Invalid value",
         ),
     ];
-    for (converter, why) in cases {
-        let c = converting_with(converter).await;
+    for (converter, expected) in cases {
+        let c = client_with_converter(converter).await;
         for name in ["a", "b"] {
             assert_eq!(c.send("POST", SLAS, &[JSON], sla(name, 1.0)).await.code, 201);
         }
         let listed = c.send("GET", &SLAS.replace("v1", "v2"), &[], "").await;
-        assert!(listed.code == 500 && listed.json()["message"].as_str().unwrap().contains(why), "{}", listed.json());
+        assert!(
+            listed.code == 500 && listed.json()["message"].as_str().unwrap().contains(expected),
+            "{}",
+            listed.json()
+        );
     }
 }
 
 #[tokio::test]
 async fn a_scale_needs_replicas_and_no_resource_version_and_a_list_has_the_list_kind() {
-    let (c, mut definition) = (client().await, definition());
-    definition["spec"]["names"]["listKind"] = "ApiSlas".into();
-    let spec = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+    let (c, mut crd) = (client().await, sla_crd());
+    crd["spec"]["names"]["listKind"] = "ApiSlas".into();
+    let spec = &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     spec["properties"]["replicas"] = json!({ "type": "integer" });
-    serve(&c, definition).await;
+    establish(&c, crd).await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
     let (scale, merge) = (format!("{SLAS}/a/scale"), ("content-type", "application/merge-patch+json"));
     assert_eq!(c.send("PATCH", &scale, &[merge], "{}").await.code, 400);
@@ -398,11 +407,10 @@ async fn a_scale_needs_replicas_and_no_resource_version_and_a_list_has_the_list_
 
 #[tokio::test]
 async fn a_field_that_became_selectable_selects_older_objects_too() {
-    let c = served().await;
+    let c = client_with_crd().await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
     let patch = json!([{ "op": "add", "path": "/spec/versions/0/selectableFields", "value": [{ "jsonPath": ".spec.replicas" }] }]);
-    let (path, json_patch) =
-        (format!("{DEFINITIONS}/apislas.example.com"), ("content-type", "application/json-patch+json"));
+    let (path, json_patch) = (format!("{CRDS}/apislas.example.com"), ("content-type", "application/json-patch+json"));
     assert_eq!(c.send("PATCH", &path, &[json_patch], patch.to_string()).await.code, 200);
     assert_eq!(c.send("DELETE", &format!("{SLAS}?fieldSelector=spec.replicas%21%3D1"), &[], "").await.code, 200);
     assert_eq!(names(&c.get(&format!("{SLAS}?fieldSelector=spec.replicas%3D1")).await), ["a"]);
@@ -410,7 +418,7 @@ async fn a_field_that_became_selectable_selects_older_objects_too() {
 
 #[tokio::test]
 async fn malformed_delete_options_delete_nothing() {
-    let c = served().await;
+    let c = client_with_crd().await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
     for (options, code) in [
         (r#"{"dryRun":["all"]}"#, 422),

@@ -1,4 +1,4 @@
-//! What is served: the old lists and the aggregated form, both from the kinds of the moment.
+//! API discovery, in the legacy and aggregated forms, built from the currently registered kinds.
 
 use super::components;
 use crate::usage;
@@ -13,16 +13,14 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
-const WITHOUT_COLLECTION: &[&str] = &["create", "delete", "get", "list", "patch", "update", "watch"];
+const VERBS_WITHOUT_DELETE_COLLECTION: &[&str] = &["create", "delete", "get", "list", "patch", "update", "watch"];
 
-/// A served part of a resource.
-struct Part {
+struct SubresourceInfo {
     name: &'static str,
     kind: (&'static str, &'static str, &'static str),
     verbs: &'static [&'static str],
 }
 
-/// A served resource.
 struct Resource {
     group: &'static str,
     version: &'static str,
@@ -33,35 +31,35 @@ struct Resource {
     categories: &'static [&'static str],
     namespaced: bool,
     verbs: &'static [&'static str],
-    parts: Vec<Part>,
+    subresources: Vec<SubresourceInfo>,
 }
 
-fn part(info: &KindInfo, part: Subresource) -> Part {
-    let own = (info.group, info.version, info.kind);
-    let (kind, verbs): (_, &[&str]) = match part {
+fn subresource_info(info: &KindInfo, subresource: Subresource) -> SubresourceInfo {
+    let parent_kind = (info.group, info.version, info.kind);
+    let (kind, verbs): (_, &[&str]) = match subresource {
         Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval => {
-            (own, &["get", "patch", "update"])
+            (parent_kind, &["get", "patch", "update"])
         }
         Subresource::Scale => (("autoscaling", "v1", "Scale"), &["get", "patch", "update"]),
         Subresource::Binding => (("", "v1", "Binding"), &["create"]),
         Subresource::Eviction => (("policy", "v1", "Eviction"), &["create"]),
-        Subresource::Log => (own, &["get"]),
+        Subresource::Log => (parent_kind, &["get"]),
         Subresource::Exec => (("", "v1", "PodExecOptions"), &["create", "get"]),
         Subresource::Attach => (("", "v1", "PodAttachOptions"), &["create", "get"]),
         Subresource::PortForward => (("", "v1", "PodPortForwardOptions"), &["create", "get"]),
         Subresource::Proxy => (("", "v1", info.proxy_options()), &["create", "delete", "get", "patch", "update"]),
-        Subresource::Finalize => (own, &["update"]),
+        Subresource::Finalize => (parent_kind, &["update"]),
         Subresource::Token => (("authentication.k8s.io", "v1", "TokenRequest"), &["create"]),
     };
-    Part { name: part.path(), kind, verbs }
+    SubresourceInfo { name: subresource.path(), kind, verbs }
 }
 
-/// Many objects of the kind can be deleted in one request. With a namespace goes everything in it: they are named one by one.
-pub(crate) fn deletes_collection(info: &KindInfo) -> bool {
+/// Whether the kind supports `deletecollection`. Namespaces do not, because deleting one deletes everything in it.
+pub(crate) fn supports_delete_collection(info: &KindInfo) -> bool {
     !(info.group.is_empty() && info.plural == "namespaces")
 }
 
-fn review(group: &'static str, kind: &'static str, plural: &'static str, singular: &'static str) -> Resource {
+fn create_only(group: &'static str, kind: &'static str, plural: &'static str, singular: &'static str) -> Resource {
     Resource {
         group,
         version: "v1",
@@ -72,7 +70,7 @@ fn review(group: &'static str, kind: &'static str, plural: &'static str, singula
         categories: &[],
         namespaced: false,
         verbs: &["create"],
-        parts: Vec::new(),
+        subresources: Vec::new(),
     }
 }
 
@@ -82,7 +80,7 @@ fn resources(kinds: &Kinds) -> Vec<Resource> {
         .iter()
         .map(|strategy| {
             let info = strategy.info();
-            let parts = info.subresources.iter().copied();
+            let subresources = info.subresources.iter().copied();
             Resource {
                 group: info.group,
                 version: info.version,
@@ -92,51 +90,61 @@ fn resources(kinds: &Kinds) -> Vec<Resource> {
                 short_names: info.short_names,
                 categories: info.categories,
                 namespaced: info.namespaced,
-                verbs: if deletes_collection(info) { VERBS } else { WITHOUT_COLLECTION },
-                parts: parts.map(|one| part(info, one)).collect(),
+                verbs: if supports_delete_collection(info) { VERBS } else { VERBS_WITHOUT_DELETE_COLLECTION },
+                subresources: subresources.map(|item| subresource_info(info, item)).collect(),
             }
         })
         .collect();
-    let bindings = Resource { namespaced: true, ..review("", "Binding", "bindings", "binding") };
+    let bindings = Resource { namespaced: true, ..create_only("", "Binding", "bindings", "binding") };
     all.push(bindings);
-    let components = review("", "ComponentStatus", components::PLURAL, "componentstatus");
+    let components = create_only("", "ComponentStatus", components::PLURAL, "componentstatus");
     all.push(Resource { short_names: &["cs"], verbs: &["get", "list"], ..components });
-    for one in REVIEWS {
-        all.push(Resource { namespaced: one.namespaced, ..review(one.group, one.kind, one.plural, one.singular) });
+    for item in REVIEWS {
+        all.push(Resource {
+            namespaced: item.namespaced,
+            ..create_only(item.group, item.kind, item.plural, item.singular)
+        });
     }
     for (kind, plural, namespaced) in [("NodeMetrics", "nodes", false), ("PodMetrics", "pods", true)] {
         let verbs: &[&str] = &["get", "list"];
-        let created = review(usage::GROUP, kind, plural, "");
-        all.push(Resource { version: usage::VERSION, namespaced, verbs, ..created });
+        let base = create_only(usage::GROUP, kind, plural, "");
+        all.push(Resource { version: usage::VERSION, namespaced, verbs, ..base });
     }
     // `kubectl get all` prints kinds in this order.
-    all.sort_by_key(|one| one.plural);
+    all.sort_by_key(|item| item.plural);
     all
 }
 
-/// Changes with the version in which a kind is stored: who migrates stored objects looks at it.
+/// `storageVersionHash`: changes with a kind's storage version. Storage migrators watch it.
 fn storage_hash(kind: &dyn Strategy) -> String {
     let info = kind.stored_as().map_or(kind.info(), |stored| stored.info());
     let sum = Sha256::digest(format!("{}/{}/{}", info.group, info.version, info.kind));
     STANDARD.encode(sum.get(..8).unwrap_or_default())
 }
 
-/// Named groups and their versions, each group's best first. Each has resources: clients keep no discovery that holds an empty group.
+/// The named groups and their versions, each group's preferred version first. Every group has resources, because
+/// clients do not cache a discovery document with an empty group.
 fn groups(all: &[Resource]) -> Vec<(&'static str, &'static str)> {
-    let named = all.iter().filter(|one| !one.group.is_empty());
-    let ordered: BTreeSet<_> = named.map(|one| (one.group, Priority::of(one.version), one.version)).collect();
+    let named = all.iter().filter(|resource| !resource.group.is_empty());
+    let ordered: BTreeSet<_> =
+        named.map(|resource| (resource.group, Priority::from_version(resource.version), resource.version)).collect();
     ordered.into_iter().map(|(group, _, version)| (group, version)).collect()
 }
 
-/// Groups with their versions, the core group among them, but for that of usage: who brings a server of metrics names it.
-pub fn own_versions(kinds: &Kinds) -> BTreeSet<(&'static str, &'static str)> {
-    resources(kinds).iter().map(|one| (one.group, one.version)).filter(|(group, _)| *group != usage::GROUP).collect()
+/// The locally served groups and versions, including the core group. The metrics group is left out so that a metrics
+/// server can register its own APIService.
+pub fn local_group_versions(kinds: &Kinds) -> BTreeSet<(&'static str, &'static str)> {
+    resources(kinds)
+        .iter()
+        .map(|resource| (resource.group, resource.version))
+        .filter(|(group, _)| *group != usage::GROUP)
+        .collect()
 }
 
 fn group_json(all: &[Resource], group: &str) -> Value {
     let versions: Vec<Value> = groups(all)
         .into_iter()
-        .filter(|(own, _)| *own == group)
+        .filter(|(name, _)| *name == group)
         .map(|(group, version)| json!({ "groupVersion": format!("{group}/{version}"), "version": version }))
         .collect();
     let preferred = versions.first().cloned().unwrap_or_default();
@@ -173,29 +181,31 @@ pub(crate) fn group(kinds: &Kinds, name: &str) -> Option<Value> {
 /// `/api/v1`, `/apis/GROUP/VERSION`; `None` if it is not served.
 pub(crate) fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
     let mut list = Vec::new();
-    for one in resources(kinds).into_iter().filter(|one| one.group == group && one.version == version) {
+    for resource in
+        resources(kinds).into_iter().filter(|resource| resource.group == group && resource.version == version)
+    {
         let mut entry = json!({
-            "name": one.plural, "singularName": one.singular, "namespaced": one.namespaced, "kind": one.kind,
-            "verbs": one.verbs,
+            "name": resource.plural, "singularName": resource.singular, "namespaced": resource.namespaced, "kind": resource.kind,
+            "verbs": resource.verbs,
         });
-        if !one.short_names.is_empty() {
-            entry["shortNames"] = one.short_names.into();
+        if !resource.short_names.is_empty() {
+            entry["shortNames"] = resource.short_names.into();
         }
-        if !one.categories.is_empty() {
-            entry["categories"] = one.categories.into();
+        if !resource.categories.is_empty() {
+            entry["categories"] = resource.categories.into();
         }
-        if let Some(kind) = kinds.by_resource(group, version, one.plural) {
+        if let Some(kind) = kinds.by_resource(group, version, resource.plural) {
             entry["storageVersionHash"] = storage_hash(&**kind).into();
         }
         list.push(entry);
-        for part in one.parts {
+        for subresource in resource.subresources {
             let mut entry = json!({
-                "name": format!("{}/{}", one.plural, part.name), "singularName": "", "namespaced": one.namespaced,
-                "kind": part.kind.2, "verbs": part.verbs,
+                "name": format!("{}/{}", resource.plural, subresource.name), "singularName": "", "namespaced": resource.namespaced,
+                "kind": subresource.kind.2, "verbs": subresource.verbs,
             });
-            if (part.kind.0, part.kind.1) != (group, version) {
-                entry["group"] = part.kind.0.into();
-                entry["version"] = part.kind.1.into();
+            if (subresource.kind.0, subresource.kind.1) != (group, version) {
+                entry["group"] = subresource.kind.0.into();
+                entry["version"] = subresource.kind.1.into();
             }
             list.push(entry);
         }
@@ -215,17 +225,18 @@ pub(crate) fn aggregated(kinds: &Kinds, core: bool, version: &str) -> Value {
     let items: Vec<Value> = names
         .into_iter()
         .map(|name| {
-            let of_group: Vec<Value> = versions
+            let group_versions: Vec<Value> = versions
                 .iter()
                 .filter(|(group, _)| *group == name)
                 .map(|(group, version)| {
-                    let own = all.iter().filter(|one| one.group == *group && one.version == *version);
-                    let resources: Vec<Value> = own.map(aggregated_resource).collect();
+                    let matching =
+                        all.iter().filter(|resource| resource.group == *group && resource.version == *version);
+                    let resources: Vec<Value> = matching.map(aggregated_resource).collect();
                     json!({ "version": version, "resources": resources, "freshness": "Current" })
                 })
                 .collect();
             let metadata = if name.is_empty() { json!({}) } else { json!({ "name": name }) };
-            json!({ "metadata": metadata, "versions": of_group })
+            json!({ "metadata": metadata, "versions": group_versions })
         })
         .collect();
     json!({
@@ -234,26 +245,26 @@ pub(crate) fn aggregated(kinds: &Kinds, core: bool, version: &str) -> Value {
     })
 }
 
-fn aggregated_resource(one: &Resource) -> Value {
+fn aggregated_resource(resource: &Resource) -> Value {
     let kind = |(group, version, kind): (&str, &str, &str)| json!({ "group": group, "version": version, "kind": kind });
     let mut entry = json!({
-        "resource": one.plural,
-        "responseKind": kind((one.group, one.version, one.kind)),
-        "scope": if one.namespaced { "Namespaced" } else { "Cluster" },
-        "singularResource": one.singular,
-        "verbs": one.verbs,
+        "resource": resource.plural,
+        "responseKind": kind((resource.group, resource.version, resource.kind)),
+        "scope": if resource.namespaced { "Namespaced" } else { "Cluster" },
+        "singularResource": resource.singular,
+        "verbs": resource.verbs,
     });
-    if !one.short_names.is_empty() {
-        entry["shortNames"] = one.short_names.into();
+    if !resource.short_names.is_empty() {
+        entry["shortNames"] = resource.short_names.into();
     }
-    if !one.categories.is_empty() {
-        entry["categories"] = one.categories.into();
+    if !resource.categories.is_empty() {
+        entry["categories"] = resource.categories.into();
     }
-    if !one.parts.is_empty() {
-        entry["subresources"] = one
-            .parts
+    if !resource.subresources.is_empty() {
+        entry["subresources"] = resource
+            .subresources
             .iter()
-            .map(|part| json!({ "subresource": part.name, "responseKind": kind(part.kind), "verbs": part.verbs }))
+            .map(|subresource| json!({ "subresource": subresource.name, "responseKind": kind(subresource.kind), "verbs": subresource.verbs }))
             .collect();
     }
     entry

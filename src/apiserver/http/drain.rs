@@ -1,5 +1,5 @@
-//! Bodies of requests that are refused unread: a client that is still sending hears its answer only once it was let finish. Over
-//! HTTP/2 the stream would be reset beneath it, over HTTP/1 the connection.
+//! Drains the bodies of requests that are rejected unread. A client that is still sending gets the response only if it
+//! can finish; otherwise its stream (HTTP/2) or connection (HTTP/1) would be reset.
 
 use bytes::Bytes;
 use http::{HeaderMap, header::EXPECT};
@@ -11,49 +11,49 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// More than this is not read for nothing: above the most that a body may hold.
-const MOST: usize = 8 * 1024 * 1024;
-/// A client that sends more slowly than this is cut off.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The most that is read and discarded. Larger than the request body limit.
+const MAX_DRAIN_BYTES: usize = 8 * 1024 * 1024;
+/// A client that takes longer than this to finish is cut off.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A body that comes back when it is dropped before its end.
-pub(super) struct Lent<B> {
+/// A request body that is handed to its [`Drainer`] when dropped before its end.
+pub(super) struct DrainOnDrop<B> {
     body: Option<Pin<Box<B>>>,
-    back: Option<oneshot::Sender<Pin<Box<B>>>>,
+    sender: Option<oneshot::Sender<Pin<Box<B>>>>,
 }
 
-/// Where it comes back to.
-pub(super) struct Rest<B> {
-    rest: oneshot::Receiver<Pin<Box<B>>>,
-    wanted: bool,
+/// Receives the unread remainder of a body.
+pub(super) struct Drainer<B> {
+    receiver: oneshot::Receiver<Pin<Box<B>>>,
+    should_drain: bool,
 }
 
-/// Lends a body to who answers its request.
-pub(super) fn lend<B: Body>(headers: &HeaderMap, body: B) -> (Lent<B>, Rest<B>) {
-    let (back, rest) = oneshot::channel();
-    // Who waits to be asked for the body hears its answer without.
-    let wanted = !headers.contains_key(EXPECT);
-    (Lent { body: Some(Box::pin(body)), back: Some(back) }, Rest { rest, wanted })
+/// Wraps a request body so that its unread remainder can be drained.
+pub(super) fn drain_on_drop<B: Body>(headers: &HeaderMap, body: B) -> (DrainOnDrop<B>, Drainer<B>) {
+    let (sender, receiver) = oneshot::channel();
+    // A client that waits for `100 Continue` gets the response without sending the body.
+    let should_drain = !headers.contains_key(EXPECT);
+    (DrainOnDrop { body: Some(Box::pin(body)), sender: Some(sender) }, Drainer { receiver, should_drain })
 }
 
-impl<B> Rest<B>
+impl<B> Drainer<B>
 where
     B: Body<Data = Bytes>,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    /// Once the request is answered: reads what nobody has read, and throws it away.
+    /// Reads and discards the unread remainder. Call once the response is ready.
     pub(super) async fn drain(mut self) {
-        if let Ok(body) = self.rest.try_recv()
-            && self.wanted
+        if let Ok(body) = self.receiver.try_recv()
+            && self.should_drain
         {
-            let mut body = std::pin::pin!(Limited::new(body, MOST));
+            let mut body = std::pin::pin!(Limited::new(body, MAX_DRAIN_BYTES));
             let read = async { while let Some(Ok(_)) = body.frame().await {} };
-            let _ = tokio::time::timeout(PATIENCE, read).await;
+            let _ = tokio::time::timeout(DRAIN_TIMEOUT, read).await;
         }
     }
 }
 
-impl<B: Body> Body for Lent<B> {
+impl<B: Body> Body for DrainOnDrop<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -80,11 +80,11 @@ impl<B: Body> Body for Lent<B> {
     }
 }
 
-impl<B> Drop for Lent<B> {
+impl<B> Drop for DrainOnDrop<B> {
     fn drop(&mut self) {
-        if let (Some(body), Some(back)) = (self.body.take(), self.back.take()) {
-            // Nobody waits for it when the request itself was given up.
-            let _ = back.send(body);
+        if let (Some(body), Some(sender)) = (self.body.take(), self.sender.take()) {
+            // The receiver is gone if the request was cancelled.
+            let _ = sender.send(body);
         }
     }
 }

@@ -1,42 +1,42 @@
-//! Whose seats a request takes, and what clients and administrators see of it.
+//! Tests of priority and fairness through the HTTP API: classification, response headers, debug tables and metrics.
 #![allow(clippy::unwrap_used)]
 
-use super::client::{Client, client, client_of, request};
-use super::running::running_with;
+use super::client::{Client, client, client_with_config, request};
+use super::test_server::start_server_with;
 use crate::auth::UserInfo;
 use crate::config::ApiConfig;
-use crate::fairness::{About, Question, Seat, Work};
+use crate::fairness::{RequestDigest, RequestTarget, Seat, WorkEstimate};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::Request;
 use http_body_util::{BodyExt as _, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use raftsman_api::flow_control::first_objects;
+use raftsman_api::flow_control::bootstrap_objects;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const GROUP: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
 
-/// Makes an object, and gives its uid.
-async fn make(c: &Client, plural: &str, object: &Value) -> String {
-    let made = c.send("POST", &format!("{GROUP}/{plural}"), &[], object.to_string()).await;
-    assert_eq!(made.code, 201, "{}", made.json());
-    made.json()["metadata"]["uid"].as_str().unwrap().to_owned()
+/// Creates an object and returns its UID.
+async fn create(c: &Client, plural: &str, object: &Value) -> String {
+    let created = c.send("POST", &format!("{GROUP}/{plural}"), &[], object.to_string()).await;
+    assert_eq!(created.code, 201, "{}", created.json());
+    created.json()["metadata"]["uid"].as_str().unwrap().to_owned()
 }
 
-/// Who somebody's answer says that its request belongs to.
+/// The status of a user's request, and the flow schema and priority level UIDs in its response headers.
 async fn uids(c: &Client, user: &str, path: &str) -> (u16, [String; 2]) {
-    let answer = c.front.handle(request("GET", path, &[], ""), Ok(UserInfo::new(user, []))).await;
-    let of = |name: &str| answer.headers()[name].to_str().unwrap().to_owned();
-    (answer.status().as_u16(), ["x-kubernetes-pf-flowschema-uid", "x-kubernetes-pf-prioritylevel-uid"].map(of))
+    let response = c.handler.handle(request("GET", path, &[], ""), Ok(UserInfo::new(user, []))).await;
+    let header = |name: &str| response.headers()[name].to_str().unwrap().to_owned();
+    (response.status().as_u16(), ["x-kubernetes-pf-flowschema-uid", "x-kubernetes-pf-prioritylevel-uid"].map(header))
 }
 
 async fn seat(c: &Client, user: &str) -> Result<Seat, u16> {
     let user = UserInfo::new(user, []);
-    let question = Question { user: &user, verb: "get", about: About::Path("/x") };
-    let class = c.front.fairness.class(&c.front.api.store.view(), &question);
-    let standing = class.ask(&question, || Work::ONE);
-    standing.seat().await.map_err(|status| status.code)
+    let digest = RequestDigest { user: &user, verb: "get", target: RequestTarget::Path("/x") };
+    let class = c.handler.fairness.classify(&c.handler.api.store.view(), &digest);
+    let pending = class.request_seat(&digest, || WorkEstimate::ONE);
+    pending.wait().await.map_err(|status| status.code)
 }
 
 fn level(name: &str, response: Value) -> Value {
@@ -61,44 +61,44 @@ fn schema(name: &str, level: &str, user: &str) -> Value {
 }
 
 #[tokio::test]
-async fn answers_say_which_schema_and_level_they_belong_to() {
+async fn responses_name_their_flow_schema_and_priority_level() {
     let c = client().await;
-    for first in first_objects() {
-        make(&c, first.resource.rsplit_once('/').unwrap().1, &first.object).await;
+    for entry in bootstrap_objects() {
+        create(&c, entry.resource.rsplit_once('/').unwrap().1, &entry.object).await;
     }
-    let named = async |plural: &str, name: &str| {
+    let uid_of = async |plural: &str, name: &str| {
         let object = c.get(&format!("{GROUP}/{plural}/{name}")).await;
         object["metadata"]["uid"].as_str().unwrap().to_owned()
     };
-    let own = make(&c, "prioritylevelconfigurations", &level("own", json!({ "type": "Reject" }))).await;
-    let noxu = make(&c, "flowschemas", &schema("noxu", "own", "noxu")).await;
-    assert_eq!(uids(&c, "noxu", "/version").await, (200, [noxu, own]));
+    let level_uid = create(&c, "prioritylevelconfigurations", &level("own", json!({ "type": "Reject" }))).await;
+    let noxu = create(&c, "flowschemas", &schema("noxu", "own", "noxu")).await;
+    assert_eq!(uids(&c, "noxu", "/version").await, (200, [noxu, level_uid]));
     let default =
-        [named("flowschemas", "global-default").await, named("prioritylevelconfigurations", "global-default").await];
+        [uid_of("flowschemas", "global-default").await, uid_of("prioritylevelconfigurations", "global-default").await];
     assert_eq!(uids(&c, "foo", "/version").await, (200, default.clone()));
-    assert_eq!(uids(&c, "noxu", "/api/v1/pods").await, (403, default), "its rules are about paths alone");
+    assert_eq!(uids(&c, "noxu", "/api/v1/pods").await, (403, default), "the schema matches only non-resource URLs");
     let account = "system:serviceaccount:kube-system:a";
-    let of = async |path: &str| uids(&c, account, path).await.1[0].clone();
-    assert_eq!(of("/api/v1/pods").await, named("flowschemas", "kube-system-service-accounts").await);
+    let schema_uid = async |path: &str| uids(&c, account, path).await.1[0].clone();
+    assert_eq!(schema_uid("/api/v1/pods").await, uid_of("flowschemas", "kube-system-service-accounts").await);
     let lease = "/apis/coordination.k8s.io/v1/namespaces/a/leases/b";
-    assert_eq!(of(lease).await, named("flowschemas", "system-leader-election").await);
+    assert_eq!(schema_uid(lease).await, uid_of("flowschemas", "system-leader-election").await);
     let exempt = c.send("GET", "/api/v1/pods", &[], "").await;
-    assert_eq!(exempt.headers["x-kubernetes-pf-flowschema-uid"], *named("flowschemas", "exempt").await);
+    assert_eq!(exempt.headers["x-kubernetes-pf-flowschema-uid"], *uid_of("flowschemas", "exempt").await);
 }
 
 #[tokio::test]
-async fn who_finds_no_seat_is_sent_away_or_waits_and_administrators_never_do() {
-    let c = client_of(ApiConfig { in_flight: 2, ..ApiConfig::default() }).await;
+async fn full_level_rejects_or_queues_but_admins_are_exempt() {
+    let c = client_with_config(ApiConfig { max_in_flight: 2, ..ApiConfig::default() }).await;
     let queuing = json!({ "queues": 1, "handSize": 1, "queueLengthLimit": 1 });
-    make(&c, "prioritylevelconfigurations", &level("waits", json!({ "type": "Queue", "queuing": queuing }))).await;
-    make(&c, "flowschemas", &schema("waits", "waits", "noxu")).await;
-    // What nobody has said anything about: 5 of 6 shares of 2 seats.
+    create(&c, "prioritylevelconfigurations", &level("waits", json!({ "type": "Queue", "queuing": queuing }))).await;
+    create(&c, "flowschemas", &schema("waits", "waits", "noxu")).await;
+    // The catch-all level has 5 of 6 shares of the 2 seats.
     let held = [seat(&c, "jane").await.unwrap(), seat(&c, "jane").await.unwrap()];
-    let refused = c.front.handle(request("GET", "/api/v1/pods", &[], ""), Ok(UserInfo::new("foo", []))).await;
-    assert_eq!((refused.status().as_u16(), refused.headers()["retry-after"].to_str().unwrap()), (429, "1"));
-    let said = refused.into_body().collect().await.unwrap().to_bytes();
-    let said: Value = serde_json::from_slice(&said).unwrap();
-    assert_eq!(said["message"], "Too many requests, please try again later.");
+    let rejected = c.handler.handle(request("GET", "/api/v1/pods", &[], ""), Ok(UserInfo::new("foo", []))).await;
+    assert_eq!((rejected.status().as_u16(), rejected.headers()["retry-after"].to_str().unwrap()), (429, "1"));
+    let body = rejected.into_body().collect().await.unwrap().to_bytes();
+    let body: Value = serde_json::from_slice(&body).unwrap();
+    assert_eq!(body["message"], "Too many requests, please try again later.");
     assert_eq!(c.send("GET", "/api/v1/pods", &[], "").await.code, 200);
 
     let first = seat(&c, "noxu").await.unwrap();
@@ -107,8 +107,8 @@ async fn who_finds_no_seat_is_sent_away_or_waits_and_administrators_never_do() {
     assert!(second.as_mut().now_or_never().is_none());
     assert_eq!(seat(&c, "noxu").await.err(), Some(429), "the queue is full");
     let table = async |name: &str| {
-        let answer = c.send("GET", &format!("/debug/api_priority_and_fairness/{name}"), &[], "").await;
-        String::from_utf8(answer.body.to_vec()).unwrap()
+        let response = c.send("GET", &format!("/debug/api_priority_and_fairness/{name}"), &[], "").await;
+        String::from_utf8(response.body.to_vec()).unwrap()
     };
     let levels = table("dump_priority_levels").await;
     let row = |name: &str| -> Vec<String> {
@@ -142,14 +142,14 @@ async fn who_finds_no_seat_is_sent_away_or_waits_and_administrators_never_do() {
 
 #[tokio::test]
 async fn one_address_without_certificates_leaves_room_for_others() {
-    let server = running_with(ApiConfig { connections: 2, ..ApiConfig::default() }).await;
+    let server = start_server_with(ApiConfig { max_connections: 2, ..ApiConfig::default() }).await;
     let io = TokioIo::new(server.connect(None, b"h2").await);
     let (mut first, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await.unwrap();
     tokio::spawn(connection);
     let version = Request::builder().uri(format!("https://{}/version", server.address));
     assert_eq!(first.send_request(version.body(Empty::<Bytes>::new()).unwrap()).await.unwrap().status(), 200);
-    let (code, said) = server.get(None, b"http/1.1", "/version").await;
+    let (code, body) = server.get(None, b"http/1.1", "/version").await;
     assert_eq!(code, 429);
-    assert!(said["message"].as_str().unwrap().contains("come from 127.0.0.1"), "{said}");
+    assert!(body["message"].as_str().unwrap().contains("from 127.0.0.1"), "{body}");
     drop(first);
 }

@@ -1,81 +1,82 @@
-//! What the watches of a resource share: they are woken together once it has changed, and an event that several of them see alike
-//! is written once.
+//! State shared by the watches of a resource: they are woken together when it changes, and an event that several of
+//! them see in the same form is serialized once.
 
-use super::render::{self, Form};
+use super::render::{self, RenderOptions};
 use crate::read::{Event, EventKind};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raftsman_api::kind::Strategy;
 use raftsman_state::{Resource, View};
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Lines that are kept for the watches which come for them a moment later.
-const KEPT: usize = 64;
-/// Longer lines are written anew for each watch: many of them would hold too much memory.
-const LONGEST: usize = 64 * 1024;
+/// Serialized events are cached for watches that reach them a moment later.
+const MAX_CACHED_EVENTS: usize = 64;
+/// Larger events are serialized for each watch, because caching many of them would use too much memory.
+const MAX_CACHED_EVENT_BYTES: usize = 64 * 1024;
 
-/// What makes two lines equal: the revision names the object, too. A kind may be shown in several groups and versions.
-type Shown = (u64, EventKind, Form, [&'static str; 2]);
+/// Identifies a serialized event. The revision also identifies the object; a kind may be served in several groups and
+/// versions.
+type EventCacheKey = (u64, EventKind, RenderOptions, [&'static str; 2]);
 
-/// What the watches of one resource share.
+/// The change notifications and event cache of one resource.
 #[derive(Default)]
 pub(super) struct Feed {
     changed: watch::Sender<u64>,
-    lines: Mutex<VecDeque<(Shown, Bytes)>>,
+    lines: Mutex<VecDeque<(EventCacheKey, Bytes)>>,
 }
 
 impl Feed {
-    /// Changes after the resource has.
+    /// Is notified after each change to the resource.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// The line of an event; a table's is without its columns.
-    pub(super) fn line(&self, kind: &dyn Strategy, event: &Event, form: Form) -> Bytes {
+    /// Serializes an event. A table event omits the column definitions.
+    pub(super) fn line(&self, kind: &dyn Strategy, event: &Event, options: RenderOptions) -> Bytes {
         let info = kind.info();
-        let shown = (event.object.revision, event.kind, form, [info.group, info.version]);
-        if let Some((_, line)) = self.lines.lock().iter().rev().find(|(own, _)| *own == shown) {
+        let key = (event.object.revision, event.kind, options, [info.group, info.version]);
+        if let Some((_, line)) = self.lines.lock().iter().rev().find(|(cached, _)| *cached == key) {
             return line.clone();
         }
-        let line = render::event_line(kind, event, form, &form.now(), false);
-        if line.len() <= LONGEST {
+        let line = render::event_line(kind, event, options, &options.now(), false);
+        if line.len() <= MAX_CACHED_EVENT_BYTES {
             let mut lines = self.lines.lock();
-            if lines.len() >= KEPT {
+            if lines.len() >= MAX_CACHED_EVENTS {
                 lines.pop_front();
             }
-            lines.push_back((shown, line.clone()));
+            lines.push_back((key, line.clone()));
         }
         line
     }
 }
 
-/// The feeds of all resources that somebody watches.
+/// The feeds of all watched resources.
 #[derive(Default)]
 pub(crate) struct Feeds(Mutex<BTreeMap<Resource, Arc<Feed>>>);
 
 impl Feeds {
-    /// How many watch a resource.
-    pub(super) fn watches(&self, resource: &Resource) -> usize {
+    /// The number of watches on a resource.
+    pub(super) fn watch_count(&self, resource: &Resource) -> usize {
         self.0.lock().get(resource).map_or(0, |feed| Arc::strong_count(feed) - 1)
     }
 
-    /// The feed of a resource. Whatever changes after this call is told, to those who have its [`Feed::changes`] by then.
-    pub(super) fn of(self: &Arc<Self>, store: &Arc<dyn Store>, resource: &Resource) -> Arc<Feed> {
+    /// The feed of a resource. Every change after this call notifies those who hold its [`Feed::changes`] by then.
+    pub(super) fn feed_for(self: &Arc<Self>, store: &Arc<dyn Store>, resource: &Resource) -> Arc<Feed> {
         let mut feeds = self.0.lock();
         let feed = feeds.get(resource).cloned().unwrap_or_default();
         if feeds.is_empty() {
-            tokio::spawn(follow(self.clone(), store.clone(), store.revisions(), store.view().revision()));
+            tokio::spawn(notify_feeds(self.clone(), store.clone(), store.revisions(), store.view().revision()));
         }
         feeds.insert(resource.clone(), feed.clone());
         feed
     }
 }
 
-/// Tells the feeds of what happens after a revision, for as long as anybody watches.
-async fn follow(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: watch::Receiver<u64>, mut seen: u64) {
+/// Notifies the feeds of changes after revision `seen`, as long as any watch exists.
+async fn notify_feeds(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: watch::Receiver<u64>, mut seen: u64) {
     loop {
         revisions.borrow_and_update();
         let view = store.view();
@@ -93,7 +94,7 @@ async fn follow(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: watch::
         }
         seen = view.revision();
         if revisions.changed().await.is_err() {
-            // The store is gone, and with its health all watches end.
+            // The store is gone. Its health channel closes too, which ends all watches.
             feeds.0.lock().clear();
             return;
         }
@@ -101,7 +102,7 @@ async fn follow(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: watch::
 }
 
 fn has_changed(view: &View, resource: &Resource, since: u64) -> bool {
-    // What is no longer known may have been a change.
+    // Compacted history may have contained a change.
     view.changes_after(resource, since).map_or(true, |mut changes| changes.next().is_some())
 }
 
@@ -113,28 +114,28 @@ mod tests {
     use crate::write::Target;
 
     #[tokio::test]
-    async fn only_watches_of_what_has_changed_are_woken() {
+    async fn wakes_only_watches_of_the_changed_resource() {
         let c = client().await;
-        let store = c.front.api.store.clone();
+        let store = c.handler.api.store.clone();
         let feeds = Arc::new(Feeds::default());
-        let [maps, secrets] = ["configmaps", "secrets"].map(|resource| feeds.of(&store, &resource.into()));
+        let [maps, secrets] = ["configmaps", "secrets"].map(|resource| feeds.feed_for(&store, &resource.into()));
         let (maps, mut secrets) = (maps.changes(), secrets.changes());
         let body = r#"{"metadata":{"name":"s"}}"#;
         assert_eq!(c.send("POST", "/api/v1/namespaces/default/secrets", &[], body).await.code, 201);
         secrets.changed().await.unwrap();
-        // Told in order: that of the others would have come first.
+        // Feeds are notified in order, so the ConfigMap feed would have fired first.
         assert!(!maps.has_changed().unwrap());
     }
 
     #[tokio::test]
-    async fn an_event_is_written_once_for_all_who_see_it_alike() {
+    async fn identical_events_are_serialized_once() {
         let c = client().await;
-        c.config_map("a", "x").await;
+        c.create_config_map("a", "x").await;
         let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
-        let object = c.front.api.store.view().get(&target.key()).unwrap().clone();
+        let object = c.handler.api.store.view().get(&target.key()).unwrap().clone();
         let event = |kind| Event { kind, object: object.clone() };
         let feed = Feed::default();
-        let line = |kind| feed.line(&*target.kind, &event(kind), Form::default());
+        let line = |kind| feed.line(&*target.kind, &event(kind), RenderOptions::default());
         let first = line(EventKind::Added);
         assert!(first.starts_with(b"{\"type\":\"ADDED\",\"object\":{") && first.ends_with(b"}\n"));
         assert_eq!(first.as_ptr(), line(EventKind::Added).as_ptr());

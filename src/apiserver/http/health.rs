@@ -1,19 +1,19 @@
-//! `/healthz`, `/livez`, `/readyz`.
+//! The health endpoints: `/healthz`, `/livez` and `/readyz`.
 
-use super::answer::{Answer, bytes};
+use super::response::{HttpResponse, bytes};
 use std::fmt::Write as _;
 
-/// One check: its name and, if it fails, why.
+/// A health check's name and result.
 pub(crate) type Check = (&'static str, Result<(), String>);
 
-/// The answer to a health path such as `readyz` or `readyz/raft`.
-pub(crate) fn health(path: &str, verbose: bool, checks: &[Check]) -> Answer {
-    let (endpoint, one) = path.split_once('/').unwrap_or((path, ""));
-    // Monitors ask Kubernetes for its store by this name.
-    let one = if one == "etcd" && endpoint == "readyz" { "raft" } else { one };
-    let considered: Vec<&Check> = checks.iter().filter(|(name, _)| one.is_empty() || *name == one).collect();
-    if !one.is_empty() && considered.is_empty() {
-        return bytes(404, "text/plain; charset=utf-8", format!("{endpoint} has no check {one:?}\n"));
+/// The response for a health path such as `readyz` or `readyz/raft`.
+pub(crate) fn health(path: &str, verbose: bool, checks: &[Check]) -> HttpResponse {
+    let (endpoint, selected) = path.split_once('/').unwrap_or((path, ""));
+    // Monitors check Kubernetes' store under the name `etcd`.
+    let selected = if selected == "etcd" && endpoint == "readyz" { "raft" } else { selected };
+    let considered: Vec<&Check> = checks.iter().filter(|(name, _)| selected.is_empty() || *name == selected).collect();
+    if !selected.is_empty() && considered.is_empty() {
+        return bytes(404, "text/plain; charset=utf-8", format!("{endpoint} has no check {selected:?}\n"));
     }
     let failed = considered.iter().any(|(_, result)| result.is_err());
     if !failed && !verbose {
@@ -23,7 +23,7 @@ pub(crate) fn health(path: &str, verbose: bool, checks: &[Check]) -> Answer {
     for (name, result) in considered {
         let _ = match result {
             Ok(()) => writeln!(out, "[+]{name} ok"),
-            Err(why) => writeln!(out, "[-]{name} failed: {why}"),
+            Err(reason) => writeln!(out, "[-]{name} failed: {reason}"),
         };
     }
     let _ = writeln!(out, "{endpoint} check {}", if failed { "failed" } else { "passed" });

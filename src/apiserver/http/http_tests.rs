@@ -1,27 +1,27 @@
-//! Who may ask, and the forms of questions and answers.
+//! Tests of authentication, authorization, content negotiation and error responses.
 #![allow(clippy::unwrap_used)]
 
 use super::Params;
 use super::client::{Client, client, names, request, revision};
-use crate::auth::{Unknown, UserInfo};
+use crate::auth::{AuthnError, UserInfo};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn who_is_unknown_or_may_not_is_told_so() {
+async fn rejects_unauthenticated_and_unauthorized_requests() {
     let c = client().await;
-    let forged = Err(Unknown::Refused("forged".to_owned()));
-    let nobody = c.front.handle(request("GET", "/api/v1/pods", &[], ""), forged).await;
-    assert_eq!(nobody.status(), 401);
-    let anonymous = c.front.handle(request("GET", "/api/v1/pods", &[], ""), Err(Unknown::Nameless)).await;
+    let forged = Err(AuthnError::Rejected("forged".to_owned()));
+    let unauthenticated = c.handler.handle(request("GET", "/api/v1/pods", &[], ""), forged).await;
+    assert_eq!(unauthenticated.status(), 401);
+    let anonymous = c.handler.handle(request("GET", "/api/v1/pods", &[], ""), Err(AuthnError::NoCredentials)).await;
     assert_eq!(anonymous.status(), 403);
     let bearer = request("GET", "/api/v1/pods", &[("authorization", "Bearer x")], "");
-    assert_eq!(c.front.handle(bearer, Err(Unknown::Nameless)).await.status(), 401);
-    let open = c.front.handle(request("GET", "/readyz", &[], ""), Err(Unknown::Nameless)).await;
+    assert_eq!(c.handler.handle(bearer, Err(AuthnError::NoCredentials)).await.status(), 401);
+    let open = c.handler.handle(request("GET", "/readyz", &[], ""), Err(AuthnError::NoCredentials)).await;
     assert_eq!(open.status(), 200);
-    let stranger = UserInfo::new("jane", []);
-    let answer = c.front.handle(request("GET", "/api/v1/namespaces/default/pods", &[], ""), Ok(stranger)).await;
-    let body: Value = serde_json::from_slice(&answer.into_body().collect().await.unwrap().to_bytes()).unwrap();
+    let unprivileged = UserInfo::new("jane", []);
+    let response = c.handler.handle(request("GET", "/api/v1/namespaces/default/pods", &[], ""), Ok(unprivileged)).await;
+    let body: Value = serde_json::from_slice(&response.into_body().collect().await.unwrap().to_bytes()).unwrap();
     assert_eq!(
         body["message"],
         "pods is forbidden: User \"jane\" cannot list resource \"pods\" in API group \"\" in the namespace \"default\""
@@ -31,20 +31,20 @@ async fn who_is_unknown_or_may_not_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_master_is_the_same_until_it_starts_again() {
-    let life = async |client: &Client| {
-        let answer = client.open("GET", "/livez", &[], "").await;
-        answer.headers()["raftsman-master"].to_str().unwrap().to_owned()
+async fn master_header_changes_only_on_restart() {
+    let instance_id = async |client: &Client| {
+        let response = client.open("GET", "/livez", &[], "").await;
+        response.headers()["raftsman-master"].to_str().unwrap().to_owned()
     };
     let (before, after) = (client().await, client().await);
-    assert_eq!(life(&before).await, life(&before).await);
-    assert_ne!(life(&before).await, life(&after).await);
+    assert_eq!(instance_id(&before).await, instance_id(&before).await);
+    assert_ne!(instance_id(&before).await, instance_id(&after).await);
 }
 
 #[tokio::test]
 async fn tables_metadata_and_yaml() {
     let c = client().await;
-    c.config_map("a", "x").await;
+    c.create_config_map("a", "x").await;
     let path = "/api/v1/namespaces/default/configmaps";
     let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io,application/json")];
     let table = c.send("GET", path, &accept, "").await.json();
@@ -64,15 +64,15 @@ async fn tables_metadata_and_yaml() {
     assert!(String::from_utf8_lossy(&yaml.body).contains("kind: ConfigMap\n"));
     let none = c.send("GET", path, &[("accept", "application/xml")], "").await;
     assert_eq!(none.code, 406);
-    let made = c.send("POST", path, &[("content-type", "application/yaml")], "metadata:\n  name: b\n").await;
-    assert_eq!(made.code, 201);
+    let created = c.send("POST", path, &[("content-type", "application/yaml")], "metadata:\n  name: b\n").await;
+    assert_eq!(created.code, 201);
 }
 
 #[tokio::test]
-async fn bad_bodies_are_named() {
+async fn invalid_bodies_get_specific_errors() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
-    for (kind, body, code, says) in [
+    for (kind, body, code, expected) in [
         ("application/json", "", 400, "empty"),
         ("application/json", "{", 400, "JSON"),
         ("application/yaml", "a:\n\t- b", 400, "line"),
@@ -82,39 +82,39 @@ async fn bad_bodies_are_named() {
         ("application/json", r#"{"metadata":{"name":"Not_Valid"}}"#, 422, "metadata.name"),
         ("application/json", r#"{"metadata":{"name":"a"},"data":{"x":1}}"#, 400, "data.x"),
     ] {
-        let got = c.send("POST", path, &[("content-type", kind)], body).await;
-        let message = got.json()["message"].as_str().unwrap().to_owned();
-        assert_eq!(got.code, code, "{body}: {message}");
-        assert!(message.contains(says), "{body}: {message}");
+        let response = c.send("POST", path, &[("content-type", kind)], body).await;
+        let message = response.json()["message"].as_str().unwrap().to_owned();
+        assert_eq!(response.code, code, "{body}: {message}");
+        assert!(message.contains(expected), "{body}: {message}");
     }
     let large = c.send("POST", path, &[], vec![b' '; 3 * 1024 * 1024 + 1]).await;
     assert_eq!(large.code, 413);
-    let twice = r#"{"metadata":{"name":"a"},"data":{"x":"1","x":"2"}}"#;
-    let strict = c.send("POST", &format!("{path}?fieldValidation=Strict"), &[], twice).await;
+    let duplicated = r#"{"metadata":{"name":"a"},"data":{"x":"1","x":"2"}}"#;
+    let strict = c.send("POST", &format!("{path}?fieldValidation=Strict"), &[], duplicated).await;
     assert!(strict.json()["message"].as_str().unwrap().contains("duplicate field \"data.x\""));
-    let warned = c.send("POST", path, &[], twice).await;
+    let warned = c.send("POST", path, &[], duplicated).await;
     assert_eq!(warned.headers["warning"], "299 - \"duplicate field \\\"data.x\\\"\"");
-    let odd = c.send("PATCH", &format!("{path}/a"), &[("content-type", "application/odd")], "{}").await;
-    assert_eq!(odd.code, 415);
+    let unsupported = c.send("PATCH", &format!("{path}/a"), &[("content-type", "application/odd")], "{}").await;
+    assert_eq!(unsupported.code, 415);
 }
 
 #[tokio::test]
-async fn refusals_say_why_and_where() {
+async fn create_errors_give_reason_and_field() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
-    let held = r#"{"metadata":{"name":"a","finalizers":["example.com/f"]}}"#;
-    assert_eq!(c.send("POST", path, &[], held).await.code, 201);
-    let again = c.send("POST", path, &[], held).await;
+    let with_finalizer = r#"{"metadata":{"name":"a","finalizers":["example.com/f"]}}"#;
+    assert_eq!(c.send("POST", path, &[], with_finalizer).await.code, 201);
+    let again = c.send("POST", path, &[], with_finalizer).await;
     assert_eq!((again.code, again.json()["message"].as_str()), (409, Some("configmaps \"a\" already exists")));
-    let wrong = c.send("POST", path, &[], r#"{"metadata":{"name":"a"},"data":{"a b":"x"}}"#).await;
-    assert_eq!(wrong.code, 422, "an object that is not valid is refused for that first");
+    let invalid = c.send("POST", path, &[], r#"{"metadata":{"name":"a"},"data":{"a b":"x"}}"#).await;
+    assert_eq!(invalid.code, 422, "validation errors take precedence over conflicts");
     assert_eq!(c.send("DELETE", &format!("{path}/a"), &[], "").await.code, 200);
-    let going = c.send("POST", path, &[], held).await;
-    let message = going.json()["message"].as_str().unwrap().to_owned();
-    assert_eq!((going.code, message.as_str()), (409, "object is being deleted: configmaps \"a\" already exists"));
+    let terminating = c.send("POST", path, &[], with_finalizer).await;
+    let message = terminating.json()["message"].as_str().unwrap().to_owned();
+    assert_eq!((terminating.code, message.as_str()), (409, "object is being deleted: configmaps \"a\" already exists"));
     let large = json!({ "metadata": { "name": "b" }, "data": { "x": "x".repeat(1024 * 1024 + 1) } }).to_string();
-    let refused = c.send("POST", path, &[], large).await.json();
-    assert_eq!(refused["details"]["causes"][0]["field"], "data", "{refused}");
+    let rejected = c.send("POST", path, &[], large).await.json();
+    assert_eq!(rejected["details"]["causes"][0]["field"], "data", "{rejected}");
     let dry = c.send("POST", &format!("{path}?dryRun=All"), &[], r#"{"metadata":{"name":"c"}}"#).await.json();
     assert!(dry["metadata"]["uid"].is_string() && dry["metadata"].get("resourceVersion").is_none(), "{dry}");
 }
@@ -134,20 +134,20 @@ async fn unknown_paths_and_methods() {
         ("POST", "/api/v1/pods", 405),
         ("POST", "/version2", 404),
     ] {
-        let got = c.send(method, path, &[], "").await;
-        let shown = got.json();
-        assert!(got.code == code || method == "POST" && got.code == 405, "{method} {path}: {shown}");
-        assert_eq!(shown["kind"], "Status");
-        // Clients look into it without asking whether it is there.
-        assert!(shown["details"].is_object(), "{method} {path}: {shown}");
+        let response = c.send(method, path, &[], "").await;
+        let status = response.json();
+        assert!(response.code == code || method == "POST" && response.code == 405, "{method} {path}: {status}");
+        assert_eq!(status["kind"], "Status");
+        // Clients read `details` without checking that it exists.
+        assert!(status["details"].is_object(), "{method} {path}: {status}");
     }
 }
 
 #[tokio::test]
 async fn an_empty_name_deletes_nothing() {
     let c = client().await;
-    c.config_map("a", "x").await;
-    for (path, code, says) in [
+    c.create_config_map("a", "x").await;
+    for (path, code, expected) in [
         ("/api/v1/namespaces/", 405, "the name of the object to delete is empty"),
         ("/api/v1/namespaces", 405, "the server does not allow this method"),
         ("/api/v1/namespaces/default/configmaps/", 405, "the name of the object to delete is empty"),
@@ -155,27 +155,27 @@ async fn an_empty_name_deletes_nothing() {
         ("/api/v1/namespaces//configmaps/a", 400, "Namespace parameter required."),
         ("/api/v1/namespaces/default//configmaps", 404, "could not find the requested resource"),
     ] {
-        let refused = c.send("DELETE", path, &[], "").await;
-        let message = refused.json()["message"].as_str().unwrap().to_owned();
-        assert!(refused.code == code && message.contains(says), "{path}: {} {message}", refused.code);
+        let rejected = c.send("DELETE", path, &[], "").await;
+        let message = rejected.json()["message"].as_str().unwrap().to_owned();
+        assert!(rejected.code == code && message.contains(expected), "{path}: {} {message}", rejected.code);
     }
     let wrong = r#"{"gracePeriodSeconds":"x"}"#;
     assert_eq!(c.send("DELETE", "/api/v1/namespaces/default/configmaps/a", &[], wrong).await.code, 400);
     assert!(names(&c.get("/api/v1/namespaces/").await).contains(&"default"));
-    // Who only reads means all of them.
+    // For reads, an empty namespace means all namespaces.
     assert_eq!(names(&c.get("/api/v1/namespaces//configmaps").await), ["a"]);
     assert_eq!(c.send("DELETE", "/api/v1/namespaces/default/configmaps/a/", &[], "").await.code, 200);
 }
 
 #[tokio::test]
-async fn each_kind_says_which_deletions_it_offers_and_answers_as_upstream() {
+async fn delete_verbs_and_responses_match_upstream() {
     let c = client().await;
-    for one in c.get("/api/v1").await["resources"].as_array().unwrap() {
-        let verbs = one["verbs"].as_array().unwrap();
+    for resource in c.get("/api/v1").await["resources"].as_array().unwrap() {
+        let verbs = resource["verbs"].as_array().unwrap();
         let collections = verbs.contains(&"deletecollection".into());
-        let name = one["name"].as_str().unwrap();
+        let name = resource["name"].as_str().unwrap();
         let without = ["namespaces", "componentstatuses"];
-        assert_eq!(collections, verbs.contains(&"list".into()) && !without.contains(&name), "{one}");
+        assert_eq!(collections, verbs.contains(&"list".into()) && !without.contains(&name), "{resource}");
     }
     let pod = json!({ "containers": [{ "name": "c", "image": "i" }] });
     for (path, object, kind) in [
@@ -188,27 +188,27 @@ async fn each_kind_says_which_deletions_it_offers_and_answers_as_upstream() {
     ] {
         let mut object = object;
         object["metadata"] = json!({ "name": "gone" });
-        let made = c.send("POST", &format!("/{path}"), &[], object.to_string()).await;
-        assert_eq!(made.code, 201, "{}", made.json());
-        let gone = c.send("DELETE", &format!("/{path}/gone?gracePeriodSeconds=0"), &[], "").await;
-        assert_eq!((gone.code, gone.json()["kind"].as_str()), (200, Some(kind)), "{path}");
+        let created = c.send("POST", &format!("/{path}"), &[], object.to_string()).await;
+        assert_eq!(created.code, 201, "{}", created.json());
+        let deleted = c.send("DELETE", &format!("/{path}/gone?gracePeriodSeconds=0"), &[], "").await;
+        assert_eq!((deleted.code, deleted.json()["kind"].as_str()), (200, Some(kind)), "{path}");
         assert_eq!(c.send("GET", &format!("/{path}/gone"), &[], "").await.code, 404, "{path}");
     }
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_nobody_takes_is_not_made() {
+async fn write_with_unacceptable_response_format_is_not_applied() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
-    let refused = c.send("POST", path, &[("accept", "text/html")], r#"{"metadata":{"name":"a"}}"#).await;
-    assert_eq!(refused.code, 406);
+    let rejected = c.send("POST", path, &[("accept", "text/html")], r#"{"metadata":{"name":"a"}}"#).await;
+    assert_eq!(rejected.code, 406);
     assert_eq!(c.send("GET", &format!("{path}/a"), &[], "").await.code, 404);
 }
 
 #[tokio::test]
 async fn every_discovered_group_has_resources() {
     let c = client().await;
-    // Clients keep no discovery that holds an empty group.
+    // Clients do not cache a discovery document with an empty group.
     for group in c.get("/apis").await["groups"].as_array().unwrap() {
         for version in group["versions"].as_array().unwrap() {
             let listed = c.get(&format!("/apis/{}", version["groupVersion"].as_str().unwrap())).await;
@@ -218,7 +218,7 @@ async fn every_discovered_group_has_resources() {
 }
 
 #[tokio::test]
-async fn reviews_have_no_rows() {
+async fn reviews_have_no_table_format() {
     let c = client().await;
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let body = r#"{"spec":{"resourceAttributes":{"verb":"get","resource":"pods"}}}"#;
@@ -229,30 +229,30 @@ async fn reviews_have_no_rows() {
 }
 
 #[tokio::test]
-async fn who_replaces_says_what_he_has_seen_where_the_kind_asks_for_it() {
+async fn update_requires_resource_version_where_the_kind_does() {
     let c = client().await;
     let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/l";
-    let of = |revision: &str| json!({ "metadata": { "name": "l", "resourceVersion": revision } }).to_string();
-    let made = c.send("PUT", lease, &[], of("5")).await;
-    assert_eq!(made.code, 201, "{}", made.json());
-    for unseen in ["", "0"] {
-        let refused = c.send("PUT", lease, &[], of(unseen)).await;
+    let with_version = |revision: &str| json!({ "metadata": { "name": "l", "resourceVersion": revision } }).to_string();
+    let created = c.send("PUT", lease, &[], with_version("5")).await;
+    assert_eq!(created.code, 201, "{}", created.json());
+    for missing in ["", "0"] {
+        let rejected = c.send("PUT", lease, &[], with_version(missing)).await;
         let message = "leases.coordination.k8s.io \"l\" is invalid: metadata.resourceVersion: Invalid value: 0: must be specified for an update";
-        assert_eq!((refused.code, refused.json()["message"].as_str()), (422, Some(message)));
+        assert_eq!((rejected.code, rejected.json()["message"].as_str()), (422, Some(message)));
     }
-    assert_eq!(c.send("PUT", lease, &[], of(&revision(&made.json()).to_string())).await.code, 200);
-    c.config_map("l", "x").await;
+    assert_eq!(c.send("PUT", lease, &[], with_version(&revision(&created.json()).to_string())).await.code, 200);
+    c.create_config_map("l", "x").await;
     let map = "/api/v1/namespaces/default/configmaps/l";
-    for (seen, code) in [("", 200), ("0", 200), ("1", 409), ("x", 400)] {
-        assert_eq!(c.send("PUT", map, &[], of(seen)).await.code, code, "{seen:?}");
+    for (version, code) in [("", 200), ("0", 200), ("1", 409), ("x", 400)] {
+        assert_eq!(c.send("PUT", map, &[], with_version(version)).await.code, code, "{version:?}");
     }
 }
 
 #[tokio::test]
-async fn discovery_in_both_forms_names_the_same() {
+async fn legacy_and_aggregated_discovery_agree() {
     let c = client().await;
     let old = c.get("/api/v1").await;
-    let pods = old["resources"].as_array().unwrap().iter().find(|one| one["name"] == "pods").unwrap().clone();
+    let pods = old["resources"].as_array().unwrap().iter().find(|resource| resource["name"] == "pods").unwrap().clone();
     assert_eq!(pods["shortNames"], json!(["po"]));
     let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
     let new = c.send("GET", "/api", &[("accept", accept)], "").await;
@@ -260,13 +260,15 @@ async fn discovery_in_both_forms_names_the_same() {
     let tag = new.headers["etag"].to_str().unwrap().to_owned();
     let again = c.send("GET", "/api", &[("accept", accept), ("if-none-match", &tag)], "").await;
     assert_eq!((again.code, again.body.len()), (304, 0));
-    let old: Vec<Value> = old["resources"].as_array().unwrap().iter().map(|one| one["name"].clone()).collect();
+    let old: Vec<Value> =
+        old["resources"].as_array().unwrap().iter().map(|resource| resource["name"].clone()).collect();
     let mut flat = Vec::new();
-    for one in new.json()["items"][0]["versions"][0]["resources"].as_array().unwrap() {
-        flat.push(one["resource"].clone());
-        for part in one["subresources"].as_array().into_iter().flatten() {
+    for resource in new.json()["items"][0]["versions"][0]["resources"].as_array().unwrap() {
+        flat.push(resource["resource"].clone());
+        for subresource in resource["subresources"].as_array().into_iter().flatten() {
             flat.push(
-                format!("{}/{}", one["resource"].as_str().unwrap(), part["subresource"].as_str().unwrap()).into(),
+                format!("{}/{}", resource["resource"].as_str().unwrap(), subresource["subresource"].as_str().unwrap())
+                    .into(),
             );
         }
     }
@@ -279,21 +281,21 @@ async fn openapi_v2_in_both_forms() {
     let json = c.send("GET", "/openapi/v2", &[("accept", "application/json")], "").await;
     assert_eq!((json.code, json.json()["swagger"].as_str()), (200, Some("2.0")));
     assert_eq!(c.get("/openapi/v2").await["swagger"], "2.0");
-    for asked in ["spec.v2@v1.0+protobuf", "spec.v2.v1.0+protobuf"] {
-        let accept = format!("application/com.github.proto-openapi.{asked}");
-        let got = c.send("GET", "/openapi/v2", &[("accept", &accept)], "").await;
-        // Go's parser of content types knows no `@`.
-        assert_eq!(got.headers["content-type"], "application/com.github.proto-openapi.spec.v2.v1.0+protobuf");
-        assert!(got.code == 200 && got.body.len() > 100_000, "{}", got.body.len());
-        let held = got.headers["etag"].to_str().unwrap();
-        let again = c.send("GET", "/openapi/v2", &[("accept", &accept), ("if-none-match", held)], "").await;
+    for media_type in ["spec.v2@v1.0+protobuf", "spec.v2.v1.0+protobuf"] {
+        let accept = format!("application/com.github.proto-openapi.{media_type}");
+        let response = c.send("GET", "/openapi/v2", &[("accept", &accept)], "").await;
+        // Go's media type parser rejects `@`.
+        assert_eq!(response.headers["content-type"], "application/com.github.proto-openapi.spec.v2.v1.0+protobuf");
+        assert!(response.code == 200 && response.body.len() > 100_000, "{}", response.body.len());
+        let etag = response.headers["etag"].to_str().unwrap();
+        let again = c.send("GET", "/openapi/v2", &[("accept", &accept), ("if-none-match", etag)], "").await;
         assert_eq!(again.code, 304);
     }
     assert_eq!(c.send("GET", "/openapi/v2", &[("accept", "text/html")], "").await.code, 406);
 }
 
 #[tokio::test]
-async fn long_lists_are_packed_for_those_who_ask() {
+async fn large_lists_are_gzipped_on_request() {
     let c = client().await;
     let data = "x".repeat(4000);
     for index in 0..50 {
@@ -303,20 +305,20 @@ async fn long_lists_are_packed_for_those_who_ask() {
     let path = "/api/v1/configmaps";
     let plain = c.send("GET", path, &[], "").await;
     assert_eq!(plain.json()["items"].as_array().unwrap().len(), 50);
-    let packed = c.send("GET", path, &[("accept-encoding", "gzip")], "").await;
-    assert_eq!(packed.headers["content-encoding"], "gzip");
+    let gzipped = c.send("GET", path, &[("accept-encoding", "gzip")], "").await;
+    assert_eq!(gzipped.headers["content-encoding"], "gzip");
     let mut out = Vec::new();
-    std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&packed.body[..]), &mut out).unwrap();
+    std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&gzipped.body[..]), &mut out).unwrap();
     assert_eq!(out, plain.body);
     let short = c.send("GET", "/api/v1/namespaces", &[("accept-encoding", "gzip")], "").await;
     assert!(!short.headers.contains_key("content-encoding"));
 }
 
 #[test]
-fn a_store_that_is_overloaded_asks_to_come_back() {
-    let error = raftsman_store::border::StoreError::Overloaded("9 writes are waiting".to_owned());
-    let answer = super::answer::refusal(&crate::write::store_error(&error));
-    assert_eq!((answer.status().as_u16(), answer.headers()["retry-after"].to_str().unwrap()), (429, "1"));
+fn overloaded_store_returns_retry_after() {
+    let error = raftsman_store::interface::StoreError::Overloaded("9 writes are waiting".to_owned());
+    let response = super::response::error_response(&crate::write::store_error(&error));
+    assert_eq!((response.status().as_u16(), response.headers()["retry-after"].to_str().unwrap()), (429, "1"));
 }
 
 #[test]
@@ -329,20 +331,21 @@ fn queries_are_decoded() {
 }
 
 #[tokio::test]
-async fn field_managers_have_names_that_can_be_shown() {
+async fn field_manager_must_be_short_and_printable() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
     let body = json!({ "metadata": { "name": "c" } }).to_string();
     let long = "m".repeat(129);
-    for (manager, says) in [
+    for (manager, expected) in [
         (long.as_str(), "Too long: may not be more than 128 bytes"),
         ("a%0Ab", "should only contain printable characters"),
     ] {
-        let refused = c.send("POST", &format!("{path}?fieldManager={manager}"), &[], body.clone()).await;
-        assert_eq!(refused.code, 422);
-        let message = refused.json()["message"].as_str().unwrap().to_owned();
+        let rejected = c.send("POST", &format!("{path}?fieldManager={manager}"), &[], body.clone()).await;
+        assert_eq!(rejected.code, 422);
+        let message = rejected.json()["message"].as_str().unwrap().to_owned();
         assert!(
-            message.starts_with("CreateOptions.meta.k8s.io \"\" is invalid: fieldManager: ") && message.contains(says),
+            message.starts_with("CreateOptions.meta.k8s.io \"\" is invalid: fieldManager: ")
+                && message.contains(expected),
             "{message}"
         );
     }
@@ -350,7 +353,7 @@ async fn field_managers_have_names_that_can_be_shown() {
 }
 
 #[tokio::test]
-async fn rights_to_change_are_none_to_create_and_a_namespace_is_read_with_what_is_in_it() {
+async fn patch_does_not_grant_create_and_role_can_grant_its_own_namespace() {
     let c = client().await;
     let json = ("content-type", "application/json");
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
@@ -374,21 +377,21 @@ async fn rights_to_change_are_none_to_create_and_a_namespace_is_read_with_what_i
             .to_string()
     };
     let path = "/api/v1/namespaces/default/configmaps/c?fieldManager=jane";
-    let refused = c.send("PATCH", path, &[apply, jane], map("1")).await;
-    assert_eq!(refused.code, 403, "{}", refused.json());
-    assert!(refused.json()["message"].as_str().unwrap_or_default().contains("cannot create resource"));
-    let made = c.send("PATCH", path, &[apply], map("1")).await;
-    assert_eq!(made.code, 201, "{}", made.json());
+    let rejected = c.send("PATCH", path, &[apply, jane], map("1")).await;
+    assert_eq!(rejected.code, 403, "{}", rejected.json());
+    assert!(rejected.json()["message"].as_str().unwrap_or_default().contains("cannot create resource"));
+    let created = c.send("PATCH", path, &[apply], map("1")).await;
+    assert_eq!(created.code, 201, "{}", created.json());
     assert_eq!(c.send("PATCH", &format!("{path}&force=true"), &[apply, jane], map("2")).await.code, 200);
 }
 
-/// Informers of one object list and watch it by its name.
+/// An informer of a single object lists and watches it by name.
 #[tokio::test]
-async fn who_may_list_one_object_may_select_it_and_no_other() {
+async fn list_with_resource_names_requires_matching_field_selector() {
     let c = client().await;
     let json = ("content-type", "application/json");
-    c.config_map("a", "x").await;
-    c.config_map("b", "x").await;
+    c.create_config_map("a", "x").await;
+    c.create_config_map("b", "x").await;
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
     let rule = json!({ "apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["a"], "verbs": ["list"] });
     let role = json!({ "metadata": { "name": "r" }, "rules": [rule] });
@@ -406,16 +409,16 @@ async fn who_may_list_one_object_may_select_it_and_no_other() {
         ("", 403),
     ] {
         let path = format!("/api/v1/namespaces/default/configmaps{query}");
-        let answer = c.send("GET", &path, &[("impersonate-user", "jane")], "").await;
-        assert_eq!(answer.code, code, "{query}");
+        let response = c.send("GET", &path, &[("impersonate-user", "jane")], "").await;
+        assert_eq!(response.code, code, "{query}");
         if code == 200 {
-            assert_eq!(names(&answer.json()), ["a"]);
+            assert_eq!(names(&response.json()), ["a"]);
         }
     }
 }
 
 #[tokio::test]
-async fn a_timeout_is_a_duration_and_ends_no_watch() {
+async fn timeout_must_be_a_duration_except_for_watches() {
     let c = client().await;
     for path in ["/version", "/api/v1/pods"] {
         assert_eq!(c.send("GET", &format!("{path}?timeout=soon"), &[], "").await.code, 400, "{path}");
@@ -425,11 +428,11 @@ async fn a_timeout_is_a_duration_and_ends_no_watch() {
 }
 
 #[tokio::test]
-async fn discovery_is_in_order_and_tells_how_kinds_are_stored() {
+async fn discovery_is_sorted_and_has_storage_version_hashes() {
     let c = client().await;
     let apps = c.send("GET", "/apis/apps/v1", &[], "").await.json();
     let all = apps["resources"].as_array().unwrap();
-    let place = |name: &str| all.iter().position(|one| one["name"] == name).unwrap();
-    assert!(place("deployments") < place("replicasets"));
-    assert_eq!(all[place("deployments")]["storageVersionHash"], "8aSe+NMegvE=");
+    let position = |name: &str| all.iter().position(|resource| resource["name"] == name).unwrap();
+    assert!(position("deployments") < position("replicasets"));
+    assert_eq!(all[position("deployments")]["storageVersionHash"], "8aSe+NMegvE=");
 }

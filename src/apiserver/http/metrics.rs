@@ -1,4 +1,4 @@
-//! Counts of requests, for Prometheus.
+//! Request metrics for Prometheus.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -6,121 +6,125 @@ use std::fmt::Write as _;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper bounds of the durations' buckets, in seconds.
-const BOUNDS: [f64; 10] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
+/// Upper bounds of the duration histogram's buckets, in seconds.
+const DURATION_BUCKETS: [f64; 10] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 
 /// Verb and resource.
-type Asked = (&'static str, &'static str);
+type RequestLabels = (&'static str, &'static str);
 
 /// Requests of one verb for one resource.
 #[derive(Default)]
-struct ByCode {
+struct RequestStats {
     codes: BTreeMap<u16, u64>,
-    durations: Durations,
+    durations: Histogram,
 }
 
 #[derive(Default)]
-struct Durations {
-    buckets: [u64; BOUNDS.len()],
+struct Histogram {
+    buckets: [u64; DURATION_BUCKETS.len()],
     count: u64,
     sum: f64,
 }
 
-/// All that is counted.
 #[derive(Default)]
 pub(crate) struct Metrics {
-    requests: Mutex<BTreeMap<Asked, ByCode>>,
+    requests: Mutex<BTreeMap<RequestLabels, RequestStats>>,
     watches: AtomicI64,
     in_flight: AtomicI64,
-    strangers: AtomicI64,
+    unauthenticated: AtomicI64,
     panics: AtomicU64,
 }
 
-/// Counts something for as long as it lives.
-pub(crate) struct Held<'a>(&'a AtomicI64);
+/// Decrements a gauge on drop.
+pub(crate) struct GaugeGuard<'a>(&'a AtomicI64);
 
-impl Drop for Held<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-fn hold(gauge: &AtomicI64) -> Held<'_> {
+fn increment(gauge: &AtomicI64) -> GaugeGuard<'_> {
     gauge.fetch_add(1, Ordering::Relaxed);
-    Held(gauge)
+    GaugeGuard(gauge)
 }
 
-/// Holds it if fewer than so many do.
-fn admit(gauge: &AtomicI64, most: usize) -> Option<Held<'_>> {
-    let held = hold(gauge);
-    let most = i64::try_from(most).unwrap_or(i64::MAX);
-    (gauge.load(Ordering::Relaxed) <= most).then_some(held)
+/// Increments the gauge unless that would exceed `limit`.
+fn admit(gauge: &AtomicI64, limit: usize) -> Option<GaugeGuard<'_>> {
+    let guard = increment(gauge);
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    (gauge.load(Ordering::Relaxed) <= limit).then_some(guard)
 }
 
 impl Metrics {
-    /// A request was answered. Long ones (watches, streams) count, but not their durations.
-    pub(crate) fn answered(&self, verb: &'static str, resource: &'static str, code: u16, took: Option<Duration>) {
+    /// Counts a completed request. Long-running ones (watches, streams) have no duration.
+    pub(crate) fn record_request(
+        &self,
+        verb: &'static str,
+        resource: &'static str,
+        code: u16,
+        duration: Option<Duration>,
+    ) {
         let mut all = self.requests.lock();
-        let ByCode { codes, durations } = all.entry((verb, resource)).or_default();
+        let RequestStats { codes, durations } = all.entry((verb, resource)).or_default();
         *codes.entry(code).or_default() += 1;
-        let Some(took) = took else { return };
-        let seconds = took.as_secs_f64();
+        let Some(duration) = duration else { return };
+        let seconds = duration.as_secs_f64();
         durations.count += 1;
         durations.sum += seconds;
-        for (bound, bucket) in BOUNDS.iter().zip(&mut durations.buckets) {
+        for (bound, bucket) in DURATION_BUCKETS.iter().zip(&mut durations.buckets) {
             *bucket += u64::from(seconds <= *bound);
         }
     }
 
-    /// A request panicked.
-    pub(crate) fn panicked(&self) {
+    pub(crate) fn record_panic(&self) {
         self.panics.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How many watches there are.
     #[cfg(test)]
     pub(crate) fn watches(&self) -> i64 {
         self.watches.load(Ordering::Relaxed)
     }
 
-    /// A watch begins.
-    pub(crate) fn watching(&self) -> Held<'_> {
-        hold(&self.watches)
+    /// Counts a watch until the guard is dropped.
+    pub(crate) fn track_watch(&self) -> GaugeGuard<'_> {
+        increment(&self.watches)
     }
 
-    /// A request is being answered.
-    pub(crate) fn answering(&self) -> Held<'_> {
-        hold(&self.in_flight)
+    /// Counts an in-flight request until the guard is dropped.
+    pub(crate) fn track_request(&self) -> GaugeGuard<'_> {
+        increment(&self.in_flight)
     }
 
-    /// A stranger's request begins to take time. They have places of their own: however many come, users find theirs.
-    pub(crate) fn admit_stranger(&self, most: usize) -> Option<Held<'_>> {
-        admit(&self.strangers, most)
+    /// Admits an unauthenticated request that will take time. These have their own limit, so they cannot crowd out
+    /// users.
+    pub(crate) fn admit_unauthenticated(&self, limit: usize) -> Option<GaugeGuard<'_>> {
+        admit(&self.unauthenticated, limit)
     }
 
-    /// In Prometheus' text form.
-    pub(crate) fn text(&self) -> String {
+    /// Renders the metrics in the Prometheus text format.
+    pub(crate) fn render(&self) -> String {
         let mut out = String::new();
-        let head = |out: &mut String, name: &str, kind: &str, help: &str| {
+        let header = |out: &mut String, name: &str, kind: &str, help: &str| {
             let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
         };
-        head(&mut out, "apiserver_request_total", "counter", "Requests by verb, resource and code.");
+        header(&mut out, "apiserver_request_total", "counter", "Requests by verb, resource and code.");
         let requests = self.requests.lock();
-        for ((verb, resource), ByCode { codes, .. }) in &*requests {
+        for ((verb, resource), RequestStats { codes, .. }) in &*requests {
             for (code, count) in codes {
                 let labels = format!("verb=\"{verb}\",resource=\"{resource}\",code=\"{code}\"");
                 let _ = writeln!(out, "apiserver_request_total{{{labels}}} {count}");
             }
         }
         let name = "raftsman_request_panics_total";
-        head(&mut out, name, "counter", "Requests in which the server panicked.");
+        header(&mut out, name, "counter", "Requests in which the server panicked.");
         let _ = writeln!(out, "{name} {}", self.panics.load(Ordering::Relaxed));
         let name = "apiserver_request_duration_seconds";
-        head(&mut out, name, "histogram", "Time to the answer, watches and streams not counted.");
+        header(&mut out, name, "histogram", "Response latency in seconds, excluding watches and streams.");
         let timed = requests.iter().filter(|(_, all)| all.durations.count > 0);
-        for ((verb, resource), ByCode { durations, .. }) in timed {
+        for ((verb, resource), RequestStats { durations, .. }) in timed {
             let labels = format!("verb=\"{verb}\",resource=\"{resource}\"");
-            for (bound, count) in BOUNDS.iter().zip(durations.buckets) {
+            for (bound, count) in DURATION_BUCKETS.iter().zip(durations.buckets) {
                 let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{bound}\"}} {count}");
             }
             let _ = writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", durations.count);
@@ -128,11 +132,19 @@ impl Metrics {
             let _ = writeln!(out, "{name}_count{{{labels}}} {}", durations.count);
         }
         for (name, help, value) in [
-            ("apiserver_longrunning_requests", "Watches under way.", self.watches.load(Ordering::Relaxed)),
-            ("apiserver_current_inflight_requests", "Requests under way.", self.in_flight.load(Ordering::Relaxed)),
-            ("raftsman_stranger_requests", "Requests of strangers under way.", self.strangers.load(Ordering::Relaxed)),
+            ("apiserver_longrunning_requests", "Number of active watches.", self.watches.load(Ordering::Relaxed)),
+            (
+                "apiserver_current_inflight_requests",
+                "Number of requests in flight.",
+                self.in_flight.load(Ordering::Relaxed),
+            ),
+            (
+                "raftsman_stranger_requests",
+                "Number of unauthenticated requests in flight.",
+                self.unauthenticated.load(Ordering::Relaxed),
+            ),
         ] {
-            head(&mut out, name, "gauge", help);
+            header(&mut out, name, "gauge", help);
             let _ = writeln!(out, "{name} {value}");
         }
         out

@@ -1,49 +1,49 @@
-//! HTTPS: paths and queries into calls, objects into the form that the client asked for.
+//! The HTTPS layer: routes paths and queries to API calls, and encodes objects in the format that the client requested.
 
-pub(crate) mod answer;
 mod backup;
 mod body;
 mod browser;
+mod chunk_queue;
 mod components;
 mod connected;
+mod connection_limit;
 mod dashboard;
 mod discovery;
 mod drain;
 mod eviction;
 mod feeds;
-mod follow;
-mod front;
-mod guests;
+mod handler;
 mod health;
-mod intake;
 mod metrics;
 mod negotiate;
 mod openapi;
+mod operation_watch;
 mod operations;
 mod panics;
 mod params;
 mod path;
 mod render;
+mod request_body;
 mod resources;
+pub(crate) mod response;
 mod server;
 mod slots;
 mod store_status;
 mod table;
 mod tls;
-mod turns;
 mod verbs;
 mod version;
 mod watch;
 mod writes;
 
-pub(crate) use answer::Answer;
-pub(crate) use body::{Body, BrokenOff, relayed, whole};
-pub use connected::{Clients, Connected};
-pub use discovery::own_versions;
-pub(crate) use front::{Asked, Front};
+pub(crate) use body::{Body, BodyAborted, buffered, relayed};
+pub use connected::{ClientGuard, ConnectedClients};
+pub use discovery::local_group_versions;
+pub(crate) use handler::{Handler, RequestContext};
 pub use operations::{Operation, Operations};
 pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};
+pub(crate) use response::HttpResponse;
 pub use server::{Server, ServerError};
 pub use tls::TlsPems;
 
@@ -64,9 +64,9 @@ mod drain_tests;
 #[cfg(test)]
 mod fairness_tests;
 #[cfg(test)]
-mod http_tests;
+mod handover_tests;
 #[cfg(test)]
-mod moving_tests;
+mod http_tests;
 #[cfg(test)]
 mod node_tests;
 #[cfg(test)]
@@ -78,10 +78,10 @@ mod policy_tests;
 #[cfg(test)]
 mod protobuf_tests;
 #[cfg(test)]
-mod running;
-#[cfg(test)]
-mod strangers_tests;
+mod test_server;
 #[cfg(test)]
 mod tls_tests;
+#[cfg(test)]
+mod unauthenticated_tests;
 #[cfg(test)]
 mod watch_tests;

@@ -1,14 +1,14 @@
-//! The form of the answer, by the header `Accept`.
+//! Content negotiation by the `Accept` header.
 
 use crate::{cbor, protobuf};
 use http::HeaderMap;
 use http::header::{ACCEPT, ACCEPT_ENCODING};
 use raftsman_api::status::Status;
 
-/// What of an object is wanted.
+/// The requested representation of an object (`as=`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// All.
+    /// The whole object.
     #[default]
     Object,
     /// `meta.k8s.io/v1 Table`.
@@ -17,13 +17,13 @@ pub(crate) enum Shape {
     Metadata,
 }
 
-/// How an answer is written.
+/// The serialization of a response.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Encoding {
     #[default]
     Json,
     Yaml,
-    /// Where the object's kind has it; others are JSON.
+    /// Kinds without a protobuf schema fall back to JSON.
     Protobuf,
     Cbor,
 }
@@ -34,46 +34,44 @@ impl Encoding {
     }
 }
 
-/// The form of an answer.
+/// The negotiated format of a response.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Format {
-    /// How it is written.
     pub encoding: Encoding,
-    /// What of the object.
     pub shape: Shape,
-    /// gzip may be used.
+    /// The client accepts gzip.
     pub gzip: bool,
-    /// Tables and metadata are asked for in `v1beta1`, which has the same fields.
+    /// Tables and metadata are requested as `v1beta1`, which has the same fields.
     pub beta: bool,
 }
 
 impl Format {
     /// The `apiVersion` of tables and metadata.
-    pub(crate) fn meta(self) -> &'static str {
+    pub(crate) fn meta_api_version(self) -> &'static str {
         if self.beta { "meta.k8s.io/v1beta1" } else { "meta.k8s.io/v1" }
     }
 }
 
 /// One entry of `Accept`.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Media {
-    /// `application/json`.
+pub(crate) struct MediaRange {
+    /// The media type, such as `application/json`.
     pub kind: String,
     params: Vec<(String, String)>,
     quality: f32,
 }
 
-impl Media {
-    /// A parameter, or empty.
+impl MediaRange {
+    /// A parameter's value; empty if it is absent.
     pub(crate) fn param(&self, name: &str) -> &str {
-        self.params.iter().find(|(own, _)| own == name).map_or("", |(_, value)| value)
+        self.params.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
     }
 }
 
-/// The entries of `Accept`, the best first.
-pub(crate) fn accepted(headers: &HeaderMap) -> Vec<Media> {
-    let given: Vec<&str> = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
-    let mut all: Vec<Media> = given
+/// The entries of `Accept`, most preferred first.
+pub(crate) fn accepted(headers: &HeaderMap) -> Vec<MediaRange> {
+    let values: Vec<&str> = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
+    let mut all: Vec<MediaRange> = values
         .iter()
         .flat_map(|value| value.split(','))
         .filter_map(|entry| {
@@ -84,46 +82,46 @@ pub(crate) fn accepted(headers: &HeaderMap) -> Vec<Media> {
                 .map(|(name, value)| (name.trim().to_owned(), value.trim().trim_matches('"').to_owned()))
                 .collect();
             let quality = params.iter().find(|(name, _)| name == "q").and_then(|(_, q)| q.parse().ok()).unwrap_or(1.0);
-            Some(Media { kind, params, quality })
+            Some(MediaRange { kind, params, quality })
         })
         .filter(|media| media.quality > 0.0)
         .collect();
     all.sort_by(|a, b| b.quality.total_cmp(&a.quality));
-    if all.is_empty() && given.is_empty() {
-        all.push(Media { kind: "*/*".to_owned(), params: Vec::new(), quality: 1.0 });
+    if all.is_empty() && values.is_empty() {
+        all.push(MediaRange { kind: "*/*".to_owned(), params: Vec::new(), quality: 1.0 });
     }
     all
 }
 
-/// The form that an object is given in.
+/// Negotiates the format for an object.
 ///
 /// # Errors
-/// 406 when none of what the client takes is offered.
+/// 406 if no acceptable format is supported.
 pub(crate) fn format(headers: &HeaderMap) -> Result<Format, Status> {
     formats(headers).next().ok_or_else(not_acceptable)
 }
 
-/// The form of an answer that is no stored object, and has no rows.
+/// Negotiates the format for a response that is not a stored object and has no table form.
 ///
 /// # Errors
-/// 406 when none of what the client takes is offered.
+/// 406 if no acceptable format is supported.
 pub(crate) fn without_tables(headers: &HeaderMap) -> Result<Format, Status> {
     formats(headers).find(|format| format.shape != Shape::Table).ok_or_else(not_acceptable)
 }
 
-/// The form of an object that has no protobuf.
+/// Negotiates the format for an object without a protobuf schema.
 ///
 /// # Errors
-/// 406 when none of what the client takes is offered.
+/// 406 if no acceptable format is supported.
 pub(crate) fn without_protobuf(headers: &HeaderMap) -> Result<Format, Status> {
     formats(headers).find(|format| format.encoding != Encoding::Protobuf).ok_or_else(not_acceptable)
 }
 
-/// Protobuf or CBOR, if the client likes one of them best.
+/// Protobuf or CBOR, if that is the client's first preference.
 pub(super) fn preferred_binary(headers: &HeaderMap) -> Option<Encoding> {
-    let names_one = |text: &str| text.contains(protobuf::CONTENT_TYPE) || text.contains(cbor::CONTENT_TYPE);
-    let named = headers.get_all(ACCEPT).iter().any(|value| value.to_str().is_ok_and(names_one));
-    named.then(|| formats(headers).next())?.map(|format| format.encoding).filter(|encoding| encoding.is_binary())
+    let mentions_binary = |text: &str| text.contains(protobuf::CONTENT_TYPE) || text.contains(cbor::CONTENT_TYPE);
+    let is_mentioned = headers.get_all(ACCEPT).iter().any(|value| value.to_str().is_ok_and(mentions_binary));
+    is_mentioned.then(|| formats(headers).next())?.map(|format| format.encoding).filter(|encoding| encoding.is_binary())
 }
 
 fn not_acceptable() -> Status {
@@ -131,7 +129,7 @@ fn not_acceptable() -> Status {
     Status::new(406, "NotAcceptable", message)
 }
 
-/// The forms that the client takes and that are offered, the best first.
+/// The supported formats that the client accepts, most preferred first.
 fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
     let gzip = headers
         .get_all(ACCEPT_ENCODING)
@@ -148,12 +146,12 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
             _ => return None,
         };
         let beta = media.param("v") == "v1beta1" && !encoding.is_binary();
-        let known = media.param("g") == "meta.k8s.io" && (beta || media.param("v") == "v1");
+        let is_meta = media.param("g") == "meta.k8s.io" && (beta || media.param("v") == "v1");
         let shape = match media.param("as") {
             "" => Shape::Object,
-            // A table is only text, for Kubernetes either.
-            "Table" if known && !encoding.is_binary() => Shape::Table,
-            "PartialObjectMetadata" | "PartialObjectMetadataList" if known => Shape::Metadata,
+            // Tables exist only in text encodings, as in Kubernetes.
+            "Table" if is_meta && !encoding.is_binary() => Shape::Table,
+            "PartialObjectMetadata" | "PartialObjectMetadataList" if is_meta => Shape::Metadata,
             _ => return None,
         };
         Some(Format { encoding, shape, gzip, beta })
@@ -166,32 +164,44 @@ mod tests {
     use super::*;
     use http::HeaderValue;
 
-    fn of(accept: &str) -> Result<Format, Status> {
+    fn negotiate(accept: &str) -> Result<Format, Status> {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT, HeaderValue::from_str(accept).unwrap());
         format(&headers)
     }
 
     #[test]
-    fn the_first_form_that_is_offered_wins() {
-        let table = of("application/json;as=Table;v=v1;g=meta.k8s.io,application/json").unwrap();
+    fn first_supported_format_wins() {
+        let table = negotiate("application/json;as=Table;v=v1;g=meta.k8s.io,application/json").unwrap();
         assert_eq!(table.shape, Shape::Table);
-        assert_eq!(of("application/json;as=Table;v=v1beta1;g=meta.k8s.io").unwrap().meta(), "meta.k8s.io/v1beta1");
+        assert_eq!(
+            negotiate("application/json;as=Table;v=v1beta1;g=meta.k8s.io").unwrap().meta_api_version(),
+            "meta.k8s.io/v1beta1"
+        );
         // An unknown version of the table falls back to the object.
-        assert_eq!(of("application/json;as=Table;v=v9;g=meta.k8s.io,application/json").unwrap().shape, Shape::Object);
-        assert_eq!(of("application/yaml").unwrap().encoding, Encoding::Yaml);
-        assert_eq!(of("application/vnd.kubernetes.protobuf,application/json").unwrap().encoding, Encoding::Protobuf);
+        assert_eq!(
+            negotiate("application/json;as=Table;v=v9;g=meta.k8s.io,application/json").unwrap().shape,
+            Shape::Object
+        );
+        assert_eq!(negotiate("application/yaml").unwrap().encoding, Encoding::Yaml);
+        assert_eq!(
+            negotiate("application/vnd.kubernetes.protobuf,application/json").unwrap().encoding,
+            Encoding::Protobuf
+        );
         let table = "application/vnd.kubernetes.protobuf;as=Table;v=v1;g=meta.k8s.io";
-        assert_eq!(of(table).unwrap_err().code, 406);
-        assert_eq!(of(&format!("{table},application/json")).unwrap().encoding, Encoding::Json);
-        assert_eq!(of("application/json;q=0.1,application/cbor").unwrap().encoding, Encoding::Cbor);
-        assert_eq!(of("application/xml").unwrap_err().code, 406);
+        assert_eq!(negotiate(table).unwrap_err().code, 406);
+        assert_eq!(negotiate(&format!("{table},application/json")).unwrap().encoding, Encoding::Json);
+        assert_eq!(negotiate("application/json;q=0.1,application/cbor").unwrap().encoding, Encoding::Cbor);
+        assert_eq!(negotiate("application/xml").unwrap_err().code, 406);
         assert_eq!(format(&HeaderMap::new()).unwrap(), Format::default());
-        let rowless = |accept: &'static str| {
+        let no_table_shape = |accept: &'static str| {
             without_tables(&HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]))
                 .map(|format| format.shape)
         };
-        assert_eq!(rowless("application/json;as=Table;v=v1;g=meta.k8s.io").unwrap_err().code, 406);
-        assert_eq!(rowless("application/json;as=Table;v=v1;g=meta.k8s.io,application/json").unwrap(), Shape::Object);
+        assert_eq!(no_table_shape("application/json;as=Table;v=v1;g=meta.k8s.io").unwrap_err().code, 406);
+        assert_eq!(
+            no_table_shape("application/json;as=Table;v=v1;g=meta.k8s.io,application/json").unwrap(),
+            Shape::Object
+        );
     }
 }

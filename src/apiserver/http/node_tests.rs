@@ -1,8 +1,8 @@
-//! What nodes answer: logs, commands, usage.
+//! Tests of requests that the API server forwards to nodes: logs, exec, attach, port forwarding, proxying and metrics.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::client::{client, names};
-use super::running::{Running, running};
+use super::test_server::{TestServer, start_server};
 use crate::write::{Api, Binding, Caller, Target, WriteOptions};
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
@@ -25,10 +25,10 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest as _};
 
 /// KiB that the command `much` prints.
-const MUCH: usize = 1500;
+const LARGE_OUTPUT_KIB: usize = 1500;
 
-/// Bytes of input that the command `count` has got when its client's end is reported.
-static COUNTED: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
+/// Bytes of stdin that the command `count` had received when its client detached.
+static STDIN_BYTES: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
     std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
 
 /// A log with this `tailLines` fails after its first chunk.
@@ -46,8 +46,8 @@ static SLOW_PORT_READS: tokio::sync::Notify = tokio::sync::Notify::const_new();
 static SLOW_PORT_BYTES: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
     std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
 
-/// A node that answers with what it was asked, and always uses the same.
-struct Echo(StatsResponse);
+/// A fake node agent that echoes requests and reports constant usage.
+struct EchoAgent(StatsResponse);
 
 type Outputs = Pin<Box<dyn Stream<Item = Result<StreamOutput, tonic::Status>> + Send>>;
 type Chunks = Pin<Box<dyn Stream<Item = Result<Chunk, tonic::Status>> + Send>>;
@@ -57,22 +57,22 @@ fn output(output: Output) -> Result<StreamOutput, tonic::Status> {
 }
 
 #[tonic::async_trait]
-impl Agent for Echo {
+impl Agent for EchoAgent {
     type LogsStream = Chunks;
     type ExecStream = Outputs;
     type AttachStream = Outputs;
     type PortForwardStream = Chunks;
 
     async fn logs(&self, request: tonic::Request<LogsRequest>) -> Result<tonic::Response<Chunks>, tonic::Status> {
-        let asked = request.into_inner();
-        if asked.previous {
+        let request = request.into_inner();
+        if request.previous {
             return Err(tonic::Status::not_found("container c of pod some-uid"));
         }
-        if asked.tail_lines == Some(FAILING_TAIL_LINES) {
+        if request.tail_lines == Some(FAILING_TAIL_LINES) {
             let chunks = [Ok(Chunk { data: "part".into() }), Err(tonic::Status::internal("read error"))];
             return Ok(tonic::Response::new(Box::pin(tokio_stream::iter(chunks))));
         }
-        let lines = [format!("{}\n", asked.container), format!("{:?}\n", asked.tail_lines)];
+        let lines = [format!("{}\n", request.container), format!("{:?}\n", request.tail_lines)];
         let chunks = lines.map(|line| Ok(Chunk { data: line.into() }));
         Ok(tonic::Response::new(Box::pin(tokio_stream::iter(chunks))))
     }
@@ -94,12 +94,12 @@ impl Agent for Echo {
                 }
                 let detached =
                     matches!(inputs.message().await, Ok(Some(StreamInput { input: Some(Input::Detach(true)) })));
-                COUNTED.send_replace(Some(if detached && !sender.is_closed() { count } else { 0 }));
+                STDIN_BYTES.send_replace(Some(if detached && !sender.is_closed() { count } else { 0 }));
                 return;
             }
             if start.command == ["much"] {
-                // Reads nothing, says much, and is gone.
-                for _ in 0..MUCH {
+                // Ignores stdin, writes a large output and exits.
+                for _ in 0..LARGE_OUTPUT_KIB {
                     let _ = sender.send(output(Output::Stdout(vec![b'x'; 1024].into()))).await;
                 }
                 let _ = sender.send(output(Output::ExitCode(0))).await;
@@ -123,8 +123,8 @@ impl Agent for Echo {
         request: tonic::Request<tonic::Streaming<StreamInput>>,
     ) -> Result<tonic::Response<Outputs>, tonic::Status> {
         drop(request);
-        let said = output(Output::Stdout(Bytes::from_static(b"seen")));
-        Ok(tonic::Response::new(Box::pin(tokio_stream::iter([said]))))
+        let stdout = output(Output::Stdout(Bytes::from_static(b"seen")));
+        Ok(tonic::Response::new(Box::pin(tokio_stream::iter([stdout]))))
     }
 
     async fn port_forward(
@@ -133,7 +133,7 @@ impl Agent for Echo {
     ) -> Result<tonic::Response<Chunks>, tonic::Status> {
         let mut inputs = request.into_inner();
         let ForwardInput { port, pod_ip_only, .. } = inputs.message().await?.unwrap_or_default();
-        if let Some((_, response)) = HTTP_PORTS.into_iter().find(|(own, _)| *own == port) {
+        if let Some((_, response)) = HTTP_PORTS.into_iter().find(|(http_port, _)| *http_port == port) {
             let respond = async move { inputs.message().await.map(|_| Chunk { data: Bytes::from(response) }) };
             return Ok(tonic::Response::new(Box::pin(futures::stream::once(respond))));
         }
@@ -153,14 +153,14 @@ impl Agent for Echo {
         }
         if port != 80 {
             let address = if pod_ip_only { "the pod IP" } else { "loopback" };
-            return Err(tonic::Status::unavailable(format!("nobody listens on {address}")));
+            return Err(tonic::Status::unavailable(format!("connection refused on {address}")));
         }
-        // Answers once, and is gone.
-        let answer = async move {
+        // Echoes one chunk and closes.
+        let echo = async move {
             let data = inputs.message().await?.map_or_else(Bytes::new, |second| second.data);
             Ok(Chunk { data })
         };
-        Ok(tonic::Response::new(Box::pin(futures::stream::once(answer))))
+        Ok(tonic::Response::new(Box::pin(futures::stream::once(echo))))
     }
 
     async fn list_images(
@@ -189,7 +189,7 @@ impl Agent for Echo {
     }
 }
 
-/// The node `n1`, which answers, and the pod `p` that runs on it.
+/// Creates the node `n1`, backed by an [`EchoAgent`], and the pod `p` running on it.
 async fn pod_on_echo(api: &Api) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     node(api, "n1", listener.local_addr().unwrap().port()).await;
@@ -200,7 +200,7 @@ async fn pod_on_echo(api: &Api) {
         usage: used,
         containers: vec![ContainerUsage { name: "c".to_owned(), usage: used }],
     }];
-    let echo = Echo(StatsResponse { time_ms: 1_000, window_ms: 15_000, node: used, pods, past: Vec::new() });
+    let echo = EchoAgent(StatsResponse { time_ms: 1_000, window_ms: 15_000, node: used, pods, past: Vec::new() });
     tokio::spawn(
         tonic::transport::Server::builder()
             .add_service(AgentServer::new(echo))
@@ -212,7 +212,7 @@ fn target(plural: &str, namespace: &str, name: &str) -> Target {
     Target::named("", "v1", plural, namespace, name).unwrap()
 }
 
-/// A node that serves at this port.
+/// Creates a node whose agent endpoint is `port`.
 async fn node(api: &Api, name: &str, port: u16) {
     let caller = Caller::system("system:test", "test");
     let node = json!({ "metadata": { "name": name, "labels": { "name": name } } });
@@ -223,37 +223,38 @@ async fn node(api: &Api, name: &str, port: u16) {
         new["status"]["daemonEndpoints"] = json!({ "kubeletEndpoint": { "Port": port } });
         Some(new)
     };
-    api.modify(&caller, &target("nodes", "", name).part(Subresource::Status), address).await.unwrap();
+    api.modify(&caller, &target("nodes", "", name).with_subresource(Subresource::Status), address).await.unwrap();
 }
 
-/// A pod that runs there; its uid.
+/// Creates a running pod on `node` and returns its UID.
 async fn pod(api: &Api, name: &str, node: &str) -> String {
     let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
     let pod = json!({ "metadata": { "name": name }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
-    let made = api.create(&caller, &target("pods", "default", ""), pod, &options).await.unwrap();
+    let created = api.create(&caller, &target("pods", "default", ""), pod, &options).await.unwrap();
     api.bind(&caller, "default", name, &Binding::to(node), &options).await.unwrap();
-    let runs = |old: &Value| {
+    let set_running = |old: &Value| {
         let mut new = old.clone();
         new["status"]["phase"] = "Running".into();
         new["status"]["podIP"] = "10.244.0.2".into();
         Some(new)
     };
-    api.modify(&caller, &target("pods", "default", name).part(Subresource::Status), runs).await.unwrap();
-    made.meta.uid.to_string()
+    api.modify(&caller, &target("pods", "default", name).with_subresource(Subresource::Status), set_running)
+        .await
+        .unwrap();
+    created.meta.uid.to_string()
 }
 
-/// A port at which nobody listens.
-async fn nobody() -> u16 {
+async fn closed_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
 
 #[tokio::test]
-async fn a_node_s_metrics_are_where_prometheus_looks_for_them() {
+async fn node_metrics_are_served_at_the_proxy_path() {
     let c = client().await;
-    pod_on_echo(&c.front.api).await;
-    node(&c.front.api, "n2", nobody().await).await;
-    let said = c.send("GET", "/api/v1/nodes/n1/proxy/metrics", &[], "").await;
-    assert_eq!((said.code, &said.body[..]), (200, &b"asked_total 1\n"[..]));
+    pod_on_echo(&c.handler.api).await;
+    node(&c.handler.api, "n2", closed_port().await).await;
+    let response = c.send("GET", "/api/v1/nodes/n1/proxy/metrics", &[], "").await;
+    assert_eq!((response.code, &response.body[..]), (200, &b"asked_total 1\n"[..]));
     for (method, path, code) in [
         ("GET", "n1/proxy/configz", 404),
         ("GET", "none/proxy/pods", 404),
@@ -266,10 +267,10 @@ async fn a_node_s_metrics_are_where_prometheus_looks_for_them() {
 }
 
 #[tokio::test]
-async fn a_node_s_pods_are_listed_at_the_kubelet_s_path() {
+async fn node_pods_are_listed_at_the_kubelet_path() {
     let c = client().await;
-    pod_on_echo(&c.front.api).await;
-    pod(&c.front.api, "q", "n2").await;
+    pod_on_echo(&c.handler.api).await;
+    pod(&c.handler.api, "q", "n2").await;
     for node in ["n1", "n1:10250"] {
         let list = c.get(&format!("/api/v1/nodes/{node}/proxy/pods")).await;
         assert_eq!((list["kind"].as_str(), names(&list)), (Some("PodList"), vec!["p"]));
@@ -277,11 +278,11 @@ async fn a_node_s_pods_are_listed_at_the_kubelet_s_path() {
 }
 
 #[tokio::test]
-async fn usage_is_asked_of_the_nodes_that_answer() {
+async fn metrics_api_reports_usage_of_reachable_nodes() {
     let c = client().await;
-    pod_on_echo(&c.front.api).await;
-    node(&c.front.api, "n2", nobody().await).await;
-    pod(&c.front.api, "q", "n2").await;
+    pod_on_echo(&c.handler.api).await;
+    node(&c.handler.api, "n2", closed_port().await).await;
+    pod(&c.handler.api, "q", "n2").await;
     let group = c.get("/apis/metrics.k8s.io").await;
     assert_eq!(group["versions"][0]["groupVersion"], "metrics.k8s.io/v1beta1");
     let nodes = c.get("/apis/metrics.k8s.io/v1beta1/nodes").await;
@@ -306,29 +307,29 @@ async fn usage_is_asked_of_the_nodes_that_answer() {
     assert_eq!((pod["window"].as_str(), pod["containers"][0]["name"].as_str()), (Some("15s"), Some("c")));
     assert_eq!(pod["past"], Value::Null);
     let past = json!([{ "timestamp": "1970-01-01T00:01:00Z", "cpu": "1m", "memory": "36" }]);
-    assert_eq!(c.get(&format!("{namespaced}/p?past=true")).await["past"], past, "by its uid");
+    assert_eq!(c.get(&format!("{namespaced}/p?past=true")).await["past"], past, "history is looked up by pod UID");
     assert_eq!(c.get("/apis/metrics.k8s.io/v1beta1/nodes/n1?past=true").await["past"][0]["memory"], "0");
     for (path, message) in [("q", "podmetrics.metrics.k8s.io \"q\" not found"), ("none", "pods \"none\" not found")] {
-        let refused = c.send("GET", &format!("{namespaced}/{path}"), &[], "").await;
-        assert_eq!((refused.code, refused.json()["message"].as_str()), (404, Some(message)));
+        let response = c.send("GET", &format!("{namespaced}/{path}"), &[], "").await;
+        assert_eq!((response.code, response.json()["message"].as_str()), (404, Some(message)));
     }
     for (method, path, code) in [("DELETE", "nodes/n1", 405), ("GET", "nodes?watch=1", 405), ("GET", "secrets", 404)] {
-        let refused = c.send(method, &format!("/apis/metrics.k8s.io/v1beta1/{path}"), &[], "").await;
-        assert_eq!(refused.code, code, "{method} {path}");
+        let response = c.send(method, &format!("/apis/metrics.k8s.io/v1beta1/{path}"), &[], "").await;
+        assert_eq!(response.code, code, "{method} {path}");
     }
 }
 
 #[tokio::test]
 async fn logs_come_from_the_pods_node() {
-    let server = running().await;
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let io = TokioIo::new(server.connect(server.admin(), b"http/1.1").await);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(io).await.unwrap();
     tokio::spawn(connection);
     let path = "/api/v1/namespaces/default/pods/p/log?tailLines=7";
     let request = Request::builder().uri(path).header("host", "x").body(Empty::<Bytes>::new()).unwrap();
-    let answer = sender.send_request(request).await.unwrap();
-    assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), "c\nSome(7)\n");
+    let response = sender.send_request(request).await.unwrap();
+    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "c\nSome(7)\n");
     let (code, body) = server.get(server.admin(), b"h2", "/api/v1/namespaces/default/pods/p/log?previous=1").await;
     assert_eq!(
         (code, body["message"].as_str()),
@@ -339,7 +340,7 @@ async fn logs_come_from_the_pods_node() {
 #[tokio::test]
 async fn a_log_that_fails_on_the_node_does_not_look_complete() {
     let c = client().await;
-    pod_on_echo(&c.front.api).await;
+    pod_on_echo(&c.handler.api).await;
     let path = format!("/api/v1/namespaces/default/pods/p/log?tailLines={FAILING_TAIL_LINES}");
     let response = c.open("GET", &path, &[], "").await;
     assert_eq!(response.status(), 200);
@@ -348,14 +349,14 @@ async fn a_log_that_fails_on_the_node_does_not_look_complete() {
 
 #[tokio::test]
 async fn exec_carries_channels_both_ways() {
-    let server = running().await;
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/exec?command=echo&command=hi&stdin=1&stdout=1&stderr=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", "v5.channel.k8s.io, v4.channel.k8s.io".parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
-    let (mut socket, answer) = tokio_tungstenite::client_async(request, stream).await.unwrap();
-    assert_eq!(answer.headers()["sec-websocket-protocol"], "v5.channel.k8s.io");
+    let (mut socket, response) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+    assert_eq!(response.headers()["sec-websocket-protocol"], "v5.channel.k8s.io");
     socket.send(Message::Binary(Bytes::from_static(b"\0typed"))).await.unwrap();
     socket.send(Message::Binary(Bytes::from_static(b"\xff\0"))).await.unwrap();
     let mut got = Vec::new();
@@ -372,7 +373,7 @@ async fn exec_carries_channels_both_ways() {
 
 #[tokio::test]
 async fn exec_delivers_all_input_of_a_client_that_closes_at_once() {
-    let server = running().await;
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/exec?command=count&stdin=1&stdout=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
@@ -383,50 +384,50 @@ async fn exec_delivers_all_input_of_a_client_that_closes_at_once() {
         socket.send(Message::Binary(vec![0; 1 + (64 << 10)].into())).await.unwrap();
     }
     socket.close(None).await.unwrap();
-    assert_eq!(*COUNTED.subscribe().wait_for(Option::is_some).await.unwrap(), Some(4 << 20));
+    assert_eq!(*STDIN_BYTES.subscribe().wait_for(Option::is_some).await.unwrap(), Some(4 << 20));
 }
 
-/// Everything that a WebSocket says until it closes, and the sub-protocol that was chosen.
-async fn heard(server: &Running, path: &str, protocols: &str) -> (String, Vec<Message>) {
+/// Reads a WebSocket until it closes. Returns the negotiated subprotocol and all messages except pings.
+async fn read_websocket(server: &TestServer, path: &str, protocols: &str) -> (String, Vec<Message>) {
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     if !protocols.is_empty() {
         request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
     }
     let stream = server.connect(server.admin(), b"http/1.1").await;
-    let (socket, answer) = tokio_tungstenite::client_async(request, stream).await.unwrap();
-    let chosen = answer.headers().get("sec-websocket-protocol").map_or("", |chosen| chosen.to_str().unwrap());
-    let said = socket.map(|message| message.unwrap()).take_while(|message| std::future::ready(!message.is_close()));
-    (chosen.to_owned(), said.filter(|message| std::future::ready(!message.is_ping())).collect().await)
+    let (socket, response) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+    let chosen = response.headers().get("sec-websocket-protocol").map_or("", |chosen| chosen.to_str().unwrap());
+    let messages = socket.map(|message| message.unwrap()).take_while(|message| std::future::ready(!message.is_close()));
+    (chosen.to_owned(), messages.filter(|message| std::future::ready(!message.is_ping())).collect().await)
 }
 
 #[tokio::test]
-async fn older_sub_protocols_are_spoken_too() {
-    let server = running().await;
+async fn exec_supports_older_subprotocols() {
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/exec?command=much&stdout=1";
     let silent = "/api/v1/namespaces/default/pods/p/exec?command=much&stderr=1";
     for (protocol, first) in [("channel.k8s.io", Message::Binary("\x01".into())), ("", Message::Binary("\x01".into()))]
     {
-        let (chosen, said) = heard(&server, path, protocol).await;
-        assert_eq!((chosen.as_str(), &said[0]), (protocol, &first));
-        // Nothing is said of a success.
-        assert_eq!(said.last().unwrap().len(), 1025, "{protocol}");
+        let (chosen, messages) = read_websocket(&server, path, protocol).await;
+        assert_eq!((chosen.as_str(), &messages[0]), (protocol, &first));
+        // These subprotocols send no status on success.
+        assert_eq!(messages.last().unwrap().len(), 1025, "{protocol}");
     }
-    let (chosen, said) = heard(&server, silent, "base64.channel.k8s.io, channel.k8s.io").await;
-    assert_eq!((chosen.as_str(), &said[0]), ("base64.channel.k8s.io", &Message::Text("2".into())));
+    let (chosen, messages) = read_websocket(&server, silent, "base64.channel.k8s.io, channel.k8s.io").await;
+    assert_eq!((chosen.as_str(), &messages[0]), ("base64.channel.k8s.io", &Message::Text("2".into())));
 }
 
 #[tokio::test]
 async fn ports_are_forwarded_by_plain_channels() {
-    let server = running().await;
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/portforward?ports=80,81";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
-    // As the client for JavaScript asks.
+    // The subprotocols that the JavaScript client offers.
     request.headers_mut().insert("sec-websocket-protocol", "v5.channel.k8s.io, v4.channel.k8s.io".parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
-    let (mut socket, answer) = tokio_tungstenite::client_async(request, stream).await.unwrap();
-    assert_eq!(answer.headers()["sec-websocket-protocol"], "v4.channel.k8s.io");
+    let (mut socket, response) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+    assert_eq!(response.headers()["sec-websocket-protocol"], "v4.channel.k8s.io");
     socket.send(Message::Binary(Bytes::from_static(b"\0typed"))).await.unwrap();
     let mut channels = vec![Vec::new(); 4];
     while let Some(Ok(message)) = socket.next().await {
@@ -435,16 +436,16 @@ async fn ports_are_forwarded_by_plain_channels() {
         }
     }
     assert_eq!(channels[..3], [&b"\x50\0typed"[..], b"\x50\0", b"\x51\0"]);
-    let why = String::from_utf8_lossy(&channels[3][2..]);
+    let error = String::from_utf8_lossy(&channels[3][2..]);
     assert!(
-        why.starts_with("error forwarding port 81 to pod p: ") && why.contains("nobody listens on loopback"),
-        "{why}"
+        error.starts_with("error forwarding port 81 to pod p: ") && error.contains("connection refused on loopback"),
+        "{error}"
     );
 }
 
 #[tokio::test]
 async fn port_forward_delivers_all_input_of_a_client_that_closes_at_once() {
-    let server = running().await;
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = format!("/api/v1/namespaces/default/pods/p/portforward?ports={SLOW_PORT}");
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
@@ -452,7 +453,7 @@ async fn port_forward_delivers_all_input_of_a_client_that_closes_at_once() {
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
     while !socket.next().await.unwrap().unwrap().into_data().ends_with(b"hello") {}
-    // More than the way to the node buffers, in fewer messages than the server queues.
+    // More bytes than the connection to the node buffers, in fewer messages than the server queues.
     for _ in 0..32 {
         socket.send(Message::Binary(vec![0; 1 + (256 << 10)].into())).await.unwrap();
     }
@@ -463,9 +464,9 @@ async fn port_forward_delivers_all_input_of_a_client_that_closes_at_once() {
 }
 
 #[tokio::test]
-async fn a_proxied_response_that_breaks_off_does_not_look_complete() {
+async fn truncated_proxy_response_fails_the_body() {
     let c = client().await;
-    pod_on_echo(&c.front.api).await;
+    pod_on_echo(&c.handler.api).await;
     for (port, expected) in [(83, Some("part")), (84, None)] {
         let response = c.open("GET", &format!("/api/v1/namespaces/default/pods/p:{port}/proxy/"), &[], "").await;
         assert_eq!(response.status(), 200);
@@ -477,23 +478,24 @@ async fn a_proxied_response_that_breaks_off_does_not_look_complete() {
 #[tokio::test]
 async fn the_proxy_asks_the_node_for_the_pod_ip_only() {
     let c = client().await;
-    pod_on_echo(&c.front.api).await;
+    pod_on_echo(&c.handler.api).await;
     let status = c.send("GET", "/api/v1/namespaces/default/pods/p:81/proxy/", &[], "").await.json();
-    assert!(status["message"].as_str().unwrap().ends_with("nobody listens on the pod IP"), "{status}");
+    assert!(status["message"].as_str().unwrap().ends_with("connection refused on the pod IP"), "{status}");
 
     // Webhooks and APIServices.
-    let named = crate::reach::Named { plural: "pods", namespace: "default", name: "p:81" };
-    assert!(crate::reach::Place::find(&c.front.api.store().view(), 0, &named).unwrap().pod_ip_only);
+    let named = crate::dialer::TargetRef { plural: "pods", namespace: "default", name: "p:81" };
+    assert!(crate::dialer::DialTarget::resolve(&c.handler.api.store().view(), 0, &named).unwrap().pod_ip_only);
 }
 
 #[tokio::test]
 async fn watches_come_over_websockets_with_a_message_for_each_event() {
-    let server = running().await;
-    let (_, said) = heard(&server, "/api/v1/namespaces?watch=1&timeoutSeconds=1", "").await;
+    let server = start_server().await;
+    let (_, messages) = read_websocket(&server, "/api/v1/namespaces?watch=1&timeoutSeconds=1", "").await;
     let event = |message: &Message| serde_json::from_str::<Value>(message.to_text().unwrap()).unwrap();
-    let names: Vec<Value> = said.iter().map(|message| event(message)["object"]["metadata"]["name"].take()).collect();
+    let names: Vec<Value> =
+        messages.iter().map(|message| event(message)["object"]["metadata"]["name"].take()).collect();
     assert_eq!(names, ["default", "kube-node-lease", "kube-public", "kube-system"]);
-    assert!(said.iter().all(Message::is_text));
+    assert!(messages.iter().all(Message::is_text));
 
     let mut request = format!("wss://{}/api/v1/namespaces?watch=1", server.address).into_client_request().unwrap();
     request.headers_mut().insert("accept", crate::protobuf::CONTENT_TYPE.parse().unwrap());
@@ -504,36 +506,36 @@ async fn watches_come_over_websockets_with_a_message_for_each_event() {
 
 #[tokio::test]
 async fn logs_come_over_websockets() {
-    let server = running().await;
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/log?tailLines=7";
-    let (chosen, said) = heard(&server, path, "binary.k8s.io").await;
+    let (chosen, messages) = read_websocket(&server, path, "binary.k8s.io").await;
     assert_eq!(chosen, "binary.k8s.io");
-    assert_eq!(said, ["", "c\n", "Some(7)\n"].map(|text| Message::Binary(text.into())));
-    let (_, said) = heard(&server, path, "base64.binary.k8s.io").await;
-    assert_eq!(said, ["", "Ywo=", "U29tZSg3KQo="].map(|text| Message::Text(text.into())));
+    assert_eq!(messages, ["", "c\n", "Some(7)\n"].map(|text| Message::Binary(text.into())));
+    let (_, messages) = read_websocket(&server, path, "base64.binary.k8s.io").await;
+    assert_eq!(messages, ["", "Ywo=", "U29tZSg3KQo="].map(|text| Message::Text(text.into())));
 }
 
 #[tokio::test]
-async fn a_refused_exec_says_what_is_wrong_with_the_pod_first() {
+async fn rejected_exec_reports_pod_errors_first() {
     let c = client().await;
-    pod_on_echo(&c.front.api).await;
+    pod_on_echo(&c.handler.api).await;
     let spdy = [("upgrade", "SPDY/3.1"), ("connection", "upgrade")];
-    for (path, code, says) in [
+    for (path, code, expected) in [
         ("none/exec?command=x&stdout=1", 404, "pods \"none\" not found"),
         ("p/exec?command=x&stdout=1&container=none", 400, "container none is not valid for pod p"),
         ("p/exec?command=x&stdout=1", 400, "you must send an upgrade to websocket or SPDY/3.1 over HTTP/1.1"),
         ("none/portforward", 404, "pods \"none\" not found"),
     ] {
-        let refused = c.send("POST", &format!("/api/v1/namespaces/default/pods/{path}"), &spdy, "").await;
-        let message = refused.json()["message"].as_str().unwrap().to_owned();
-        assert!(refused.code == code && message.contains(says), "{path}: {} {message}", refused.code);
+        let response = c.send("POST", &format!("/api/v1/namespaces/default/pods/{path}"), &spdy, "").await;
+        let message = response.json()["message"].as_str().unwrap().to_owned();
+        assert!(response.code == code && message.contains(expected), "{path}: {} {message}", response.code);
     }
 }
 
 #[tokio::test]
-async fn the_end_of_the_output_is_not_lost_for_input_that_nobody_reads() {
-    let server = running().await;
+async fn exec_delivers_all_output_despite_unread_input() {
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/exec?command=much&stdin=1&stdout=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
@@ -541,7 +543,7 @@ async fn the_end_of_the_output_is_not_lost_for_input_that_nobody_reads() {
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
     let (mut sink, mut source) = socket.split();
-    let typing = tokio::spawn(async move {
+    let writer = tokio::spawn(async move {
         let chunk = Bytes::from(vec![0; 16 * 1024]);
         for _ in 0..256 {
             if sink.send(Message::Binary(chunk.clone())).await.is_err() {
@@ -558,14 +560,14 @@ async fn the_end_of_the_output_is_not_lost_for_input_that_nobody_reads() {
             _ => {}
         }
     }
-    assert_eq!(printed, MUCH * 1024);
+    assert_eq!(printed, LARGE_OUTPUT_KIB * 1024);
     assert_eq!(status.unwrap()["status"], "Success");
-    typing.await.unwrap();
+    writer.await.unwrap();
 }
 
 #[tokio::test]
-async fn an_attached_container_that_ends_is_a_success() {
-    let server = running().await;
+async fn attach_reports_success_when_the_container_exits() {
+    let server = start_server().await;
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/attach?stdout=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();

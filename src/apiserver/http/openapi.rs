@@ -1,14 +1,14 @@
-//! `/openapi/v3` and `/openapi/v2`: made when first asked for, and again for custom kinds when these have changed.
+//! Serves `/openapi/v3` and `/openapi/v2`. Documents are built on first request and rebuilt when a CRD changes.
 
-use super::answer::Answer;
-use super::front::cached;
+use super::handler::etag_response;
 use super::negotiate::accepted;
+use super::response::HttpResponse;
 use crate::write::Api;
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use parking_lot::Mutex;
-use raftsman_api::custom::{DEFINITIONS, kinds_of};
+use raftsman_api::crd::{CRDS, served_kinds};
 use raftsman_api::openapi::{self, Document};
 use raftsman_api::status::Status;
 use raftsman_state::{Resource, Table, View};
@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 const JSON: &str = "application/json";
-const FOR_A_YEAR: &str = "public, immutable, max-age=31536000";
-/// What clients written in Go ask for; `@` may not stand in a content type, so the answer has the other.
-const ASKED: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
+const CACHE_IMMUTABLE: &str = "public, immutable, max-age=31536000";
+/// The media type that Go clients request. `@` is not valid in a content type, so responses use [`PROTOBUF`].
+const PROTOBUF_LEGACY: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
 const PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
 fn version() -> String {
@@ -27,14 +27,14 @@ fn version() -> String {
     version.get("gitVersion").and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// A document as it is sent, and the hash by which the index names it.
+/// A serialized document and the hash under which the index lists it.
 #[derive(Clone)]
-struct Text {
+struct EncodedDocument {
     hash: String,
     bytes: Bytes,
 }
 
-impl From<&Document> for Text {
+impl From<&Document> for EncodedDocument {
     fn from(document: &Document) -> Self {
         Self { hash: document.hash.clone(), bytes: document.value.to_string().into() }
     }
@@ -42,104 +42,108 @@ impl From<&Document> for Text {
 
 /// The documents of one set of kinds.
 struct Documents {
-    /// The newest change of any definition.
-    newest: u64,
+    /// Revision of the latest change to any CRD.
+    crd_revision: u64,
     index: Bytes,
-    by_path: BTreeMap<String, Text>,
+    by_path: BTreeMap<String, EncodedDocument>,
     custom: Vec<Document>,
-    /// Version 2 in both encodings, made when first asked for.
-    second: OnceLock<[Bytes; 2]>,
+    /// The OpenAPI v2 document as JSON and protobuf, built on first request.
+    v2: OnceLock<[Bytes; 2]>,
 }
 
-/// Keeps the documents.
+/// Cache of the OpenAPI documents.
 #[derive(Default)]
 pub(crate) struct OpenApi(Mutex<Option<Arc<Documents>>>);
 
-/// Built-in kinds never change: the texts of their documents, by path, and what the index says of them.
-fn built_in() -> &'static (BTreeMap<String, Text>, Value) {
-    static BUILT_IN: OnceLock<(BTreeMap<String, Text>, Value)> = OnceLock::new();
+/// Returns the documents of the built-in kinds by path, and their index. They never change, so they are built once.
+fn built_in() -> &'static (BTreeMap<String, EncodedDocument>, Value) {
+    static BUILT_IN: OnceLock<(BTreeMap<String, EncodedDocument>, Value)> = OnceLock::new();
     BUILT_IN.get_or_init(|| {
         let all = openapi::documents(&version(), true);
         let index = openapi::index(&all);
-        (all.iter().map(|one| (one.path.clone(), one.into())).collect(), index)
+        (all.iter().map(|document| (document.path.clone(), document.into())).collect(), index)
     })
 }
 
 impl OpenApi {
     fn documents(&self, api: &Api) -> Arc<Documents> {
         let view = api.store.view();
-        let definitions = view.table(&Resource::from(DEFINITIONS));
-        let newest = definitions.map_or(0, Table::newest);
-        let mut kept = self.0.lock();
-        if let Some(kept) = kept.as_ref().filter(|kept| kept.newest == newest) {
-            return kept.clone();
+        let crds = view.table(&Resource::from(CRDS));
+        let crd_revision = crds.map_or(0, Table::newest_revision);
+        let mut cache = self.0.lock();
+        if let Some(cache) = cache.as_ref().filter(|cache| cache.crd_revision == crd_revision) {
+            return cache.clone();
         }
-        let made = Arc::new(made(&view, newest));
-        *kept = Some(made.clone());
-        made
+        let documents = Arc::new(build_documents(&view, crd_revision));
+        *cache = Some(documents.clone());
+        documents
     }
 
-    /// The index of version 3.
-    pub(super) fn v3_index(&self, api: &Api, headers: &HeaderMap) -> Answer {
-        cached(headers, JSON, self.documents(api).index.clone())
+    pub(super) fn v3_index(&self, api: &Api, headers: &HeaderMap) -> HttpResponse {
+        etag_response(headers, JSON, self.documents(api).index.clone())
     }
 
-    /// One group and version's document; `None` if it is not served. What is asked for by its hash stays true, and clients that keep
-    /// it need not ask again.
-    pub(super) fn v3(&self, api: &Api, headers: &HeaderMap, path: &str, hash: &str) -> Option<Answer> {
+    /// Returns the document of one group version, or `None` if it is not served. A document requested by its hash is
+    /// immutable, so clients may cache it.
+    pub(super) fn v3(&self, api: &Api, headers: &HeaderMap, path: &str, hash: &str) -> Option<HttpResponse> {
         let documents = self.documents(api);
         let text = documents.by_path.get(path)?;
-        let mut answer = cached(headers, JSON, text.bytes.clone());
+        let mut response = etag_response(headers, JSON, text.bytes.clone());
         if hash == text.hash {
-            answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static(FOR_A_YEAR));
+            response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static(CACHE_IMMUTABLE));
         }
-        Some(answer)
+        Some(response)
     }
 
-    /// Version 2 in the form that the client likes best. kubectl 1.27 and 1.28 begin with it, later ones validate by it what they do
-    /// not find in version 3.
+    /// Returns the OpenAPI v2 document in the client's preferred encoding. kubectl 1.27 and 1.28 fetch it first; later
+    /// versions fall back to it to validate kinds missing from v3.
     ///
     /// # Errors
-    /// 406 for any other form.
-    pub(super) fn v2(&self, api: &Api, headers: &HeaderMap) -> Result<Answer, Status> {
+    ///
+    /// 406 if no supported media type is accepted.
+    pub(super) fn v2(&self, api: &Api, headers: &HeaderMap) -> Result<HttpResponse, Status> {
         for media in accepted(headers) {
-            let (at, kind) = match media.kind.as_str() {
+            let (index, kind) = match media.kind.as_str() {
                 "*/*" | "application/*" | JSON => (0, JSON),
-                ASKED | PROTOBUF => (1, PROTOBUF),
+                PROTOBUF_LEGACY | PROTOBUF => (1, PROTOBUF),
                 _ => continue,
             };
             let documents = self.documents(api);
-            let both = documents.second.get_or_init(|| second(&documents.custom));
-            return Ok(cached(headers, kind, both.get(at).cloned().unwrap_or_default()));
+            let encodings = documents.v2.get_or_init(|| encode_v2(&documents.custom));
+            return Ok(etag_response(headers, kind, encodings.get(index).cloned().unwrap_or_default()));
         }
-        Err(Status::new(406, "NotAcceptable", format!("only the following media types are accepted: {JSON}, {ASKED}")))
+        Err(Status::new(
+            406,
+            "NotAcceptable",
+            format!("only the following media types are accepted: {JSON}, {PROTOBUF_LEGACY}"),
+        ))
     }
 }
 
-fn made(view: &View, newest: u64) -> Documents {
+fn build_documents(view: &View, crd_revision: u64) -> Documents {
     let kinds: Vec<_> = view
-        .list(&Resource::from(DEFINITIONS), None)
+        .list(&Resource::from(CRDS), None)
         .flat_map(|object| {
-            let definition: Arc<Value> = Arc::new(serde_json::from_slice(&object.json).unwrap_or_default());
-            kinds_of(&definition, object.revision).into_iter().map(move |kind| (kind, definition.clone()))
+            let crd: Arc<Value> = Arc::new(serde_json::from_slice(&object.json).unwrap_or_default());
+            served_kinds(&crd, object.revision).into_iter().map(move |kind| (kind, crd.clone()))
         })
         .collect();
-    let custom = openapi::custom_documents(&kinds, &version());
+    let custom = openapi::crd_documents(&kinds, &version());
     let (texts, index) = built_in();
     let (mut by_path, mut index) = (texts.clone(), index.clone());
-    by_path.extend(custom.iter().map(|one| (one.path.clone(), one.into())));
+    by_path.extend(custom.iter().map(|document| (document.path.clone(), document.into())));
     if let (Some(paths), Value::Object(more)) =
         (index["paths"].as_object_mut(), openapi::index(&custom)["paths"].take())
     {
         paths.extend(more);
     }
-    Documents { newest, index: index.to_string().into(), by_path, custom, second: OnceLock::new() }
+    Documents { crd_revision, index: index.to_string().into(), by_path, custom, v2: OnceLock::new() }
 }
 
-fn second(custom: &[Document]) -> [Bytes; 2] {
+fn encode_v2(custom: &[Document]) -> [Bytes; 2] {
     let version = version();
     let mut all = openapi::documents(&version, true);
     all.extend(custom.iter().cloned());
     let document = openapi::swagger(&all, &version);
-    [document.to_string().into(), openapi::protobuf(&document).into()]
+    [document.to_string().into(), openapi::to_protobuf(&document).into()]
 }

@@ -1,14 +1,14 @@
-//! `/raftsman/v1/…`: what a master does for its cluster beside the Kubernetes API. Who carries it out is given to the
-//! server; here it is only asked who may.
+//! Cluster operations under `/raftsman/v1/`, outside the Kubernetes API. This module authenticates and authorizes them;
+//! the master supplies the implementation.
 
-use super::answer::{self, Answer};
-use super::follow::Followed;
-use super::front::{Front, Who};
-use super::intake::{self, Bounds};
+use super::handler::{AuthnResult, Handler};
+use super::operation_watch::OperationWatch;
 use super::params::Params;
 use super::path::{Path, parse};
+use super::request_body::{self, BodyLimits};
+use super::response::{self, HttpResponse};
 use crate::auth::{Attributes, UserInfo};
-use crate::fairness::too_many;
+use crate::fairness::too_many_requests;
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{Method, Request};
@@ -19,84 +19,77 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// A request beneath `/raftsman/v1/`.
+/// A request under `/raftsman/v1/`.
 #[derive(Debug, Clone)]
 pub struct Operation {
-    /// HTTP method.
     pub method: Method,
-    /// What follows `/raftsman/v1/`, segment by segment.
+    /// The path segments after `/raftsman/v1/`.
     pub path: Vec<String>,
-    /// Who asks; nobody is known where [`Operations::is_open`].
+    /// The authenticated user; `None` for paths where [`Operations::is_open`] is true.
     pub user: Option<UserInfo>,
     /// The token of `Authorization: Bearer`.
     pub bearer: Option<String>,
-    /// The body, whole.
     pub body: Bytes,
 }
 
 impl Operation {
-    /// The path as words to match.
-    pub fn words(&self) -> Vec<&str> {
+    pub fn segments(&self) -> Vec<&str> {
         self.path.iter().map(String::as_str).collect()
     }
 }
 
-/// What a master does beside the Kubernetes API.
+/// The cluster operations that a master serves in addition to the Kubernetes API.
 #[async_trait::async_trait]
 pub trait Operations: Send + Sync + 'static {
-    /// Whoever asks is answered: no certificate is needed for this path. Others need the right to it.
+    /// Whether this path is served without authentication. All other paths require authorization.
     fn is_open(&self, path: &[&str]) -> bool;
 
-    /// Carrying this out may move the service to another master: there is no use in waiting for the answer before it moves.
+    /// Whether this operation may move the service to another master. If so, the move must not wait for the response.
     fn moves_service(&self, method: &Method, path: &[&str]) -> bool;
 
-    /// What it counts, in Prometheus' text form.
+    /// Returns metrics in the Prometheus text format.
     fn metrics(&self) -> String {
         String::new()
     }
 
-    /// Carries it out: code and body; `None`: there is no such operation.
-    ///
-    /// # Errors
-    /// Why not.
-    async fn carry_out(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status>;
+    /// Executes the operation. Returns the status code and body, or `None` if there is no such operation.
+    async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status>;
 }
 
 /// See [`Operations::moves_service`].
-pub(super) fn moves_service<B>(front: &Front, request: &Request<B>) -> bool {
+pub(super) fn moves_service<B>(front: &Handler, request: &Request<B>) -> bool {
     let path = request.uri().path();
-    // Most are for the Kubernetes API, and parsed once is enough.
+    // Checking the prefix avoids parsing the path twice for Kubernetes API requests.
     path.starts_with("/raftsman/")
         && matches!(parse(path), Path::Operation(path) if {
-            let words: Vec<&str> = path.iter().map(String::as_str).collect();
-            front.operations.moves_service(request.method(), &words)
+            let segments: Vec<&str> = path.iter().map(String::as_str).collect();
+            front.operations.moves_service(request.method(), &segments)
         })
 }
 
-/// Answers a request.
 pub(super) async fn handle<B>(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     path: Vec<String>,
     params: &Params,
-    who: Who,
+    authn: AuthnResult,
     request: Request<B>,
-) -> Answer
+) -> HttpResponse
 where
     B: HttpBody<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let begun = Instant::now();
+    let start = Instant::now();
     let verb = request.method().as_str().to_lowercase();
-    let answer = match answered(front, path, params, who, request).await {
-        Ok(((200, value), Some(followed))) => followed.answer(front, value),
-        Ok(((code, value), _)) => answer::json(code, &value),
-        Err(status) => answer::refusal(&status),
+    let response = match dispatch(front, path, params, authn, request).await {
+        Ok(((200, value), Some(followed))) => followed.into_response(front, value),
+        Ok(((code, value), _)) => response::json(code, &value),
+        Err(status) => response::error_response(&status),
     };
-    front.metrics.answered(verb_name(&verb), "", answer.status().as_u16(), Some(begun.elapsed()));
-    answer
+    front.metrics.record_request(verb_name(&verb), "", response.status().as_u16(), Some(start.elapsed()));
+    response
 }
 
-/// Metrics know few verbs, whatever clients send.
+/// Maps the method to a fixed set of verbs, which bounds the metric's cardinality.
 fn verb_name(verb: &str) -> &'static str {
     match verb {
         "get" => "get",
@@ -107,48 +100,50 @@ fn verb_name(verb: &str) -> &'static str {
     }
 }
 
-/// The answer, and what it takes to follow it where that is wanted.
-async fn answered<B>(
-    front: &Front,
+/// Authorizes and executes the operation. Returns its result and, for `watch=true`, the state needed to watch it.
+async fn dispatch<B>(
+    front: &Handler,
     path: Vec<String>,
     params: &Params,
-    who: Who,
+    authn: AuthnResult,
     request: Request<B>,
-) -> Result<((u16, Value), Option<Followed>), Status>
+) -> Result<((u16, Value), Option<OperationWatch>), Status>
 where
     B: HttpBody<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let words: Vec<&str> = path.iter().map(String::as_str).collect();
+    let segments: Vec<&str> = path.iter().map(String::as_str).collect();
     let config = front.api.config();
-    let open = front.operations.is_open(&words);
-    let user = if open { None } else { Some(front.identify(&request, who)?) };
+    let open = front.operations.is_open(&segments);
+    let user = if open { None } else { Some(front.effective_user(&request, authn)?) };
     let (head, body) = request.into_parts();
-    let (mut place, mut seat) = (None, None);
+    let (mut permit, mut seat) = (None, None);
     let bounds = match &user {
         Some(user) => {
-            seat = Some(front.turn(user, &head).await.1?);
+            seat = Some(front.acquire_seat(user, &head).await.1?);
             let (verb, path) = (head.method.as_str().to_lowercase(), head.uri.path().to_owned());
             front.authorize(user, &Attributes { verb, path, ..Attributes::default() })?;
-            Bounds::USER
+            BodyLimits::USER
         }
         None => {
-            place = Some(front.metrics.admit_stranger(config.strangers).ok_or_else(|| too_many(1))?);
-            Bounds::STRANGER
+            permit = Some(
+                front.metrics.admit_unauthenticated(config.max_unauthenticated).ok_or_else(|| too_many_requests(1))?,
+            );
+            BodyLimits::UNAUTHENTICATED
         }
     };
-    let text = head.uri.path().to_owned();
+    let request_path = head.uri.path().to_owned();
     let bearer = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let bearer = bearer.and_then(|value| value.strip_prefix("Bearer ")).map(|token| token.trim().to_owned());
     let method = head.method;
-    let body = intake::read(body, bounds).await?;
+    let body = request_body::read(body, bounds).await?;
     let operation = Operation { method, path, user, bearer, body };
-    let watches = params.flag("watch")? == Some(true);
-    let followed = if watches { Followed::new(front, &operation) } else { None };
-    let done = front.operations.carry_out(operation).await?;
-    drop((place, seat));
-    let done = done.ok_or_else(|| {
-        Status::new(404, "NotFound", format!("the server could not find the requested resource ({text})"))
+    let is_watch = params.flag("watch")? == Some(true);
+    let followed = if is_watch { OperationWatch::new(front, &operation) } else { None };
+    let result = front.operations.execute(operation).await?;
+    drop((permit, seat));
+    let result = result.ok_or_else(|| {
+        Status::new(404, "NotFound", format!("the server could not find the requested resource ({request_path})"))
     })?;
-    Ok((done, followed))
+    Ok((result, followed))
 }

@@ -1,36 +1,34 @@
-//! What becomes of a request in which the server panics: it fails, is logged and counted, and nothing else ends with it.
+//! Panic recovery: a request that panics fails with 500 and is logged and counted. Other requests are unaffected.
 
-use super::answer::{self, Answer};
-use super::front::Front;
+use super::handler::Handler;
+use super::response::{self, HttpResponse};
 use crate::audit::Panicked;
 use http::{Method, Uri};
 use raftsman_api::status::Status;
 use std::any::Any;
 
-/// What a panic said.
-pub(super) fn words(panic: &(dyn Any + Send)) -> &str {
+pub(super) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }
 
-impl Front {
+impl Handler {
     /// Logs and counts a panic in a request.
-    pub(super) fn panicked(&self, method: &Method, uri: &Uri, panic: &(dyn Any + Send)) {
-        tracing::error!(%method, path = uri.path(), panic = words(panic), "a request made the server panic");
-        self.metrics.panicked();
+    pub(super) fn record_panic(&self, method: &Method, uri: &Uri, panic: &(dyn Any + Send)) {
+        tracing::error!(%method, path = uri.path(), panic = panic_message(panic), "request handler panicked");
+        self.metrics.record_panic();
     }
 
-    /// The answer to a request that panicked before it had one.
-    pub(super) fn failed(&self, method: &Method, uri: &Uri, panic: &(dyn Any + Send)) -> Answer {
-        self.panicked(method, uri, panic);
+    /// Builds the response for a request that panicked before producing one.
+    pub(super) fn panic_response(&self, method: &Method, uri: &Uri, panic: &(dyn Any + Send)) -> HttpResponse {
+        self.record_panic(method, uri, panic);
         let verb = if matches!(*method, Method::GET | Method::HEAD) { "get" } else { "other" };
-        self.metrics.answered(verb, "other", 500, None);
-        let mut answer = answer::refusal(&Status::internal(format!(
-            "this request made the server panic ({method} {}); whether it changed anything is not known: look before you repeat \
-             it. The server's log says more",
+        self.metrics.record_request(verb, "other", 500, None);
+        let mut response = response::error_response(&Status::internal(format!(
+            "this request caused a server panic ({method} {}); it may or may not have taken effect, so check before retrying. See the server log for details",
             uri.path()
         )));
-        answer.extensions_mut().insert(Panicked(words(panic).to_owned()));
-        answer
+        response.extensions_mut().insert(Panicked(panic_message(panic).to_owned()));
+        response
     }
 }

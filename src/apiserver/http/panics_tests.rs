@@ -1,12 +1,12 @@
-//! A request in which the server panics ends alone.
+//! Tests that a panic fails only the request that caused it.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::client::{client_over, revision};
+use super::client::{client_with_api, revision};
 use super::operations::{Operation, Operations};
-use super::running::running_for;
-use crate::admission::{Admission, Review};
+use super::test_server::start_server_with_operations;
+use crate::admission::{AdmissionContext, AdmissionPlugin};
 use crate::config::ApiConfig;
-use crate::outside::{Halt, Nobody};
+use crate::webhook_client::{NoopWebhookClient, PlanError};
 use crate::write::Api;
 use bytes::Bytes;
 use http::{Method, Request};
@@ -14,7 +14,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use raftsman_api::status::Status;
 use raftsman_api::value::At;
-use raftsman_store::border::Store as _;
+use raftsman_store::interface::Store as _;
 use raftsman_store::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -31,62 +31,63 @@ impl Operations for Panicking {
         false
     }
 
-    async fn carry_out(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
+    async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
         panic!("asked for {:?}", operation.path)
     }
 }
 
-impl Admission for Panicking {
+impl AdmissionPlugin for Panicking {
     fn name(&self) -> &'static str {
         "Panicking"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         assert!(review.object.text("metadata.name") != "bad", "a bad name");
         Ok(())
     }
 }
 
 #[tokio::test]
-async fn the_connections_other_streams_go_on() {
-    let server = running_for(ApiConfig::default(), Arc::new(Panicking)).await;
+async fn other_streams_of_the_connection_survive_a_panic() {
+    let server = start_server_with_operations(ApiConfig::default(), Arc::new(Panicking)).await;
     let io = TokioIo::new(server.connect(server.admin(), b"h2").await);
     let (sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await.unwrap();
     tokio::spawn(connection);
-    let ask = async |path: &str| {
+    let get = async |path: &str| {
         let uri = format!("https://{}{path}", server.address);
         let request = Request::builder().uri(uri).body(Empty::<Bytes>::new()).unwrap();
         sender.clone().send_request(request).await.unwrap()
     };
-    let mut watch = ask("/api/v1/namespaces?watch=1&resourceVersion=0").await.into_body();
+    let mut watch = get("/api/v1/namespaces?watch=1&resourceVersion=0").await.into_body();
     watch.frame().await.unwrap().unwrap();
-    let failed = ask("/raftsman/v1/anything").await;
+    let failed = get("/raftsman/v1/anything").await;
     assert_eq!(failed.status(), 500);
     let status: Value = serde_json::from_slice(&failed.into_body().collect().await.unwrap().to_bytes()).unwrap();
     let message = status["message"].as_str().unwrap();
     assert!(message.contains("panic (GET /raftsman/v1/anything)"), "{message}");
-    // The same connection, and its watch.
-    let metrics = ask("/metrics").await.into_body().collect().await.unwrap().to_bytes();
+    // The connection and its watch still work.
+    let metrics = get("/metrics").await.into_body().collect().await.unwrap().to_bytes();
     let metrics = String::from_utf8_lossy(&metrics);
     for line in ["raftsman_request_panics_total 1\n", "apiserver_current_inflight_requests 0\n"] {
         assert!(metrics.contains(line), "{metrics}");
     }
     let namespace = crate::write::Target::named("", "v1", "namespaces", "", "").unwrap();
     let caller = crate::write::Caller::system("system:test", "test");
-    let made = json!({ "metadata": { "name": "later" } });
-    server.api.create(&caller, &namespace, made, &Default::default()).await.unwrap();
-    let mut told = Vec::new();
-    while !String::from_utf8_lossy(&told).contains("\"later\"") {
-        told.extend_from_slice(&watch.frame().await.unwrap().unwrap().into_data().unwrap());
+    let object = json!({ "metadata": { "name": "later" } });
+    server.api.create(&caller, &namespace, object, &Default::default()).await.unwrap();
+    let mut events = Vec::new();
+    while !String::from_utf8_lossy(&events).contains("\"later\"") {
+        events.extend_from_slice(&watch.frame().await.unwrap().unwrap().into_data().unwrap());
     }
 }
 
 #[tokio::test]
-async fn a_write_that_panics_leaves_nothing_half_done() {
+async fn write_that_panics_leaves_no_partial_state() {
     let store = Arc::new(MemoryStore::default());
-    let admission: Vec<Box<dyn Admission>> = vec![Box::new(Panicking)];
-    let api = Arc::new(Api::with(store.clone(), ApiConfig::default(), Arc::new(Nobody), |_| admission));
-    let c = client_over(api, store).await;
+    let admission: Vec<Box<dyn AdmissionPlugin>> = vec![Box::new(Panicking)];
+    let api =
+        Arc::new(Api::with_admission(store.clone(), ApiConfig::default(), Arc::new(NoopWebhookClient), |_| admission));
+    let c = client_with_api(api, store).await;
     let path = "/api/v1/namespaces/default/configmaps";
     let before = c.store.view().revision();
     let failed = c.send("POST", path, &[], r#"{"metadata":{"name":"bad"}}"#).await;
@@ -94,20 +95,20 @@ async fn a_write_that_panics_leaves_nothing_half_done() {
     assert_eq!(c.store.view().revision(), before);
     let good = c.send("POST", path, &[], r#"{"metadata":{"name":"good"}}"#).await;
     assert_eq!((good.code, revision(&good.json())), (201, before + 1));
-    assert!(c.front.metrics.text().contains("apiserver_current_inflight_requests 0\n"));
+    assert!(c.handler.metrics.render().contains("apiserver_current_inflight_requests 0\n"));
 }
 
 #[tokio::test]
-async fn an_answer_that_panics_half_way_breaks_off() {
-    let mut made = 0;
+async fn panic_while_streaming_aborts_the_body() {
+    let mut count = 0;
     let stream = futures::stream::iter(std::iter::from_fn(move || {
-        made += 1;
-        assert!(made < 3, "no third piece");
+        count += 1;
+        assert!(count < 3, "no third piece");
         Some(Bytes::from_static(b"x"))
     }));
-    let mut body = super::body::pieces(stream);
-    let (told, said) = std::sync::mpsc::channel();
-    body.on_panic(move |panic| told.send(super::panics::words(panic).to_owned()).unwrap());
+    let mut body = super::body::streamed(stream);
+    let (sender, receiver) = std::sync::mpsc::channel();
+    body.on_panic(move |panic| sender.send(super::panics::panic_message(panic).to_owned()).unwrap());
     assert!(body.collect().await.is_err());
-    assert_eq!(said.recv().unwrap(), "no third piece");
+    assert_eq!(receiver.recv().unwrap(), "no third piece");
 }

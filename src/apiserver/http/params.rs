@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(crate) struct Params(Vec<(String, String)>);
 
 impl Params {
-    /// Reads a query as it stands behind the question mark.
+    /// Parses a query string, without the leading `?`.
     pub(crate) fn parse(query: &str) -> Self {
         let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
         let pairs = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
@@ -23,63 +23,64 @@ impl Params {
 
     /// The first value of a parameter, or empty.
     pub(crate) fn text(&self, name: &str) -> &str {
-        self.0.iter().find(|(own, _)| own == name).map_or("", |(_, value)| value)
+        self.0.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
     }
 
     /// All values of a parameter.
     pub(crate) fn all(&self, name: &str) -> Vec<String> {
-        self.0.iter().filter(|(own, _)| own == name).map(|(_, value)| value.clone()).collect()
+        self.0.iter().filter(|(key, _)| key == name).map(|(_, value)| value.clone()).collect()
     }
 
-    /// The parameter is there, with a value or without.
+    /// Whether the parameter is present, with or without a value.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(own, _)| own == name)
+        self.0.iter().any(|(key, _)| key == name)
     }
 
-    /// A boolean; absent is `None`.
+    /// Parses a boolean parameter; `None` if absent.
     ///
     /// # Errors
-    /// 400 for another word.
+    ///
+    /// 400 if the value is not a boolean.
     pub(crate) fn flag(&self, name: &str) -> Result<Option<bool>, Status> {
         match (self.has(name), self.text(name)) {
             (false, _) => Ok(None),
             (true, "" | "true" | "1" | "t" | "True" | "TRUE") => Ok(Some(true)),
             (true, "false" | "0" | "f" | "False" | "FALSE") => Ok(Some(false)),
-            (true, other) => Err(Status::bad_request(format!("{name}: {other:?} is no boolean: say true or false"))),
+            (true, other) => Err(Status::bad_request(format!("{name}: {other:?} is not a boolean: use true or false"))),
         }
     }
 
-    /// A number; absent or empty is `None`.
+    /// Parses an integer parameter; `None` if absent or empty.
     ///
     /// # Errors
-    /// 400 for what is none.
+    ///
+    /// 400 if the value is not an integer.
     pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Status> {
         match self.text(name) {
             "" => Ok(None),
-            text => text.parse().map(Some).map_err(|_| Status::bad_request(format!("{name}: {text:?} is no integer"))),
-        }
-    }
-
-    /// How long the client waits for its answer; `None` if it does not say.
-    ///
-    /// # Errors
-    /// 400 for what is no duration.
-    pub(crate) fn timeout(&self) -> Result<Option<Duration>, Status> {
-        let text = self.text("timeout");
-        let why = || format!("invalid timeout specified in the request URL: {text:?} is no duration such as 30s");
-        match text {
-            _ if text.is_empty() || text.starts_with('-') => Ok(None),
-            _ => {
-                Ok(Some(duration::parse(text).ok_or_else(|| Status::bad_request(why()))?)
-                    .filter(|time| !time.is_zero()))
+            text => {
+                text.parse().map(Some).map_err(|_| Status::bad_request(format!("{name}: {text:?} is not an integer")))
             }
         }
     }
 
-    /// `dryRun=All`.
+    /// Parses the client's `timeout`; `None` if absent, zero or negative.
     ///
     /// # Errors
-    /// Another word.
+    ///
+    /// 400 if the value is not a duration.
+    pub(crate) fn timeout(&self) -> Result<Option<Duration>, Status> {
+        let text = self.text("timeout");
+        let message =
+            || format!("invalid timeout specified in the request URL: {text:?} is not a duration such as 30s");
+        match text {
+            _ if text.is_empty() || text.starts_with('-') => Ok(None),
+            _ => Ok(Some(duration::parse(text).ok_or_else(|| Status::bad_request(message()))?)
+                .filter(|time| !time.is_zero())),
+        }
+    }
+
+    /// Whether `dryRun=All` is set. Fails for any other value.
     pub(crate) fn dry_run(&self) -> Result<bool, Cause> {
         let given = self.all("dryRun");
         match given.iter().find(|value| *value != "All" && !value.is_empty()) {
@@ -88,19 +89,13 @@ impl Params {
         }
     }
 
-    /// `fieldValidation`.
-    ///
-    /// # Errors
-    /// Another word.
+    /// Parses `fieldValidation`. Fails for an unsupported value.
     pub(crate) fn validation(&self) -> Result<FieldValidation, Cause> {
         FieldValidation::parse(self.text("fieldValidation"))
     }
 }
 
-/// `propagationPolicy`, or the older `orphanDependents`.
-///
-/// # Errors
-/// Another word, or both.
+/// Parses `propagationPolicy` or the deprecated `orphanDependents`. Fails for an unsupported value, or if both are set.
 pub(crate) fn propagation(policy: &str, orphan: Option<bool>) -> Result<Option<Propagation>, Cause> {
     match (policy, orphan) {
         ("", Some(true)) | ("Orphan", None) => Ok(Some(Propagation::Orphan)),
@@ -108,8 +103,8 @@ pub(crate) fn propagation(policy: &str, orphan: Option<bool>) -> Result<Option<P
         ("Foreground", None) => Ok(Some(Propagation::Foreground)),
         ("", None) => Ok(None),
         ("Orphan" | "Background" | "Foreground", Some(_)) => {
-            let why = "orphanDependents and deletionPropagation cannot be both set";
-            Err(Cause::invalid("propagationPolicy", policy, why))
+            let message = "orphanDependents and deletionPropagation cannot be both set";
+            Err(Cause::invalid("propagationPolicy", policy, message))
         }
         (other, _) => Err(Cause::not_supported("propagationPolicy", other, &["Background", "Foreground", "Orphan"])),
     }

@@ -1,13 +1,13 @@
-//! What a path names.
+//! Request path parsing, like upstream's `RequestInfoFactory`.
 
 use percent_encoding::percent_decode_str;
 
-/// A path, taken apart.
+/// A parsed request path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Path {
     /// `/`.
     Root,
-    /// `/healthz`, `/livez`, `/readyz`, each perhaps with one check's name.
+    /// `/healthz`, `/livez` or `/readyz`, optionally followed by the name of a check.
     Health(String),
     /// `/version`.
     Version,
@@ -29,25 +29,25 @@ pub(crate) enum Path {
     OpenApiV2,
     /// `/openapi/v3`.
     OpenApiV3,
-    /// `/openapi/v3/…`: what follows.
+    /// `/openapi/v3/…`, with the rest of the path.
     OpenApiV3Document(String),
-    /// `/debug/api_priority_and_fairness/…`: the name of a table.
+    /// `/debug/api_priority_and_fairness/…`, with the name of the dump.
     Fairness(String),
     /// `/raftsman/v1/status`: the store as this master sees it.
     StoreStatus,
     /// `/raftsman/v1/backup`.
     Backup,
-    /// `/raftsman/v1/…`: what follows.
+    /// `/raftsman/v1/…`, with the remaining segments.
     Operation(Vec<String>),
-    /// `/dashboard/…`: a file of the page that browsers find at `/`.
+    /// `/dashboard/…`: a static file of the dashboard that browsers get at `/`.
     Dashboard(String),
-    /// Objects.
+    /// An API resource.
     Resource(ResourcePath),
-    /// Nothing that is served.
+    /// A path that is not served.
     Unknown,
 }
 
-/// A path of objects.
+/// The path of an API object, collection or subresource.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ResourcePath {
     /// Empty for core.
@@ -61,41 +61,40 @@ pub(crate) struct ResourcePath {
     /// Empty for collections.
     pub name: String,
     /// Empty for the main resource.
-    pub part: String,
-    /// What follows the part, each slash with it (`/a/b/` of a proxied path).
+    pub subresource: String,
+    /// The path after the subresource, with its slashes (`/a/b/` of a proxied path).
     pub rest: String,
-    /// The old form `/watch/…`.
+    /// Whether the path has the deprecated form `/watch/…`.
     pub watch: bool,
-    /// Names that are empty.
-    pub empty: Empty,
+    pub empty: EmptySegment,
 }
 
-/// A name that is empty in a path: most often a client's variable that was never set.
+/// An empty namespace or name in a path, usually from a client variable that was never set.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Empty {
-    /// None.
+pub(crate) enum EmptySegment {
     #[default]
     No,
-    /// `/namespaces//pods`: all namespaces for those who only read.
+    /// `/namespaces//pods`: means all namespaces, for reads only.
     Namespace,
-    /// `/pods/`: the collection for those who only read.
+    /// `/pods/`: means the collection, for reads only.
     Name,
 }
 
-/// Takes a path apart.
 pub(crate) fn parse(path: &str) -> Path {
     if path == "/" {
         return Path::Root;
     }
     let path = path.strip_prefix('/').unwrap_or(path);
-    let (path, open) = path.strip_suffix('/').map_or((path, false), |path| (path, true));
+    let (path, trailing_slash) = path.strip_suffix('/').map_or((path, false), |path| (path, true));
     let decoded: Vec<String> =
         path.split('/').map(|segment| percent_decode_str(segment).decode_utf8_lossy().into_owned()).collect();
     let segments: Vec<&str> = decoded.iter().map(String::as_str).collect();
     match segments.as_slice() {
-        ["api", version, rest @ ..] if !version.is_empty() && !rest.is_empty() => resource("", version, rest, open),
+        ["api", version, rest @ ..] if !version.is_empty() && !rest.is_empty() => {
+            resource("", version, rest, trailing_slash)
+        }
         ["apis", group, version, rest @ ..] if !group.is_empty() && !version.is_empty() && !rest.is_empty() => {
-            resource(group, version, rest, open)
+            resource(group, version, rest, trailing_slash)
         }
         segments if segments.contains(&"") => Path::Unknown,
         ["healthz" | "livez" | "readyz", ..] => Path::Health(segments.join("/")),
@@ -104,10 +103,10 @@ pub(crate) fn parse(path: &str) -> Path {
         ["debug", "api_priority_and_fairness", name] => Path::Fairness((*name).to_owned()),
         ["raftsman", "v1", "status"] => Path::StoreStatus,
         ["raftsman", "v1", "backup"] => Path::Backup,
-        ["raftsman", "v1", rest @ ..] if !rest.is_empty() && !open => {
-            Path::Operation(rest.iter().map(|word| (*word).to_owned()).collect())
+        ["raftsman", "v1", rest @ ..] if !rest.is_empty() && !trailing_slash => {
+            Path::Operation(rest.iter().map(|segment| (*segment).to_owned()).collect())
         }
-        ["dashboard", name] if !open => Path::Dashboard((*name).to_owned()),
+        ["dashboard", name] if !trailing_slash => Path::Dashboard((*name).to_owned()),
         ["api"] => Path::Core,
         ["apis"] => Path::Groups,
         ["apis", group] => Path::Group((*group).to_owned()),
@@ -122,18 +121,18 @@ pub(crate) fn parse(path: &str) -> Path {
     }
 }
 
-fn resource(group: &str, version: &str, rest: &[&str], open: bool) -> Path {
+fn resource(group: &str, version: &str, rest: &[&str], trailing_slash: bool) -> Path {
     let (watch, rest) = match rest {
         ["watch", rest @ ..] => (true, rest),
         rest => (false, rest),
     };
-    let mut empty = Empty::No;
+    let mut empty = EmptySegment::No;
     let (namespace, rest) = match rest {
         ["namespaces", "", rest @ ..] => {
-            empty = Empty::Namespace;
+            empty = EmptySegment::Namespace;
             ("", rest)
         }
-        // A namespace itself, or a part of it.
+        // A Namespace object, or one of its subresources.
         ["namespaces", _] | ["namespaces", _, "status" | "finalize"] => ("", rest),
         ["namespaces", namespace, rest @ ..] => (*namespace, rest),
         rest => ("", rest),
@@ -144,22 +143,22 @@ fn resource(group: &str, version: &str, rest: &[&str], open: bool) -> Path {
     if plural.is_empty() || rest.iter().take(2).any(|segment| segment.is_empty()) {
         return Path::Unknown;
     }
-    if open && rest.is_empty() {
-        empty = Empty::Name;
+    if trailing_slash && rest.is_empty() {
+        empty = EmptySegment::Name;
     }
-    let at = |index: usize| rest.get(index).map_or(String::new(), |segment| (*segment).to_owned());
-    let mut after: String = rest.iter().skip(2).map(|segment| format!("/{segment}")).collect();
-    if open && (rest.len() > 2 || at(1) == "proxy") {
-        after.push('/');
+    let segment_at = |index: usize| rest.get(index).map_or(String::new(), |segment| (*segment).to_owned());
+    let mut suffix: String = rest.iter().skip(2).map(|segment| format!("/{segment}")).collect();
+    if trailing_slash && (rest.len() > 2 || segment_at(1) == "proxy") {
+        suffix.push('/');
     }
     Path::Resource(ResourcePath {
         group: group.to_owned(),
         version: version.to_owned(),
         plural: (*plural).to_owned(),
         namespace: namespace.to_owned(),
-        name: at(0),
-        part: at(1),
-        rest: after,
+        name: segment_at(0),
+        subresource: segment_at(1),
+        rest: suffix,
         watch,
         empty,
     })
@@ -170,17 +169,20 @@ mod tests {
     #![allow(clippy::panic)]
     use super::*;
 
-    fn shown(path: &str) -> String {
+    fn describe(path: &str) -> String {
         match parse(path) {
             Path::Resource(r) => {
-                format!("{}|{}|{}|{}|{}|{}|{}", r.group, r.version, r.plural, r.namespace, r.name, r.part, r.watch)
+                format!(
+                    "{}|{}|{}|{}|{}|{}|{}",
+                    r.group, r.version, r.plural, r.namespace, r.name, r.subresource, r.watch
+                )
             }
             other => format!("{other:?}"),
         }
     }
 
     #[test]
-    fn paths_are_taken_apart() {
+    fn parses_paths() {
         for (path, expected) in [
             ("/api/v1/pods", "|v1|pods||||false"),
             ("/api/v1/namespaces", "|v1|namespaces||||false"),
@@ -202,7 +204,7 @@ mod tests {
             ("/api/v1/", "GroupVersion(\"\", \"v1\")"),
             ("/api/v1/namespaces/x/", "|v1|namespaces||x||false"),
         ] {
-            assert_eq!(shown(path), expected, "{path}");
+            assert_eq!(describe(path), expected, "{path}");
         }
     }
 
@@ -213,14 +215,15 @@ mod tests {
             Path::Unknown => None,
             other => panic!("{path}: {other:?}"),
         };
-        let of = |plural: &str, name: &str, empty| Some((plural.to_owned(), String::new(), name.to_owned(), empty));
-        assert_eq!(empty("/api/v1/namespaces/"), of("namespaces", "", Empty::Name));
-        assert_eq!(empty("/api/v1/namespaces//pods"), of("pods", "", Empty::Namespace));
-        assert_eq!(empty("/api/v1/namespaces//pods/p"), of("pods", "p", Empty::Namespace));
-        assert_eq!(empty("/api/v1/nodes/n/"), of("nodes", "n", Empty::No));
+        let expected =
+            |plural: &str, name: &str, empty| Some((plural.to_owned(), String::new(), name.to_owned(), empty));
+        assert_eq!(empty("/api/v1/namespaces/"), expected("namespaces", "", EmptySegment::Name));
+        assert_eq!(empty("/api/v1/namespaces//pods"), expected("pods", "", EmptySegment::Namespace));
+        assert_eq!(empty("/api/v1/namespaces//pods/p"), expected("pods", "p", EmptySegment::Namespace));
+        assert_eq!(empty("/api/v1/nodes/n/"), expected("nodes", "n", EmptySegment::No));
         for (path, rest) in [("", ""), ("/", "/"), ("/a//b", "/a//b"), ("/a/", "/a/")] {
             let Path::Resource(proxied) = parse(&format!("/api/v1/namespaces/x/pods/p/proxy{path}")) else { panic!() };
-            assert_eq!((proxied.part.as_str(), proxied.rest.as_str()), ("proxy", rest));
+            assert_eq!((proxied.subresource.as_str(), proxied.rest.as_str()), ("proxy", rest));
         }
         for path in [
             "//",

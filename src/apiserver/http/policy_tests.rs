@@ -1,4 +1,4 @@
-//! Requests that admission policies must see, and what their authors must be allowed, through the HTTP front.
+//! HTTP-level tests of admission policies: which requests they see, and which permissions their authors need.
 #![allow(clippy::unwrap_used)]
 
 use super::access_tests::{CORE, call, create, named, user_with};
@@ -6,7 +6,7 @@ use super::client::{Client, client};
 use crate::auth::UserInfo;
 use raftsman_api::value::At;
 use raftsman_state::{Body, Key, Op, Txn};
-use raftsman_store::border::Store as _;
+use raftsman_store::interface::Store as _;
 use serde_json::{Value, json};
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
@@ -23,7 +23,7 @@ fn deny_all(resources: &[&str]) -> Value {
     json!({ "matchConstraints": matching(resources), "validations": [{ "expression": "false", "message": "say \"no\"" }] })
 }
 
-/// Creates the validating policy `p` and its binding, which denies unless it says otherwise.
+/// Creates the validating policy `p` and its binding. `validationActions` defaults to `Deny`.
 async fn enforce(c: &Client, policy: Value, mut binding: Value) {
     binding["policyName"] = "p".into();
     raftsman_api::value::set_default(&mut binding, "validationActions", json!(["Deny"]));
@@ -110,7 +110,7 @@ async fn a_policy_restricts_a_service_account_to_its_nodes_objects() {
     let maps = format!("{CORE}/configmaps");
     let map = |name: &str| json!({ "metadata": { "name": name } });
     assert_eq!(call(&c, &on_n1, "POST", &maps, map("n1")).await.0, 201);
-    // It exists, and has a resourceVersion: the policy still answers first.
+    // The object exists and has a resourceVersion, but the policy's denial takes precedence over those errors.
     let existing = create(&c, &maps, map("n2")).await;
     for (user, method, path, body, expected) in [
         (&on_n1, "POST", maps.clone(), map("n3"), "<n1> is not <n3>"),
@@ -190,7 +190,8 @@ async fn an_injected_container_gets_the_token_and_earlier_policies_see_it() {
     }
     let pod = named("p", json!({ "containers": [{ "name": "c", "image": "i" }] }));
     let pod = create(&c, &format!("{CORE}/pods"), pod).await;
-    let mounts: Vec<usize> = pod.list("spec.containers").iter().map(|one| one.list("volumeMounts").len()).collect();
+    let mounts: Vec<usize> =
+        pod.list("spec.containers").iter().map(|container| container.list("volumeMounts").len()).collect();
     assert_eq!((mounts, pod.list("spec.volumes").len(), pod.text("metadata.labels.n")), (vec![1, 1], 1, "2"));
 }
 

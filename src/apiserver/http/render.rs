@@ -1,11 +1,12 @@
-//! Objects as the client asked for them. Whole objects are the stored bytes; only tables and metadata decode them.
+//! Serializes objects, lists and watch events in the negotiated format. Full objects are sent as stored; only tables
+//! and partial metadata require decoding.
 
-use super::answer::{self, Answer, GZIP_FROM};
-use super::body::pieces;
+use super::body::streamed;
+use super::chunk_queue::wait_for_turn;
 use super::negotiate::{Encoding, Format, Shape};
+use super::response::{self, GZIP_MIN_BYTES, HttpResponse};
 use super::table::{self, Include};
-use super::turns::turn;
-use crate::read::{Event, Listing};
+use crate::read::{Event, ListPage};
 use crate::write::{Api, Target};
 use crate::{cbor, protobuf};
 use bytes::{Bytes, BytesMut};
@@ -21,79 +22,89 @@ use serde_json::{Value, json};
 use std::io::Write as _;
 use std::sync::Arc;
 
-/// Pieces of a long list, in bytes. Other tasks have their turn after each.
-const PIECE: usize = 64 * 1024;
-/// The same where each object must be decoded, which takes many times as long.
-const DECODED: usize = PIECE / 8;
-/// Objects that are written as protobuf in one turn.
-const WRITTEN: usize = 16;
+/// Chunk size of a long list, in bytes. Other tasks run between chunks.
+const CHUNK_SIZE: usize = 64 * 1024;
+/// Chunk size when each object must be decoded, which is many times slower.
+const DECODED_CHUNK_SIZE: usize = CHUNK_SIZE / 8;
+/// Number of objects encoded as protobuf before yielding.
+const PROTOBUF_BATCH_SIZE: usize = 16;
 
-/// The form of objects in an answer.
+/// How objects are rendered in a response.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Form {
-    /// The client's wish.
+pub(crate) struct RenderOptions {
+    /// The negotiated format.
     pub format: Format,
-    /// What of the object stands in a table's rows.
+    /// How much of the object a table row includes.
     pub include: Include,
-    /// With line breaks.
+    /// Whether to pretty-print.
     pub pretty: bool,
 }
 
-impl Form {
-    /// The time that a table's ages are reckoned by; nothing else needs it.
+impl RenderOptions {
+    /// The current time, for the ages in a table; empty for other shapes, which do not need it.
     pub(super) fn now(self) -> String {
-        if self.format.shape == Shape::Table { Api::moment().now } else { String::new() }
+        if self.format.shape == Shape::Table { Api::request_time().now } else { String::new() }
     }
 }
 
-/// One object in its form, as JSON.
-pub(crate) fn object_json(kind: &dyn Strategy, object: &Object, form: Form, now: &str) -> Bytes {
-    match form.format.shape {
-        Shape::Object => whole(kind, object),
+/// Renders one object as JSON in the requested shape.
+pub(crate) fn object_json(kind: &dyn Strategy, object: &Object, options: RenderOptions, now: &str) -> Bytes {
+    match options.format.shape {
+        Shape::Object => full_object(kind, object),
         Shape::Metadata => {
             let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-            table::metadata(&value, form.format).to_string().into()
+            table::metadata(&value, options.format).to_string().into()
         }
-        Shape::Table => one_row(kind, object, form, now, true),
+        Shape::Table => single_row_table(kind, object, options, now, true),
     }
 }
 
-/// The object as its kind shows it: mostly the stored bytes.
-fn whole(kind: &dyn Strategy, object: &Object) -> Bytes {
-    match kind.shown(&object.json, object.revision) {
+/// Returns the object as its kind presents it; usually the stored bytes.
+fn full_object(kind: &dyn Strategy, object: &Object) -> Bytes {
+    match kind.convert_stored(&object.json, object.revision) {
         Some(shown) => shown.to_string().into(),
         None => object.json.clone(),
     }
 }
 
-fn one_row(kind: &dyn Strategy, object: &Object, form: Form, now: &str, columns: bool) -> Bytes {
+fn single_row_table(kind: &dyn Strategy, object: &Object, options: RenderOptions, now: &str, columns: bool) -> Bytes {
     let metadata = json!({ "resourceVersion": object.revision.to_string() });
-    let row = table::row(kind, object, form, now);
-    format!("{}{row}]}}", table::head(kind, form.format, &metadata, columns)).into()
+    let row = table::row(kind, object, options, now);
+    format!("{}{row}]}}", table::head(kind, options.format, &metadata, columns)).into()
 }
 
-/// One object in protobuf, straight from its JSON; `None` if its kind has none.
+/// Encodes one object as protobuf directly from its JSON; `None` if its kind has no protobuf schema.
 fn object_protobuf(kind: &dyn Strategy, object: &Object, shape: Shape) -> Option<Bytes> {
     match shape {
         Shape::Metadata => protobuf::body_as("meta.k8s.io/v1", "PartialObjectMetadata", &object.json),
-        _ => protobuf::body(&whole(kind, object)),
+        _ => protobuf::body(&full_object(kind, object)),
     }
 }
 
-/// One object as an answer.
-pub(crate) fn object(status: u16, kind: &dyn Strategy, object: &Object, form: Form, now: &str) -> Answer {
-    if form.format.encoding == Encoding::Protobuf
-        && let Some(body) = object_protobuf(kind, object, form.format.shape)
+/// Builds the response for one object.
+pub(crate) fn object(
+    status: u16,
+    kind: &dyn Strategy,
+    object: &Object,
+    options: RenderOptions,
+    now: &str,
+) -> HttpResponse {
+    if options.format.encoding == Encoding::Protobuf
+        && let Some(body) = object_protobuf(kind, object, options.format.shape)
     {
-        return answer::compressed(answer::bytes(status, protobuf::CONTENT_TYPE, body.clone()), form.format, body);
+        return response::compressed(
+            response::bytes(status, protobuf::CONTENT_TYPE, body.clone()),
+            options.format,
+            body,
+        );
     }
-    answer::text(status, form.format, form.pretty, object_json(kind, object, form, now))
+    response::negotiated(status, options.format, options.pretty, object_json(kind, object, options, now))
 }
 
-/// The JSON of a list, made piece by piece.
-struct Pieces {
+/// Produces the JSON of a list chunk by chunk.
+struct ListChunks {
     kind: Arc<dyn Strategy>,
-    form: Form,
+    options: RenderOptions,
     now: String,
     items: std::vec::IntoIter<Arc<Object>>,
     head: Option<String>,
@@ -101,17 +112,17 @@ struct Pieces {
     ended: bool,
 }
 
-impl Iterator for Pieces {
+impl Iterator for ListChunks {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
         if self.ended {
             return None;
         }
-        let most = if self.form.format.shape == Shape::Object { PIECE } else { DECODED };
-        let mut out = BytesMut::with_capacity(most + most / 4);
+        let chunk_size = if self.options.format.shape == Shape::Object { CHUNK_SIZE } else { DECODED_CHUNK_SIZE };
+        let mut out = BytesMut::with_capacity(chunk_size + chunk_size / 4);
         out.extend_from_slice(self.head.take().unwrap_or_default().as_bytes());
-        while out.len() < most {
+        while out.len() < chunk_size {
             let Some(object) = self.items.next() else {
                 out.extend_from_slice(b"]}\n");
                 self.ended = true;
@@ -120,20 +131,20 @@ impl Iterator for Pieces {
             if !std::mem::take(&mut self.first) {
                 out.extend_from_slice(b",");
             }
-            match self.form.format.shape {
+            match self.options.format.shape {
                 Shape::Table => {
-                    let row = table::row(&*self.kind, &object, self.form, &self.now);
+                    let row = table::row(&*self.kind, &object, self.options, &self.now);
                     out.extend_from_slice(row.to_string().as_bytes());
                 }
-                _ => out.extend_from_slice(&object_json(&*self.kind, &object, self.form, &self.now)),
+                _ => out.extend_from_slice(&object_json(&*self.kind, &object, self.options, &self.now)),
             }
         }
         Some(out.freeze())
     }
 }
 
-/// A page as an answer.
-pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: String) -> Answer {
+/// Builds the response for one page of a list.
+pub(crate) async fn list(target: &Target, listing: ListPage, options: RenderOptions, now: String) -> HttpResponse {
     let info = target.info();
     let mut metadata = json!({ "resourceVersion": listing.revision.to_string() });
     if let Some(token) = listing.token {
@@ -142,80 +153,85 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
     if let Some(remaining) = listing.remaining {
         metadata["remainingItemCount"] = remaining.into();
     }
-    let (kind, api_version) = match form.format.shape {
-        Shape::Metadata => ("PartialObjectMetadataList".to_owned(), form.format.meta().to_owned()),
+    let (kind, api_version) = match options.format.shape {
+        Shape::Metadata => ("PartialObjectMetadataList".to_owned(), options.format.meta_api_version().to_owned()),
         _ => (target.kind.list_kind(), info.api_version()),
     };
-    if form.format.encoding == Encoding::Protobuf {
-        let item = match form.format.shape {
+    if options.format.encoding == Encoding::Protobuf {
+        let item = match options.format.shape {
             Shape::Metadata => "PartialObjectMetadata",
             _ => info.kind,
         };
-        let items = messages(&*target.kind, (&api_version, item), &listing.items).await;
+        let items = protobuf_items(&*target.kind, (&api_version, item), &listing.items).await;
         if let Some(all) = items.and_then(|items| protobuf::list(&api_version, &kind, &metadata, items)) {
             let size: usize = all.iter().map(Bytes::len).sum();
-            return streamed(
-                joined(all.into_iter(), PIECE),
+            return streaming_response(
+                coalesce(all.into_iter(), CHUNK_SIZE),
                 protobuf::CONTENT_TYPE,
-                form.format.gzip && size >= GZIP_FROM,
+                options.format.gzip && size >= GZIP_MIN_BYTES,
             );
         }
     }
     let size: usize = listing.items.iter().map(|object| object.json.len()).sum();
-    let gzip = form.format.gzip && size >= GZIP_FROM;
-    if form.format.encoding == Encoding::Cbor {
+    let gzip = options.format.gzip && size >= GZIP_MIN_BYTES;
+    if options.format.encoding == Encoding::Cbor {
         let head = cbor::list_head(&api_version, &kind, &metadata, listing.items.len());
-        let of = target.kind.clone();
-        let items = listing.items.into_iter().map(move |object| cbor::item(&object_json(&*of, &object, form, &now)));
-        return streamed(joined(std::iter::once(head).chain(items), DECODED), cbor::CONTENT_TYPE, gzip);
+        let strategy = target.kind.clone();
+        let items =
+            listing.items.into_iter().map(move |object| cbor::item(&object_json(&*strategy, &object, options, &now)));
+        return streaming_response(
+            coalesce(std::iter::once(head).chain(items), DECODED_CHUNK_SIZE),
+            cbor::CONTENT_TYPE,
+            gzip,
+        );
     }
-    let head = match form.format.shape {
-        Shape::Table => table::head(&*target.kind, form.format, &metadata, true),
+    let head = match options.format.shape {
+        Shape::Table => table::head(&*target.kind, options.format, &metadata, true),
         _ => format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{metadata},\"items\":["),
     };
-    let pieces = Pieces {
+    let chunks = ListChunks {
         kind: target.kind.clone(),
-        form,
+        options,
         now,
         items: listing.items.into_iter(),
         head: Some(head),
         first: true,
         ended: false,
     };
-    if form.format.encoding == Encoding::Yaml || form.pretty {
-        let all: Vec<u8> = pieces.flatten().collect();
-        return answer::text(200, form.format, form.pretty, all.into());
+    if options.format.encoding == Encoding::Yaml || options.pretty {
+        let all: Vec<u8> = chunks.flatten().collect();
+        return response::negotiated(200, options.format, options.pretty, all.into());
     }
-    if size < PIECE {
-        let all: Vec<u8> = pieces.flatten().collect();
-        return answer::bytes(200, "application/json", all);
+    if size < CHUNK_SIZE {
+        let all: Vec<u8> = chunks.flatten().collect();
+        return response::bytes(200, "application/json", all);
     }
-    streamed(pieces, "application/json", gzip)
+    streaming_response(chunks, "application/json", gzip)
 }
 
-/// All objects in protobuf; `None` if their kind has none.
-async fn messages(
+/// Encodes each object as protobuf; `None` if their kind has no protobuf schema.
+async fn protobuf_items(
     kind: &dyn Strategy,
     (api_version, item): (&str, &str),
     objects: &[Arc<Object>],
 ) -> Option<Vec<Bytes>> {
     let mut messages = Vec::with_capacity(objects.len());
-    for some in objects.chunks(WRITTEN) {
+    for batch in objects.chunks(PROTOBUF_BATCH_SIZE) {
         if !messages.is_empty() {
-            turn().await;
+            wait_for_turn().await;
         }
-        for object in some {
-            messages.push(protobuf::message(api_version, item, &whole(kind, object))?.into());
+        for object in batch {
+            messages.push(protobuf::message(api_version, item, &full_object(kind, object))?.into());
         }
     }
     Some(messages)
 }
 
-/// The same bytes in pieces that are worth a turn: of about so many.
-fn joined(mut source: impl Iterator<Item = Bytes>, most: usize) -> impl Iterator<Item = Bytes> {
+/// Merges small buffers into chunks of about `chunk_size` bytes.
+fn coalesce(mut source: impl Iterator<Item = Bytes>, chunk_size: usize) -> impl Iterator<Item = Bytes> {
     std::iter::from_fn(move || {
-        let mut out = BytesMut::with_capacity(most + most / 4);
-        while out.len() < most
+        let mut out = BytesMut::with_capacity(chunk_size + chunk_size / 4);
+        while out.len() < chunk_size
             && let Some(bytes) = source.next()
         {
             out.extend_from_slice(&bytes);
@@ -224,102 +240,115 @@ fn joined(mut source: impl Iterator<Item = Bytes>, most: usize) -> impl Iterator
     })
 }
 
-/// Makes a piece whenever the last one was taken and other tasks had their turn.
-fn in_turns(source: impl Iterator<Item = Bytes> + Send + 'static) -> impl Stream<Item = Bytes> + Send + 'static {
-    stream::unfold((source, false), |(mut source, mut begun)| async move {
+/// Produces the next chunk only after the previous one was consumed and other tasks could run.
+fn throttled(source: impl Iterator<Item = Bytes> + Send + 'static) -> impl Stream<Item = Bytes> + Send + 'static {
+    stream::unfold((source, false), |(mut source, mut started)| async move {
         loop {
-            if std::mem::replace(&mut begun, true) {
-                turn().await;
+            if std::mem::replace(&mut started, true) {
+                wait_for_turn().await;
             }
-            let piece = source.next()?;
-            if !piece.is_empty() {
-                return Some((piece, (source, begun)));
+            let chunk = source.next()?;
+            if !chunk.is_empty() {
+                return Some((chunk, (source, started)));
             }
         }
     })
 }
 
-fn streamed(source: impl Iterator<Item = Bytes> + Send + 'static, content_type: &'static str, gzip: bool) -> Answer {
-    let body = if gzip { pieces(in_turns(packed(source))) } else { pieces(in_turns(source)) };
-    let mut answer = Response::new(body);
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+fn streaming_response(
+    source: impl Iterator<Item = Bytes> + Send + 'static,
+    content_type: &'static str,
+    gzip: bool,
+) -> HttpResponse {
+    let body = if gzip { streamed(throttled(gzipped(source))) } else { streamed(throttled(source)) };
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     if gzip {
-        answer.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
-    answer
+    response
 }
 
-/// The same bytes in gzip, a piece for each. Some are empty: it gathers before it writes.
-fn packed(mut source: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes> {
+/// Compresses with gzip, one output chunk per input chunk. Some are empty, because the encoder buffers.
+fn gzipped(mut source: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes> {
     let mut encoder = Some(GzEncoder::new(Vec::new(), Compression::fast()));
     std::iter::from_fn(move || {
-        let mut packing = encoder.take()?;
+        let mut gzip = encoder.take()?;
         match source.next() {
             // Writing to a vector does not fail.
             Some(bytes) => {
-                let _ = packing.write_all(&bytes);
-                let ready = std::mem::take(packing.get_mut());
-                encoder = Some(packing);
+                let _ = gzip.write_all(&bytes);
+                let ready = std::mem::take(gzip.get_mut());
+                encoder = Some(gzip);
                 Some(Bytes::from(ready))
             }
-            None => packing.finish().ok().map(Bytes::from),
+            None => gzip.finish().ok().map(Bytes::from),
         }
     })
 }
 
-/// A line of a watch. `columns`: a table's line names them, which the first of a watch does.
-pub(crate) fn event_line(kind: &dyn Strategy, event: &Event, form: Form, now: &str, columns: bool) -> Bytes {
-    let object = match form.format.shape {
-        _ if form.format.encoding == Encoding::Protobuf => {
-            return frame(event.kind.word(), object_protobuf(kind, &event.object, form.format.shape));
+/// Encodes one watch event. With `columns`, a table includes its column definitions, as the first event of a watch
+/// does.
+pub(crate) fn event_line(
+    kind: &dyn Strategy,
+    event: &Event,
+    options: RenderOptions,
+    now: &str,
+    columns: bool,
+) -> Bytes {
+    let object = match options.format.shape {
+        _ if options.format.encoding == Encoding::Protobuf => {
+            return frame(event.kind.as_str(), object_protobuf(kind, &event.object, options.format.shape));
         }
-        Shape::Table => one_row(kind, &event.object, form, now, columns),
-        _ => object_json(kind, &event.object, form, now),
+        Shape::Table => single_row_table(kind, &event.object, options, now, columns),
+        _ => object_json(kind, &event.object, options, now),
     };
-    line(event.kind.word(), &object, form.format)
+    line(event.kind.as_str(), &object, options.format)
 }
 
-/// An event in protobuf. All kinds that are watched have one: an object without is an error of this server.
-fn frame(word: &str, object: Option<Bytes>) -> Bytes {
+/// Encodes a watch event as a protobuf frame. Every watchable kind has a protobuf schema, so `None` is an internal
+/// error.
+fn frame(event_type: &str, object: Option<Bytes>) -> Bytes {
     if let Some(object) = object {
-        return protobuf::event(word, &object);
+        return protobuf::event(event_type, &object);
     }
-    let status = Status::internal("the object cannot be written as protobuf: ask for JSON").to_json().to_string();
+    let status =
+        Status::internal("the object cannot be encoded as protobuf: request JSON instead").to_json().to_string();
     protobuf::event("ERROR", &protobuf::body(status.as_bytes()).unwrap_or_default())
 }
 
-/// A line of a watch, or what stands for it in a binary encoding: any event, of the object's JSON.
-pub(crate) fn line(word: &str, object: &[u8], format: Format) -> Bytes {
+/// Encodes a watch event of any type from the object's JSON: as a line, or as a frame in a binary encoding.
+pub(crate) fn line(event_type: &str, object: &[u8], format: Format) -> Bytes {
     match format.encoding {
-        Encoding::Protobuf => return frame(word, protobuf::body(object)),
-        Encoding::Cbor => return cbor::event(word, &cbor::body(object)),
+        Encoding::Protobuf => return frame(event_type, protobuf::body(object)),
+        Encoding::Cbor => return cbor::event(event_type, &cbor::body(object)),
         Encoding::Json | Encoding::Yaml => {}
     }
     let mut out = BytesMut::with_capacity(object.len() + 40);
     out.extend_from_slice(b"{\"type\":\"");
-    out.extend_from_slice(word.as_bytes());
+    out.extend_from_slice(event_type.as_bytes());
     out.extend_from_slice(b"\",\"object\":");
     out.extend_from_slice(object);
     out.extend_from_slice(b"}\n");
     out.freeze()
 }
 
-/// A bookmark's line.
-pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, form: Form) -> Bytes {
+/// Encodes a `BOOKMARK` event.
+pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, options: RenderOptions) -> Bytes {
     let mut metadata = json!({ "resourceVersion": revision.to_string(), "creationTimestamp": null });
     if initial_end {
         metadata["annotations"] = json!({ "k8s.io/initial-events-end": "true" });
     }
     let info = kind.info();
-    let object = match form.format.shape {
-        Shape::Table => format!("{}]}}", table::head(kind, form.format, &metadata, false)),
+    let object = match options.format.shape {
+        Shape::Table => format!("{}]}}", table::head(kind, options.format, &metadata, false)),
         Shape::Metadata => {
-            json!({ "kind": "PartialObjectMetadata", "apiVersion": form.format.meta(), "metadata": metadata })
+            json!({ "kind": "PartialObjectMetadata", "apiVersion": options.format.meta_api_version(), "metadata": metadata })
                 .to_string()
         }
         Shape::Object => {
             json!({ "kind": info.kind, "apiVersion": info.api_version(), "metadata": metadata }).to_string()
         }
     };
-    line("BOOKMARK", object.as_bytes(), form.format)
+    line("BOOKMARK", object.as_bytes(), options.format)
 }

@@ -1,14 +1,15 @@
-//! Requests for objects: which verb, on what, allowed or not, and how many at once.
+//! Resource requests: determines the verb and target, applies API Priority and Fairness and authorization, and
+//! dispatches to a handler.
 
-use super::answer::{self, Answer};
-use super::front::{Asked, Front};
-use super::intake::{self, Bounds};
+use super::handler::{Handler, RequestContext};
 use super::negotiate::Shape;
-use super::path::{Empty, ResourcePath};
+use super::path::{EmptySegment, ResourcePath};
+use super::request_body::{self, BodyLimits};
+use super::response::{self, HttpResponse};
 use super::{Params, components, negotiate, table, verbs, writes};
-use crate::auth::{Attributes, Judge, UserInfo, review};
-use crate::fairness::{About, Question, Seat, Work};
-use crate::reach::Named;
+use crate::auth::{Attributes, ReviewContext, UserInfo, review};
+use crate::dialer::TargetRef;
+use crate::fairness::{RequestDigest, RequestTarget, Seat, WorkEstimate};
 use crate::stream::{Proxied, proxy};
 use crate::write::{Target, WriteOptions, store_error};
 use crate::{stream, usage};
@@ -26,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 use tokio::time::timeout;
 
-/// What is done.
+/// The API verb of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     Get,
@@ -41,7 +42,7 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::List => "list",
@@ -55,17 +56,21 @@ impl Verb {
     }
 }
 
-fn not_allowed() -> Status {
+fn method_not_allowed() -> Status {
     Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource")
 }
 
 fn verb(method: &Method, path: &ResourcePath, params: &Params) -> Result<Verb, Status> {
     let named = !path.name.is_empty();
-    if matches!(path.part.as_str(), "exec" | "attach" | "portforward") {
-        return if matches!(*method, Method::GET | Method::POST) { Ok(Verb::Connect) } else { Err(not_allowed()) };
+    if matches!(path.subresource.as_str(), "exec" | "attach" | "portforward") {
+        return if matches!(*method, Method::GET | Method::POST) {
+            Ok(Verb::Connect)
+        } else {
+            Err(method_not_allowed())
+        };
     }
-    if path.part == "proxy" {
-        // What is asked of the pod is asked of its proxy.
+    if path.subresource == "proxy" {
+        // The proxied request's method determines the verb to authorize.
         return Ok(match *method {
             Method::GET | Method::HEAD | Method::OPTIONS => Verb::Get,
             Method::PUT => Verb::Update,
@@ -74,156 +79,160 @@ fn verb(method: &Method, path: &ResourcePath, params: &Params) -> Result<Verb, S
             _ => Verb::Create,
         });
     }
-    let watches = path.watch || params.flag("watch")? == Some(true) && path.part.is_empty();
+    let is_watch = path.watch || params.flag("watch")? == Some(true) && path.subresource.is_empty();
     let verb = match *method {
-        Method::GET | Method::HEAD if watches => Verb::Watch,
+        Method::GET | Method::HEAD if is_watch => Verb::Watch,
         Method::GET | Method::HEAD if named => Verb::Get,
         Method::GET | Method::HEAD => Verb::List,
-        Method::POST if !named || !path.part.is_empty() => Verb::Create,
+        Method::POST if !named || !path.subresource.is_empty() => Verb::Create,
         Method::PUT if named => Verb::Update,
         Method::PATCH if named => Verb::Patch,
-        Method::DELETE if named && path.part.is_empty() => Verb::Delete,
+        Method::DELETE if named && path.subresource.is_empty() => Verb::Delete,
         Method::DELETE if !named => Verb::DeleteCollection,
-        _ => return Err(not_allowed()),
+        _ => return Err(method_not_allowed()),
     };
     match (path.empty, verb) {
-        // Who deletes one object and has lost its name does not mean all of them.
-        (Empty::Name, Verb::DeleteCollection) => Err(Status {
+        // A delete with an accidentally empty name must not delete the whole collection.
+        (EmptySegment::Name, Verb::DeleteCollection) => Err(Status {
             message: format!(
-                "the name of the object to delete is empty; to delete all {} leave out the slash at the end of the path",
+                "the name of the object to delete is empty; to delete all {}, remove the trailing slash from the path",
                 path.plural
             ),
-            ..not_allowed()
+            ..method_not_allowed()
         }),
-        (Empty::Namespace, verb) if !matches!(verb, Verb::List | Verb::Watch) => {
+        (EmptySegment::Namespace, verb) if !matches!(verb, Verb::List | Verb::Watch) => {
             Err(Status::bad_request("Namespace parameter required."))
         }
         _ => Ok(verb),
     }
 }
 
-/// Answers a request for objects.
+/// Handles a resource request.
 pub(super) async fn handle<B>(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     path: ResourcePath,
     params: Params,
     user: UserInfo,
     request: Request<B>,
-) -> Answer
+) -> HttpResponse
 where
     B: HttpBody<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let begun = Instant::now();
+    let start = Instant::now();
     let verb = match verb(request.method(), &path, &params) {
         Ok(verb) => verb,
-        Err(status) => return answer::refusal(&status),
+        Err(status) => return response::error_response(&status),
     };
     let view = front.api.store.view();
     let kinds = front.api.kinds(&view);
-    let known = kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
+    let metric_resource = kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
     let served = kinds.by_resource(&path.group, &path.version, &path.plural);
-    let deprecation = served.and_then(|kind| kind.deprecation()).map(str::to_owned);
-    // These last for as long as their clients want, and are for few.
-    let streams = verb == Verb::Connect || matches!(path.part.as_str(), "log" | "proxy");
-    let long = streams || verb == Verb::Watch;
-    let patience = match if long { Ok(None) } else { params.timeout() } {
-        Ok(patience) => patience,
-        Err(status) => return answer::refusal(&status),
+    let deprecation = served.and_then(|kind| kind.deprecation_warning()).map(str::to_owned);
+    // Streaming requests last as long as their clients want, and few users may make them.
+    let is_stream = verb == Verb::Connect || matches!(path.subresource.as_str(), "log" | "proxy");
+    let is_long_running = is_stream || verb == Verb::Watch;
+    let request_timeout = match if is_long_running { Ok(None) } else { params.timeout() } {
+        Ok(request_timeout) => request_timeout,
+        Err(status) => return response::error_response(&status),
     };
-    let _counted = (!long).then(|| front.metrics.answering());
-    let asked = (!streams).then(|| {
-        let (group, plural, part) = (&path.group, &path.plural, &path.part);
-        let about = About::Objects { group, plural, part, namespace: namespace(&path) };
-        let question = Question { user: &user, verb: verb.word(), about };
-        let class = front.fairness.class(&view, &question);
-        let standing = class.ask(&question, || work(front, &view, verb, &path, &params));
-        (class, standing)
+    let _in_flight = (!is_long_running).then(|| front.metrics.track_request());
+    let queued = (!is_stream).then(|| {
+        let (group, plural, subresource) = (&path.group, &path.plural, &path.subresource);
+        let target = RequestTarget::Resource { group, plural, subresource, namespace: namespace(&path) };
+        let digest = RequestDigest { user: &user, verb: verb.as_str(), target };
+        let class = front.fairness.classify(&view, &digest);
+        let ticket = class.request_seat(&digest, || estimate_work(front, &view, verb, &path, &params));
+        (class, ticket)
     });
-    // What is held while the state is written must be copied.
+    // Holding the view would force copy-on-write when the state is modified.
     drop(view);
-    let answer = match asked {
-        None => dispatch(front, verb, path, params, user, request, None).await.unwrap_or_else(refused),
-        Some((class, standing)) => {
-            let answering = pin!(async {
-                let seat = standing.seat().await?;
+    let response = match queued {
+        None => dispatch(front, verb, path, params, user, request, None).await.unwrap_or_else(status_response),
+        Some((class, ticket)) => {
+            let handling = pin!(async {
+                let seat = ticket.wait().await?;
                 dispatch(front, verb, path, params, user, request, Some(seat)).await
             });
-            let answer = match patience {
-                Some(patience) => timeout(patience, answering).await.unwrap_or_else(|_| Err(too_late())),
-                None => answering.await,
+            let response = match request_timeout {
+                Some(request_timeout) => {
+                    timeout(request_timeout, handling).await.unwrap_or_else(|_| Err(timeout_error()))
+                }
+                None => handling.await,
             };
-            class.mark(answer.unwrap_or_else(refused))
+            class.add_headers(response.unwrap_or_else(status_response))
         }
     };
-    front.metrics.answered(
-        verb.word(),
-        known.unwrap_or("other"),
-        answer.status().as_u16(),
-        (!long).then(|| begun.elapsed()),
+    front.metrics.record_request(
+        verb.as_str(),
+        metric_resource.unwrap_or("other"),
+        response.status().as_u16(),
+        (!is_long_running).then(|| start.elapsed()),
     );
-    answer::with_warnings(answer, Vec::from_iter(deprecation))
+    response::with_warnings(response, Vec::from_iter(deprecation))
 }
 
-fn too_late() -> Status {
+fn timeout_error() -> Status {
     Status::new(504, "Timeout", "Timeout: request did not complete within the allotted timeout")
 }
 
-fn refused(status: Status) -> Answer {
-    answer::refusal(&status)
+fn status_response(status: Status) -> HttpResponse {
+    response::error_response(&status)
 }
 
-/// Of which namespace a request is: who may read all of one may read the namespace itself.
+/// Returns the namespace of a request. A Namespace object counts as inside itself, so access to everything in a
+/// namespace includes the Namespace.
 fn namespace(path: &ResourcePath) -> &str {
-    let itself = path.group.is_empty() && path.plural == "namespaces";
-    if itself { &path.name } else { &path.namespace }
+    let is_namespace = path.group.is_empty() && path.plural == "namespaces";
+    if is_namespace { &path.name } else { &path.namespace }
 }
 
-/// How much work a request is.
-fn work(front: &Front, view: &View, verb: Verb, path: &ResourcePath, params: &Params) -> Work {
+/// Estimates the cost of a request for API Priority and Fairness.
+fn estimate_work(front: &Handler, view: &View, verb: Verb, path: &ResourcePath, params: &Params) -> WorkEstimate {
     let resource = || Resource::new(&path.group, &path.plural);
     match verb {
         Verb::List | Verb::Watch => {
-            let one = !path.name.is_empty()
+            let is_single = !path.name.is_empty()
                 || params.text("fieldSelector").split(',').any(|field| field.starts_with("metadata.name="));
-            let begins_with_all = verb == Verb::List
+            let sends_all = verb == Verb::List
                 || matches!(params.text("resourceVersion"), "" | "0")
                 || params.has("sendInitialEvents") && params.text("sendInitialEvents") != "false";
-            if one || !begins_with_all {
-                return Work::ONE;
+            if is_single || !sends_all {
+                return WorkEstimate::ONE;
             }
-            Work::list(view.table(&resource()), params.number("limit").ok().flatten())
+            WorkEstimate::list(view.table(&resource()), params.number("limit").ok().flatten())
         }
-        Verb::Create | Verb::Update | Verb::Patch | Verb::Delete if path.part != "token" => {
-            Work::write(front.feeds.watches(&resource()))
+        Verb::Create | Verb::Update | Verb::Patch | Verb::Delete if path.subresource != "token" => {
+            WorkEstimate::write(front.feeds.watch_count(&resource()))
         }
-        _ => Work::ONE,
+        _ => WorkEstimate::ONE,
     }
 }
 
 async fn dispatch<B>(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     verb: Verb,
     path: ResourcePath,
     params: Params,
     user: UserInfo,
     request: Request<B>,
     seat: Option<Seat>,
-) -> Result<Answer, Status>
+) -> Result<HttpResponse, Status>
 where
     B: HttpBody<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let named_part = if path.part.is_empty() { path.plural.clone() } else { format!("{}/{}", path.plural, path.part) };
-    // Who selects one object by its name reads no other.
+    let resource =
+        if path.subresource.is_empty() { path.plural.clone() } else { format!("{}/{}", path.plural, path.subresource) };
+    // A field selector on `metadata.name` reads only that object, so it is authorized by name.
     let name = match verb {
         Verb::List | Verb::Watch if path.name.is_empty() => selected_name(params.text("fieldSelector")),
         _ => None,
     };
     let attributes = Attributes {
-        verb: verb.word().to_owned(),
+        verb: verb.as_str().to_owned(),
         group: path.group.clone(),
-        resource: named_part,
+        resource,
         namespace: namespace(&path).to_owned(),
         name: name.unwrap_or_else(|| path.name.clone()),
         path: String::new(),
@@ -232,138 +241,151 @@ where
     let (mut parts, body) = request.into_parts();
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>();
     let uri = parts.uri;
-    let asked = Asked { method: parts.method, headers: parts.headers, params, user };
+    let ctx = RequestContext { method: parts.method, headers: parts.headers, params, user };
     if path.group == usage::GROUP {
-        return measured(front, verb, path, &asked).await;
+        return handle_metrics(front, verb, path, &ctx).await;
     }
     if path.group.is_empty() && path.plural == components::PLURAL {
         return match verb {
-            _ if !path.namespace.is_empty() || !path.part.is_empty() => Err(missing()),
-            Verb::Get | Verb::List => components::components(front, &path.name, &asked),
-            _ => Err(not_allowed()),
+            _ if !path.namespace.is_empty() || !path.subresource.is_empty() => Err(not_found()),
+            Verb::Get | Verb::List => components::components(front, &path.name, &ctx),
+            _ => Err(method_not_allowed()),
         };
     }
-    if let Some(service) = front.aggregated.find(&front.api.store.view(), &path.group, &path.version) {
-        return service.pass(front, &asked.user, (&asked.method, &uri, &asked.headers), body, upgrade).await;
+    if let Some(service) = front.aggregator.find(&front.api.store.view(), &path.group, &path.version) {
+        return service.proxy(front, &ctx.user, (&ctx.method, &uri, &ctx.headers), body, upgrade).await;
     }
-    if path.part == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
-        let named = Named { plural: "nodes", namespace: "", name: &path.name };
-        stream::admit_proxy(front, &Proxied { named, rest: &path.rest }, &asked).await?;
-        // Of a kubelet's pages, what Prometheus asks for.
+    if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
+        let reference = TargetRef { plural: "nodes", namespace: "", name: &path.name };
+        stream::admit_proxy(front, &Proxied { reference, rest: &path.rest }, &ctx).await?;
+        // Only the kubelet endpoints `/metrics` (for Prometheus) and `/pods` are served.
         return match (verb, path.rest.as_str()) {
             (Verb::Get, "/metrics") => {
-                let text = usage::figures(front, &path.name).await?;
-                Ok(answer::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text))
+                let text = usage::node_metrics(front, &path.name).await?;
+                Ok(response::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text))
             }
             (Verb::Get, "/pods" | "/pods/") => {
-                Ok(answer::bytes(200, "application/json", usage::node_pods(front, &path.name).await?))
+                Ok(response::bytes(200, "application/json", usage::node_pods(front, &path.name).await?))
             }
             _ => Err(Status {
-                message: "of a kubelet's pages, nodes have /metrics and /pods; metrics.k8s.io says what pods use"
+                message: "the node proxy serves only the kubelet endpoints /metrics and /pods; use metrics.k8s.io for pod resource usage"
                     .to_owned(),
-                ..missing()
+                ..not_found()
             }),
         };
     }
-    if path.part == "proxy" && path.group.is_empty() && path.version == "v1" && !path.namespace.is_empty() {
+    if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && !path.namespace.is_empty() {
         let served = matches!(path.plural.as_str(), "pods" | "services");
-        let named = Named { plural: &path.plural, namespace: &path.namespace, name: &path.name };
-        let what = Proxied { named, rest: &path.rest };
-        return if served { proxy(front, &what, &asked, &uri, body, upgrade).await } else { Err(missing()) };
+        let reference = TargetRef { plural: &path.plural, namespace: &path.namespace, name: &path.name };
+        let proxied = Proxied { reference, rest: &path.rest };
+        return if served { proxy(front, &proxied, &ctx, &uri, body, upgrade).await } else { Err(not_found()) };
     }
     if verb == Verb::Create && path.name.is_empty() {
-        if let Some(answer) = special(front, &path, &asked, body).await? {
-            return Ok(answer);
+        if let Some(response) = create_in_collection(front, &path, &ctx, body).await? {
+            return Ok(response);
         }
-        // The body was taken only for what was special.
-        return Err(missing());
+        // The body is consumed, and no handler matched.
+        return Err(not_found());
     }
-    let target = target(front, &path).await?;
+    let target = resolve_target(front, &path).await?;
     match verb {
-        Verb::Get if target.part == Some(Subresource::Log) => stream::logs(front, &target, &asked, upgrade).await,
-        Verb::Connect => stream::connect(front, &target, &asked, upgrade).await,
-        Verb::Get => verbs::get(front, &target, &asked).await,
+        Verb::Get if target.subresource == Some(Subresource::Log) => stream::logs(front, &target, &ctx, upgrade).await,
+        Verb::Connect => stream::connect(front, &target, &ctx, upgrade).await,
+        Verb::Get => verbs::get(front, &target, &ctx).await,
         Verb::List => {
-            let mut answer = verbs::list(front, &target, &asked).await?;
-            if let Some(sending) = seat.and_then(Seat::for_sending) {
-                answer.body_mut().on_piece(move || sending.piece());
+            let mut response = verbs::list(front, &target, &ctx).await?;
+            if let Some(sending) = seat.and_then(Seat::hold_while_streaming) {
+                response.body_mut().on_chunk(move || sending.record_chunk());
             }
-            Ok(answer)
+            Ok(response)
         }
-        Verb::Watch => verbs::watch(front, &target, &asked, seat, upgrade).await,
+        Verb::Watch => verbs::watch(front, &target, &ctx, seat, upgrade).await,
         Verb::Create | Verb::Update | Verb::Patch | Verb::Delete | Verb::DeleteCollection => {
-            writes::write(front, verb, &target, &asked, &intake::read(body, Bounds::USER).await?).await
+            writes::write(front, verb, &target, &ctx, &request_body::read(body, BodyLimits::USER).await?).await
         }
     }
 }
 
-/// What nodes and pods use. They have their names and labels in the core group.
-async fn measured(front: &Arc<Front>, verb: Verb, path: ResourcePath, asked: &Asked) -> Result<Answer, Status> {
-    let served = path.version == usage::VERSION && path.part.is_empty();
-    let of = target(front, &ResourcePath { group: String::new(), version: "v1".to_owned(), ..path }).await?;
+/// Serves `metrics.k8s.io`. Names and labels come from the core Node and Pod objects.
+async fn handle_metrics(
+    front: &Arc<Handler>,
+    verb: Verb,
+    path: ResourcePath,
+    ctx: &RequestContext,
+) -> Result<HttpResponse, Status> {
+    let served = path.version == usage::VERSION && path.subresource.is_empty();
+    let target =
+        resolve_target(front, &ResourcePath { group: String::new(), version: "v1".to_owned(), ..path }).await?;
     match verb {
-        _ if !served || !of.is_core("nodes") && !of.is_core("pods") => Err(missing()),
-        Verb::Get | Verb::List => verbs::usage(front, &of, asked).await,
-        _ => Err(not_allowed()),
+        _ if !served || !target.is_core("nodes") && !target.is_core("pods") => Err(not_found()),
+        Verb::Get | Verb::List => verbs::usage(front, &target, ctx).await,
+        _ => Err(method_not_allowed()),
     }
 }
 
-pub(super) fn missing() -> Status {
+pub(super) fn not_found() -> Status {
     Status::new(404, "NotFound", "the server could not find the requested resource")
 }
 
-/// Creations in a collection: objects, reviews that are answered and not stored, and bindings.
-async fn special<B>(front: &Arc<Front>, path: &ResourcePath, asked: &Asked, body: B) -> Result<Option<Answer>, Status>
+/// Handles a POST to a collection: objects, bindings, and reviews, which are evaluated and not stored.
+async fn create_in_collection<B>(
+    front: &Arc<Handler>,
+    path: &ResourcePath,
+    ctx: &RequestContext,
+    body: B,
+) -> Result<Option<HttpResponse>, Status>
 where
     B: HttpBody<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     if reviews::GROUPS.contains(&path.group.as_str()) && path.version == "v1" {
-        let bounds = if path.plural.starts_with("selfsubject") { Bounds::SELF_REVIEW } else { Bounds::USER };
-        let body = intake::read(body, bounds).await?;
-        let json = intake::object(&asked.headers, &body, &mut WriteOptions::default())?;
+        let bounds = if path.plural.starts_with("selfsubject") { BodyLimits::SELF_REVIEW } else { BodyLimits::USER };
+        let body = request_body::read(body, bounds).await?;
+        let json = request_body::object(&ctx.headers, &body, &mut WriteOptions::default())?;
         let now = time::from_system(SystemTime::now()).as_second();
-        let judge = Judge { access: &front.api.access, view: &front.api.store.view(), now };
-        return match review(&judge, &path.group, &path.plural, &path.namespace, &asked.user, &json) {
-            Some(answer) => {
-                let format = negotiate::without_tables(&asked.headers)?;
-                let answer = match format.shape {
-                    Shape::Metadata => table::metadata(&answer?, format),
-                    _ => answer?,
+        let reviewer = ReviewContext { access: &front.api.access, view: &front.api.store.view(), now };
+        return match review(&reviewer, &path.group, &path.plural, &path.namespace, &ctx.user, &json) {
+            Some(response) => {
+                let format = negotiate::without_tables(&ctx.headers)?;
+                let response = match format.shape {
+                    Shape::Metadata => table::metadata(&response?, format),
+                    _ => response?,
                 };
-                Ok(Some(answer::text(201, format, false, answer.to_string().into())))
+                Ok(Some(response::negotiated(201, format, false, response.to_string().into())))
             }
             None => Ok(None),
         };
     }
     if path.group.is_empty() && path.plural == "bindings" && !path.namespace.is_empty() {
-        let body = intake::read(body, Bounds::USER).await?;
-        return writes::bind(front, &path.namespace, "", asked, &body).await.map(Some);
+        let body = request_body::read(body, BodyLimits::USER).await?;
+        return writes::bind(front, &path.namespace, "", ctx, &body).await.map(Some);
     }
-    let target = target(front, path).await?;
-    let body = intake::read(body, Bounds::USER).await?;
-    writes::write(front, Verb::Create, &target, asked, &body).await.map(Some)
+    let target = resolve_target(front, path).await?;
+    let body = request_body::read(body, BodyLimits::USER).await?;
+    writes::write(front, Verb::Create, &target, ctx, &body).await.map(Some)
 }
 
-/// What a path names.
-async fn target(front: &Front, path: &ResourcePath) -> Result<Target, Status> {
-    let of = |view: &View| front.api.kinds(view).by_resource(&path.group, &path.version, &path.plural).cloned();
-    let kind = match of(&front.api.store.view()) {
+/// Resolves a path to a kind, name and subresource.
+async fn resolve_target(front: &Handler, path: &ResourcePath) -> Result<Target, Status> {
+    let lookup = |view: &View| front.api.kinds(view).by_resource(&path.group, &path.version, &path.plural).cloned();
+    let kind = match lookup(&front.api.store.view()) {
         Some(kind) => kind,
-        // Its definition may be so new that this master has not seen it yet.
-        None => of(&front.api.store.read().await.map_err(|error| store_error(&error))?).ok_or_else(missing)?,
+        // The CRD may be so new that this master has not applied it yet.
+        None => lookup(&front.api.store.read().await.map_err(|error| store_error(&error))?).ok_or_else(not_found)?,
     };
     let info = kind.info();
-    let within = !path.namespace.is_empty() || path.empty == Empty::Namespace;
-    if !info.namespaced && within || !path.rest.is_empty() {
-        return Err(missing());
+    let has_namespace = !path.namespace.is_empty() || path.empty == EmptySegment::Namespace;
+    if !info.namespaced && has_namespace || !path.rest.is_empty() {
+        return Err(not_found());
     }
     if info.namespaced && path.namespace.is_empty() && !path.name.is_empty() {
-        return Err(missing());
+        return Err(not_found());
     }
-    let part = match path.part.as_str() {
+    let part = match path.subresource.as_str() {
         "" => None,
-        part => Some(info.subresources.iter().copied().find(|one| one.path() == part).ok_or_else(missing)?),
+        part => Some(
+            info.subresources.iter().copied().find(|subresource| subresource.path() == part).ok_or_else(not_found)?,
+        ),
     };
-    Ok(Target { part, ..Target::new(kind, path.namespace.as_str(), path.name.as_str()) })
+    Ok(Target { subresource: part, ..Target::new(kind, path.namespace.as_str(), path.name.as_str()) })
 }

@@ -1,17 +1,17 @@
-//! The listener: TLS, HTTP/1.1 and HTTP/2, and an end without broken answers.
+//! The API server's listener: TLS, HTTP/1.1 and HTTP/2, and graceful shutdown.
 
-use super::answer;
 use super::body::Body;
-use super::connected::{Clients, Connected};
-use super::front::{Front, Who, itself};
-use super::guests::Guests;
+use super::connected::{ClientGuard, ConnectedClients};
+use super::connection_limit::ConnectionLimiter;
+use super::handler::{AuthnResult, Handler, instance_id};
 use super::metrics::Metrics;
 use super::operations::{self, Operations};
+use super::response;
 use super::slots::{Slot, Slots};
 use super::tls::{TlsPems, configure};
-use crate::auth::{ClientCertificates, Unknown, valid_until};
+use crate::auth::{AuthnError, ClientCertificates, valid_until};
 use crate::backup::BackupSource;
-use crate::fairness::{ADJUSTING, Fairness, too_many};
+use crate::fairness::{ADJUSTMENT_INTERVAL, FlowController, too_many_requests};
 use crate::stream::NodeClients;
 use crate::write::Api;
 use futures::FutureExt as _;
@@ -23,7 +23,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
 use raftsman_api::status::Status;
-use raftsman_store::Gathering;
+use raftsman_store::CoalescingIo;
 use socket2::{SockRef, TcpKeepalive};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -39,30 +39,28 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// A client that does not finish its handshake is let go after this.
-const HANDSHAKE: Duration = Duration::from_secs(10);
-/// A client that sends nothing for so long is asked by the kernel whether it is still there, and again, before its
-/// connection is given up.
-const SILENCE: Duration = Duration::from_secs(60);
-const SILENCE_AGAIN: Duration = Duration::from_secs(15);
-/// A client that has not sent a whole request after its handshake is let go after this.
-const FIRST_REQUEST: Duration = Duration::from_secs(30);
-/// When the end is asked for, a client that has just connected gets so long for its first request: told to go before, it would
-/// meet an end of file, and could not know that nothing was done.
-const BEGINNING: Duration = Duration::from_secs(3);
-/// HTTP/1 can tell a client to go in an answer only. For so long after its last answer its next request may be on its way, and is
-/// waited for in the same manner.
-const NEXT_REQUEST: Duration = Duration::from_secs(1);
-/// Requests that one connection may have under way, whoever holds it: a client need not show a certificate for its watches to share
-/// one connection. Each costs memory until its answer was taken.
-const STREAMS: u32 = 1000;
-/// Bytes of a request's headers over HTTP/2: several times the longest token with all that proxies add.
-const HEADERS: u32 = 64 * 1024;
-/// Bytes of an answer that a connection encrypts and writes in one turn of its task, over HTTP/2: all others of its thread wait so
-/// long.
-const SENT_AT_ONCE: usize = 128 * 1024;
-/// After the end was asked for, answers under way get so long.
-const GRACE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// TCP keepalive: idle time before the first probe, and the interval between probes.
+const TCP_KEEPALIVE_DELAY: Duration = Duration::from_secs(60);
+const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// A connection that sends no complete request within this time after its handshake is closed.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// At shutdown, a new connection gets this long to send its first request. If it were closed earlier, the client would
+/// see EOF and could not know that nothing was executed.
+const FIRST_REQUEST_GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// HTTP/1 can announce a close only in a response. At shutdown, a connection stays open this long after its last
+/// response, because its next request may be in transit.
+const NEXT_REQUEST_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// Maximum requests in flight per connection. Clients without a certificate get the same limit, so that their watches
+/// can share one connection. Each request holds memory until its response is consumed.
+const MAX_CONCURRENT_STREAMS: u32 = 1000;
+/// Maximum size of HTTP/2 request headers, in bytes: several times the longest token plus what proxies add.
+const MAX_HEADER_LIST_SIZE: u32 = 64 * 1024;
+/// Maximum response bytes that an HTTP/2 connection encrypts and writes in one poll. Other tasks on its thread wait
+/// meanwhile.
+const MAX_SEND_BUFFER_SIZE: usize = 128 * 1024;
+/// How long in-flight responses may take to finish after shutdown begins.
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The server cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -75,23 +73,23 @@ pub enum ServerError {
     Listener(#[from] std::io::Error),
 }
 
-/// What a server is made of.
+/// The HTTPS server of the Kubernetes API.
 pub struct Server {
-    /// Serves the front.
-    front: Arc<Front>,
+    front: Arc<Handler>,
     acceptor: TlsAcceptor,
     clients: Arc<ClientCertificates>,
     slots: Arc<Slots>,
-    guests: Arc<Guests>,
-    awaited: TaskTracker,
-    connected: Clients,
+    anonymous_limiter: Arc<ConnectionLimiter>,
+    drain_tracker: TaskTracker,
+    connected: ConnectedClients,
 }
 
 impl Server {
-    /// A server over a write path. `address` is the `host:port` that clients reach it by; with a `backup`
-    /// source it gives out backups.
+    /// Creates a server. `address` is the `host:port` at which clients reach it. Backups are served only if `backup` is
+    /// set.
     ///
     /// # Errors
+    ///
     /// [`ServerError::Tls`].
     pub fn new(
         api: Arc<Api>,
@@ -103,20 +101,20 @@ impl Server {
     ) -> Result<Self, ServerError> {
         let (config, clients) = configure(tls).map_err(ServerError::Tls)?;
         let address = address.into();
-        let slots = Slots::new(api.config().connections);
-        let guests = Guests::new(api.config().connections.div_ceil(2));
-        let fairness = Fairness::new(api.config().in_flight);
-        let front = Front {
+        let slots = Slots::new(api.config().max_connections);
+        let anonymous_limiter = ConnectionLimiter::new(api.config().max_connections.div_ceil(2));
+        let fairness = FlowController::new(api.config().max_in_flight);
+        let front = Handler {
             api,
             nodes,
             operations,
             metrics: Metrics::default(),
             fairness,
             feeds: Arc::default(),
-            aggregated: crate::aggregate::Aggregated::default(),
+            aggregator: crate::aggregate::Aggregator::default(),
             openapi: super::openapi::OpenApi::default(),
             shutdown: CancellationToken::new(),
-            itself: itself(&address),
+            instance_id: instance_id(&address),
             address,
             backup,
         };
@@ -125,66 +123,67 @@ impl Server {
             acceptor: TlsAcceptor::from(config),
             clients,
             slots,
-            guests,
-            awaited: TaskTracker::new(),
-            connected: Clients::default(),
+            anonymous_limiter,
+            drain_tracker: TaskTracker::new(),
+            connected: ConnectedClients::default(),
         })
     }
 
-    /// Its clients are among these while they are connected.
+    /// Registers this server's clients in `connected` while they are connected.
     #[must_use]
-    pub fn listing_in(self, connected: Clients) -> Self {
+    pub fn with_client_registry(self, connected: ConnectedClients) -> Self {
         Self { connected, ..self }
     }
 
-    /// After `shutdown`, empty once the service can move to another master and nobody's answer is lost: whoever asked for the
-    /// move itself is not waited for.
-    pub fn awaited(&self) -> TaskTracker {
-        self.awaited.clone()
+    /// Returns a tracker that empties after `shutdown`, once the service can move to another master without losing a
+    /// response. The connection that requested the move is not waited for.
+    pub fn drain_tracker(&self) -> TaskTracker {
+        self.drain_tracker.clone()
     }
 
-    /// Serves until `shutdown` is cancelled: then `/readyz` fails, watches end, clients are told to go elsewhere, and
-    /// answers under way are finished. All connections end with it.
+    /// Serves until `shutdown` is cancelled. Then `/readyz` fails, watches end, clients are told to reconnect, and
+    /// in-flight responses complete. All connections close when this returns.
     ///
     /// # Errors
+    ///
     /// [`ServerError::Listener`].
     pub async fn run(self, listener: TcpListener, shutdown: CancellationToken) -> Result<(), ServerError> {
         let mut connections = JoinSet::new();
-        let mut adjusting = tokio::time::interval(ADJUSTING);
-        adjusting.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut adjust_interval = tokio::time::interval(ADJUSTMENT_INTERVAL);
+        adjust_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
-                    Ok((stream, peer)) => self.connected(stream, peer, &mut connections),
+                    Ok((stream, peer)) => self.spawn_connection(stream, peer, &mut connections),
                     Err(error) => {
-                        // Out of descriptors, or the peer is gone already: the next one may do.
-                        tracing::warn!(%error, "a connection could not be accepted");
+                        // Out of file descriptors, or the peer has already closed. The next accept may succeed.
+                        tracing::warn!(%error, "failed to accept a connection");
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }
                 },
                 Some(_) = connections.join_next() => {}
-                _ = adjusting.tick() => self.front.fairness.adjust(),
+                _ = adjust_interval.tick() => self.front.fairness.adjust(),
                 () = shutdown.cancelled() => break,
             }
         }
-        // The kernel has accepted these already: with the listener they would be reset.
+        // The kernel has already accepted these connections; closing the listener would reset them.
         while let Some(Ok((stream, peer))) = listener.accept().now_or_never() {
-            self.connected(stream, peer, &mut connections);
+            self.spawn_connection(stream, peer, &mut connections);
         }
         drop(listener);
-        self.awaited.close();
+        self.drain_tracker.close();
         self.front.shutdown.cancel();
-        let ended = async { while connections.join_next().await.is_some() {} };
-        if tokio::time::timeout(GRACE, ended).await.is_err() {
+        let drained = async { while connections.join_next().await.is_some() {} };
+        if tokio::time::timeout(SHUTDOWN_GRACE_PERIOD, drained).await.is_err() {
             tracing::info!("some clients did not finish their requests in time");
         }
         Ok(())
     }
 
-    fn connected(&self, stream: TcpStream, peer: SocketAddr, connections: &mut JoinSet<()>) {
-        // Before the handshake, which is what costs.
+    fn spawn_connection(&self, stream: TcpStream, peer: SocketAddr, connections: &mut JoinSet<()>) {
+        // Checked before the TLS handshake, which is the expensive part.
         let Some(slot) = self.slots.acquire(peer.ip()) else {
-            tracing::debug!(%peer, "refused: there are as many connections as may be");
+            tracing::debug!(%peer, "connection limit reached; connection rejected");
             return;
         };
         let evicted = slot.evicted();
@@ -192,11 +191,11 @@ impl Server {
             front: self.front.clone(),
             acceptor: self.acceptor.clone(),
             clients: self.clients.clone(),
-            guests: self.guests.clone(),
+            anonymous_limiter: self.anonymous_limiter.clone(),
             slot,
-            _connected: self.connected.connected(peer),
+            _connected: self.connected.register(peer),
         };
-        let serving = connection.serve(stream, peer, self.awaited.token());
+        let serving = connection.serve(stream, peer, self.drain_tracker.token());
         connections.spawn(async move {
             if evicted.run_until_cancelled(serving).await.is_none() {
                 tracing::debug!(%peer, "connection limit reached; closed a connection without a client certificate");
@@ -207,26 +206,26 @@ impl Server {
 
 fn too_many_connections(address: IpAddr) -> Status {
     let message = format!(
-        "too many connections without a client certificate come from {address}: close some, let requests share them, or show a certificate"
+        "too many connections without a client certificate from {address}: close some, reuse them across requests, or present a certificate"
     );
-    Status { message, ..too_many(1) }
+    Status { message, ..too_many_requests(1) }
 }
 
 struct Connection {
-    front: Arc<Front>,
+    front: Arc<Handler>,
     acceptor: TlsAcceptor,
     clients: Arc<ClientCertificates>,
-    guests: Arc<Guests>,
+    anonymous_limiter: Arc<ConnectionLimiter>,
     slot: Slot,
-    _connected: Connected,
+    _connected: ClientGuard,
 }
 
 impl Connection {
-    async fn serve(self, stream: TcpStream, peer: SocketAddr, awaited: TaskTrackerToken) {
+    async fn serve(self, stream: TcpStream, peer: SocketAddr, drain_token: TaskTrackerToken) {
         let _ = stream.set_nodelay(true);
-        let alive = TcpKeepalive::new().with_time(SILENCE).with_interval(SILENCE_AGAIN);
-        let _ = SockRef::from(&stream).set_tcp_keepalive(&alive);
-        let stream = match tokio::time::timeout(HANDSHAKE, self.acceptor.accept(stream)).await {
+        let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE_DELAY).with_interval(TCP_KEEPALIVE_INTERVAL);
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, self.acceptor.accept(stream)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
                 tracing::debug!(%peer, %error, "TLS handshake failed");
@@ -234,57 +233,60 @@ impl Connection {
             }
             Err(_) => return,
         };
-        let who: Who = match stream.get_ref().1.peer_certificates() {
-            Some(chain) => self.clients.verify(chain).map_err(Unknown::Refused),
-            None => Err(Unknown::Nameless),
+        let authn: AuthnResult = match stream.get_ref().1.peer_certificates() {
+            Some(chain) => self.clients.verify(chain).map_err(AuthnError::Rejected),
+            None => Err(AuthnError::NoCredentials),
         };
-        let expiry = stream.get_ref().1.peer_certificates().filter(|_| who.is_ok()).and_then(valid_until);
-        if who.is_ok() {
+        let expiry = stream.get_ref().1.peer_certificates().filter(|_| authn.is_ok()).and_then(valid_until);
+        if authn.is_ok() {
             self.slot.protect();
         }
-        let guest = if who.is_err() { self.guests.admit(peer.ip()) } else { None };
-        let crowded = who.is_err() && guest.is_none();
+        let anonymous_permit = if authn.is_err() { self.anonymous_limiter.admit(peer.ip()) } else { None };
+        let over_limit = authn.is_err() && anonymous_permit.is_none();
         let front = self.front.clone();
-        let asked = CancellationToken::new();
-        let first = asked.clone();
+        let first_request = CancellationToken::new();
+        let on_request = first_request.clone();
         let expired = CancellationToken::new();
         let on_expiry = expired.clone();
-        let awaited = Mutex::new(Some(awaited));
-        let answered_by_http1: Arc<Mutex<Option<Instant>>> = Arc::default();
-        let answered = answered_by_http1.clone();
+        let drain_token = Mutex::new(Some(drain_token));
+        let last_http1_response: Arc<Mutex<Option<Instant>>> = Arc::default();
+        let last_response = last_http1_response.clone();
         let service = service_fn(move |mut request: Request<Incoming>| {
-            first.cancel();
+            on_request.cancel();
             if front.api.config().audit.is_some() {
                 request.extensions_mut().insert(peer);
             }
             if operations::moves_service(&front, &request) {
-                awaited.lock().take();
+                drain_token.lock().take();
             }
-            let who = if expiry.is_some_and(|expiry| jiff::Timestamp::now().as_second() > expiry) {
+            let authn = if expiry.is_some_and(|expiry| jiff::Timestamp::now().as_second() > expiry) {
                 on_expiry.cancel();
-                Err(Unknown::Refused("the client certificate has expired".to_owned()))
+                Err(AuthnError::Rejected("the client certificate has expired".to_owned()))
             } else {
-                who.clone()
+                authn.clone()
             };
             let front = front.clone();
-            let answered = (request.version() < Version::HTTP_2).then(|| answered.clone());
+            let last_response = (request.version() < Version::HTTP_2).then(|| last_response.clone());
             async move {
-                if crowded {
-                    return Ok::<Response<Body>, Infallible>(answer::refusal(&too_many_connections(peer.ip())));
+                if over_limit {
+                    return Ok::<Response<Body>, Infallible>(response::error_response(&too_many_connections(
+                        peer.ip(),
+                    )));
                 }
-                let mut answer = front.handle(request, who).await;
-                if let Some(answered) = answered {
-                    *answered.lock() = Some(Instant::now());
-                    if front.shutdown.is_cancelled() && answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-                        answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                let mut response = front.handle(request, authn).await;
+                if let Some(last_response) = last_response {
+                    *last_response.lock() = Some(Instant::now());
+                    if front.shutdown.is_cancelled() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+                        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                     }
                 }
-                Ok(answer)
+                Ok(response)
             }
         });
-        // Under HTTP/1 a connection may be handed on, to who does not read as it writes.
+        // An HTTP/1 connection may be upgraded and passed to code that does not read while it writes, so only HTTP/2
+        // writes are coalesced.
         let stream = match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => Either::Left(Gathering::new(stream)),
+            Some(b"h2") => Either::Left(CoalescingIo::new(stream)),
             _ => Either::Right(stream),
         };
         let mut builder = auto::Builder::new(TokioExecutor::new());
@@ -292,50 +294,50 @@ impl Connection {
         builder
             .http2()
             .timer(TokioTimer::new())
-            .max_concurrent_streams(STREAMS)
-            .max_header_list_size(HEADERS)
-            .max_send_buf_size(SENT_AT_ONCE)
+            .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
+            .max_header_list_size(MAX_HEADER_LIST_SIZE)
+            .max_send_buf_size(MAX_SEND_BUFFER_SIZE)
             .keep_alive_interval(Duration::from_secs(30))
             .keep_alive_timeout(Duration::from_secs(20));
         let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        let mut ending = pin!(async {
+        let mut shutdown = pin!(async {
             self.front.shutdown.cancelled().await;
-            let _ = tokio::time::timeout(BEGINNING, asked.cancelled()).await;
-            let last = *answered_by_http1.lock();
+            let _ = tokio::time::timeout(FIRST_REQUEST_GRACE_PERIOD, first_request.cancelled()).await;
+            let last = *last_http1_response.lock();
             if let Some(last) = last {
-                tokio::time::sleep_until(last + NEXT_REQUEST).await;
+                tokio::time::sleep_until(last + NEXT_REQUEST_GRACE_PERIOD).await;
             }
         });
-        let mut told = false;
-        // The protocols' own timers begin with the first bytes, which may never come.
-        let mut silent = pin!(async {
-            if tokio::time::timeout(FIRST_REQUEST, asked.cancelled()).await.is_ok() {
+        let mut draining = false;
+        // The protocols' own timers start with the first bytes, which may never arrive.
+        let mut idle_timeout = pin!(async {
+            if tokio::time::timeout(FIRST_REQUEST_TIMEOUT, first_request.cancelled()).await.is_ok() {
                 std::future::pending::<()>().await;
             }
         });
         loop {
             tokio::select! {
-                ended = connection.as_mut() => {
-                    if let Err(error) = ended {
+                result = connection.as_mut() => {
+                    if let Err(error) = result {
                         tracing::debug!(%peer, %error, "connection ended");
                     }
                     break;
                 }
-                () = ending.as_mut(), if !told => {
-                    told = true;
+                () = shutdown.as_mut(), if !draining => {
+                    draining = true;
                     connection.as_mut().graceful_shutdown();
                 }
-                () = asked.cancelled(), if crowded && !told => {
-                    told = true;
+                () = first_request.cancelled(), if over_limit && !draining => {
+                    draining = true;
                     connection.as_mut().graceful_shutdown();
                 }
-                // The client can show a renewed certificate only on a new connection.
-                () = expired.cancelled(), if !told => {
-                    told = true;
+                // The client can present a renewed certificate only on a new connection.
+                () = expired.cancelled(), if !draining => {
+                    draining = true;
                     connection.as_mut().graceful_shutdown();
                 }
-                () = silent.as_mut() => {
-                    tracing::debug!(%peer, "let go: it asked nothing");
+                () = idle_timeout.as_mut() => {
+                    tracing::debug!(%peer, "closing a connection that sent no request");
                     break;
                 }
             }

@@ -1,7 +1,7 @@
 //! Connection slots. When all are taken, a new connection displaces one that has shown no client certificate, from the address
 //! that holds the most. So no set of addresses can lock others out, with or without finishing the TLS handshake.
 
-use super::guests::place;
+use super::connection_limit::source_key;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -59,7 +59,7 @@ impl Slots {
 
     /// A slot for a new connection, or `None` if it must be closed.
     pub(super) fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<Slot> {
-        let source = place(address);
+        let source = source_key(address);
         let mut state = self.state.lock();
         if state.used >= self.capacity {
             state.evict_for(source)?;
@@ -73,7 +73,7 @@ impl Slots {
 }
 
 impl Slot {
-    /// The client has shown a valid certificate, and keeps its slot from now on.
+    /// Exempts the connection from eviction, once its client has presented a valid certificate.
     pub(super) fn protect(&self) {
         self.slots.state.lock().unlist(self.source, self.id);
     }
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_busiest_source_gives_way_and_certificates_stay() {
+    fn evicts_from_the_busiest_source_and_spares_protected_slots() {
         let slots = Slots::new(4);
         let acquire = |host: u8| slots.acquire([10, 0, 0, host].into());
         let held = [1, 1, 1, 2].map(|host| acquire(host).unwrap());

@@ -1,4 +1,4 @@
-//! The server's side of TLS.
+//! Server-side TLS configuration.
 
 use crate::auth::ClientCertificates;
 use rustls::RootCertStore;
@@ -9,35 +9,36 @@ use std::sync::Arc;
 /// Certificates and key, all PEM.
 #[derive(Clone)]
 pub struct TlsPems {
-    /// Authorities whose client certificates are believed.
+    /// The CAs that are trusted to sign client certificates.
     pub ca: Vec<u8>,
     /// The server's certificate chain.
     pub certificate: Vec<u8>,
-    /// Its key.
+    /// The server's private key.
     pub key: Vec<u8>,
 }
 
-/// A TLS configuration, and what judges client certificates.
+/// A TLS configuration and its client certificate verifier.
 pub(super) type Tls = (Arc<rustls::ServerConfig>, Arc<ClientCertificates>);
 
-/// Makes the configuration: TLS 1.2 and 1.3, HTTP/2 and 1.1, client certificates asked for.
+/// Builds the configuration: TLS 1.2 and 1.3, HTTP/2 and HTTP/1.1, with client certificates requested.
 ///
 /// # Errors
-/// Which of the PEMs cannot be used, and why.
+///
+/// Names the unusable PEM and the reason.
 pub(super) fn configure(pems: &TlsPems) -> Result<Tls, String> {
-    let certificates = |what: &str, pem: &[u8]| {
+    let certificates = |label: &str, pem: &[u8]| {
         let all: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(pem)
             .collect::<Result<_, _>>()
-            .map_err(|error| format!("{what}: {error}"))?;
-        if all.is_empty() { Err(format!("{what}: holds no certificate")) } else { Ok(all) }
+            .map_err(|error| format!("{label}: {error}"))?;
+        if all.is_empty() { Err(format!("{label}: no certificate found")) } else { Ok(all) }
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
-    for authority in certificates("the authority", &pems.ca)? {
-        roots.add(authority).map_err(|error| format!("the authority: {error}"))?;
+    for ca in certificates("CA certificate", &pems.ca)? {
+        roots.add(ca).map_err(|error| format!("CA certificate: {error}"))?;
     }
     let clients =
-        ClientCertificates::new(roots, provider.clone()).map_err(|error| format!("the authority: {error}"))?;
+        ClientCertificates::new(roots, provider.clone()).map_err(|error| format!("CA certificate: {error}"))?;
     let clients = Arc::new(clients);
     let key = PrivateKeyDer::from_pem_slice(&pems.key).map_err(|error| format!("the server's key: {error}"))?;
     let mut config = rustls::ServerConfig::builder_with_provider(provider)

@@ -1,7 +1,7 @@
-//! Connections: who is on them, and how they end.
+//! Tests of connections: client certificates, limits and graceful shutdown.
 #![allow(clippy::unwrap_used)]
 
-use super::running::{Authority, running, running_with};
+use super::test_server::{TestCa, start_server, start_server_with};
 use crate::config::ApiConfig;
 use bytes::Bytes;
 use http::Request;
@@ -11,16 +11,16 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 #[tokio::test]
-async fn certificates_say_who_asks() {
-    let server = running().await;
+async fn client_certificates_authenticate_requests() {
+    let server = start_server().await;
     for alpn in [b"http/1.1".as_slice(), b"h2"] {
         assert_eq!(server.get(server.admin(), alpn, "/api/v1/pods").await.0, 200);
         let (code, body) = server.get(None, alpn, "/api/v1/pods").await;
         assert_eq!((code, body["reason"].as_str()), (403, Some("Forbidden")));
-        // Another authority's word counts for nothing.
-        let forged = Authority::new().sign("admin", "system:masters", &[]);
+        // A certificate from another CA is not trusted.
+        let forged = TestCa::new().sign("admin", "system:masters", &[]);
         assert_eq!(server.get(Some(forged), alpn, "/api/v1/pods").await.0, 401);
-        let jane = server.authority.sign("jane", "people", &[]);
+        let jane = server.ca.sign("jane", "people", &[]);
         assert_eq!(server.get(Some(jane), alpn, "/api/v1/pods").await.0, 403);
         assert_eq!(server.get(None, alpn, "/version").await.0, 200);
     }
@@ -28,10 +28,10 @@ async fn certificates_say_who_asks() {
 
 #[tokio::test]
 async fn a_certificate_that_expires_is_refused_on_its_open_connections() {
-    let server = running().await;
+    let server = start_server().await;
     let now = || std::time::UNIX_EPOCH.elapsed().unwrap();
     let not_after = Duration::from_secs(now().as_secs() + 1);
-    let identity = server.authority.sign_admin_until(not_after);
+    let identity = server.ca.sign_admin_until(not_after);
     let mut open = Vec::new();
     for alpn in [b"http/1.1".as_slice(), b"h2"] {
         open.push((server.connect(Some(identity.clone()), alpn).await, alpn));
@@ -39,40 +39,40 @@ async fn a_certificate_that_expires_is_refused_on_its_open_connections() {
     // Certificates expire by the wall clock, which cannot be paused.
     tokio::time::sleep((not_after + Duration::from_millis(1100)).saturating_sub(now())).await;
     for (stream, alpn) in open {
-        assert_eq!(server.ask(stream, alpn, "/api/v1/pods").await.status(), 401);
+        assert_eq!(server.send(stream, alpn, "/api/v1/pods").await.status(), 401);
     }
 }
 
 #[tokio::test]
-async fn who_asks_nothing_is_let_go() {
+async fn connection_without_a_request_is_closed() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let server = running().await;
-    for (alpn, said) in
+    let server = start_server().await;
+    for (alpn, sent) in
         [(b"h2".as_slice(), b"".as_slice()), (b"h2", b"PRI * HTTP/2.0\r\n"), (b"http/1.1", b""), (b"http/1.1", b"GET")]
     {
         let mut stream = server.connect(None, alpn).await;
-        stream.write_all(said).await.unwrap();
+        stream.write_all(sent).await.unwrap();
         tokio::time::pause();
         let mut rest = Vec::new();
         let read = stream.read_to_end(&mut rest);
-        let ended = tokio::time::timeout(std::time::Duration::from_secs(300), read).await;
-        assert!(ended.is_ok(), "{alpn:?} {said:?}: still held");
+        let result = tokio::time::timeout(std::time::Duration::from_secs(300), read).await;
+        assert!(result.is_ok(), "{alpn:?} {sent:?}: the connection is still open");
         tokio::time::resume();
     }
 }
 
 #[tokio::test]
-async fn connections_beyond_the_most_are_refused_before_their_handshake() {
-    let server = running_with(ApiConfig { connections: 1, ..ApiConfig::default() }).await;
+async fn connections_over_the_limit_are_closed_before_the_handshake() {
+    let server = start_server_with(ApiConfig { max_connections: 1, ..ApiConfig::default() }).await;
     let _first = TcpStream::connect(server.address).await.unwrap();
     let mut second = TcpStream::connect(server.address).await.unwrap();
-    // Closed without a word.
+    // Closed without sending any data.
     assert_eq!(tokio::io::AsyncReadExt::read(&mut second, &mut [0]).await.unwrap_or(0), 0);
 }
 
 #[tokio::test]
 async fn connections_without_certificates_cannot_take_every_slot() {
-    let server = running_with(ApiConfig { connections: 4, ..ApiConfig::default() }).await;
+    let server = start_server_with(ApiConfig { max_connections: 4, ..ApiConfig::default() }).await;
     let mut held = Vec::new();
     for host in [2, 2, 3, 3] {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
@@ -83,31 +83,31 @@ async fn connections_without_certificates_cannot_take_every_slot() {
 }
 
 #[tokio::test]
-async fn the_end_is_clean_while_watches_run() {
-    let server = running().await;
+async fn shutdown_ends_watches_cleanly() {
+    let server = start_server().await;
     let io = TokioIo::new(server.connect(server.admin(), b"http/1.1").await);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(io).await.unwrap();
     tokio::spawn(connection);
     let request = Request::builder().uri("/api/v1/namespaces?watch=1").header("host", "x");
-    let answer = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
+    let response = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
     server.shutdown.cancel();
-    // The body ends as a body does, not with a broken connection.
-    assert!(!answer.into_body().collect().await.unwrap().to_bytes().is_empty());
-    server.ended.await.unwrap();
+    // The body ends normally, not with a broken connection.
+    assert!(!response.into_body().collect().await.unwrap().to_bytes().is_empty());
+    server.task.await.unwrap();
     assert!(TcpStream::connect(server.address).await.is_err());
 }
 
 #[tokio::test]
-async fn a_request_that_follows_an_answer_is_answered_at_the_end_and_told_to_be_the_last() {
-    let server = running().await;
+async fn shutdown_serves_the_next_http1_request_with_connection_close() {
+    let server = start_server().await;
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
-    // While a blocking task runs, a paused clock stands still, however slow this machine is.
+    // A paused clock does not auto-advance while a blocking task runs, however slow this machine is.
     let (thaw, frozen) = std::sync::mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || frozen.recv());
     tokio::time::pause();
-    let mut ask = async || {
+    let mut get = async || {
         sender.ready().await.unwrap();
         let request = Request::builder().uri("/version").header("host", "x");
         let (head, body) =
@@ -115,19 +115,19 @@ async fn a_request_that_follows_an_answer_is_answered_at_the_end_and_told_to_be_
         body.collect().await.unwrap();
         (head.status.as_u16(), head.headers.get("connection").is_some_and(|value| value == "close"))
     };
-    assert_eq!(ask().await, (200, false));
+    assert_eq!(get().await, (200, false));
     server.shutdown.cancel();
     while TcpStream::connect(server.address).await.is_ok() {}
-    assert_eq!(ask().await, (200, true));
+    assert_eq!(get().await, (200, true));
     tokio::time::resume();
     drop(thaw);
-    server.ended.await.unwrap();
+    server.task.await.unwrap();
 }
 
 #[tokio::test]
-async fn a_request_on_a_connection_that_had_just_begun_is_answered_at_the_end() {
+async fn shutdown_serves_the_first_request_of_a_new_connection() {
     for alpn in [b"h2".as_slice(), b"http/1.1".as_slice()] {
-        let server = running().await;
+        let server = start_server().await;
         let stream = server.connect(server.admin(), alpn).await;
         server.shutdown.cancel();
         let refused = async {
@@ -136,10 +136,10 @@ async fn a_request_on_a_connection_that_had_just_begun_is_answered_at_the_end() 
             }
         };
         tokio::time::timeout(Duration::from_secs(10), refused).await.unwrap();
-        // The server has heard of its end, the client has not.
+        // The server is shutting down, but the client does not know yet.
         tokio::time::sleep(Duration::from_millis(50)).await;
-        let answer = server.ask(stream, alpn, "/version").await;
-        assert_eq!(answer.status(), 200);
-        server.ended.await.unwrap();
+        let response = server.send(stream, alpn, "/version").await;
+        assert_eq!(response.status(), 200);
+        server.task.await.unwrap();
     }
 }

@@ -1,74 +1,77 @@
-//! Reading verbs.
+//! Handlers of the read verbs: get, list and watch.
 
-use super::answer::{self, Answer};
-use super::front::{Asked, Front};
+use super::handler::{Handler, RequestContext};
 use super::negotiate::{Encoding, format, without_protobuf};
-use super::render::{self, Form};
+use super::render::{self, RenderOptions};
+use super::response::{self, HttpResponse};
 use super::table::Include;
 use super::watch;
 use crate::fairness::Seat;
-use crate::read::{self, Filter, ListQuery, wait_for};
+use crate::read::{self, Filter, ListQuery, wait_for_revision};
 use crate::stream::EventSocket;
 use crate::usage;
-use crate::write::{Api, Target, scale_of, shown, store_error};
+use crate::write::{Api, Target, scale_of, served_json, store_error};
 use hyper::upgrade::OnUpgrade;
 use raftsman_api::kind::{Schema, Subresource};
 use raftsman_api::status::{Cause, Status};
 use std::sync::Arc;
 
-/// The form that a request asks for.
+/// Parses the requested response format.
 ///
 /// # Errors
-/// 406.
-pub(super) fn form(asked: &Asked) -> Result<Form, Status> {
-    let pretty = asked.params.flag("pretty")?.unwrap_or(false);
-    let include = Include::parse(asked.params.text("includeObject"));
-    Ok(Form { format: format(&asked.headers)?, include, pretty })
+///
+/// 406 if no supported media type is accepted.
+pub(super) fn render_options(ctx: &RequestContext) -> Result<RenderOptions, Status> {
+    let pretty = ctx.params.flag("pretty")?.unwrap_or(false);
+    let include = Include::parse(ctx.params.text("includeObject"));
+    Ok(RenderOptions { format: format(&ctx.headers)?, include, pretty })
 }
 
-/// The same for objects of a kind: custom ones have no protobuf.
+/// Like [`render_options`], for a given kind: custom resources are not served as protobuf.
 ///
 /// # Errors
-/// 406.
-pub(super) fn form_of(target: &Target, asked: &Asked) -> Result<Form, Status> {
-    let mut form = form(asked)?;
-    if form.format.encoding == Encoding::Protobuf && matches!(target.kind.schema(), Schema::Custom(_)) {
-        form.format = without_protobuf(&asked.headers)?;
+///
+/// 406 if no supported media type is accepted.
+pub(super) fn render_options_for(target: &Target, ctx: &RequestContext) -> Result<RenderOptions, Status> {
+    let mut rendering = render_options(ctx)?;
+    if rendering.format.encoding == Encoding::Protobuf && matches!(target.kind.schema(), Schema::Custom(_)) {
+        rendering.format = without_protobuf(&ctx.headers)?;
     }
-    Ok(form)
+    Ok(rendering)
 }
 
-/// One object or a part of it.
+/// Gets one object or subresource.
 ///
 /// # Errors
-/// 404, 406, and what the store refuses.
-pub(super) async fn get(front: &Arc<Front>, target: &Target, asked: &Asked) -> Result<Answer, Status> {
-    let form = form_of(target, asked)?;
+///
+/// 404, 406, and store errors.
+pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+    let rendering = render_options_for(target, ctx)?;
     let store = &front.api.store;
-    let view = match asked.params.text("resourceVersion") {
+    let view = match ctx.params.text("resourceVersion") {
         "" => store.read().await.map_err(|error| store_error(&error))?,
         "0" => store.recent().await.map_err(|error| store_error(&error))?,
         text => {
             let revision = text
                 .parse()
                 .map_err(|_| Status::bad_request(format!("invalid resource version {text:?}: it must be a number")))?;
-            wait_for(&**store, revision).await?
+            wait_for_revision(&**store, revision).await?
         }
     };
     let info = target.info();
     let found = view.get(&target.key()).ok_or_else(|| Status::not_found(info.group, info.plural, &target.name))?;
-    let found = front.api.in_version(target, vec![found.clone()]).await?;
-    let object = found.first().ok_or_else(|| Status::internal("the object was lost in its conversion"))?;
-    match target.part {
+    let found = front.api.convert_to_version(target, vec![found.clone()]).await?;
+    let object = found.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
+    match target.subresource {
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval) => {
-            Ok(render::object(200, &*target.kind, object, form, &Api::moment().now))
+            Ok(render::object(200, &*target.kind, object, rendering, &Api::request_time().now))
         }
-        Some(Subresource::Scale) => Ok(answer::text(
+        Some(Subresource::Scale) => Ok(response::negotiated(
             200,
-            form.format,
-            form.pretty,
-            scale_of(&*target.kind, &shown(target, object)?).to_string().into(),
+            rendering.format,
+            rendering.pretty,
+            scale_of(&*target.kind, &served_json(target, object)?).to_string().into(),
         )),
         Some(_) => {
             Err(Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource"))
@@ -76,77 +79,82 @@ pub(super) async fn get(front: &Arc<Front>, target: &Target, asked: &Asked) -> R
     }
 }
 
-/// The selection of a list, watch or deletion of a collection.
+/// Parses the label and field selectors of a list or watch.
 ///
 /// # Errors
-/// 400.
-fn filter(target: &Target, asked: &Asked) -> Result<Filter, Status> {
-    let mut fields = asked.params.text("fieldSelector").to_owned();
+///
+/// 400 for an invalid selector.
+fn filter(target: &Target, ctx: &RequestContext) -> Result<Filter, Status> {
+    let mut fields = ctx.params.text("fieldSelector").to_owned();
     if !target.name.is_empty() {
         let name = format!("metadata.name={}", target.name);
         fields = if fields.is_empty() { name } else { format!("{fields},{name}") };
     }
-    Filter::parse(&*target.kind, asked.params.text("labelSelector"), &fields)
+    Filter::parse(&*target.kind, ctx.params.text("labelSelector"), &fields)
 }
 
-/// A page of a collection.
+/// Lists one page of a collection.
 ///
 /// # Errors
-/// 400, 406, 410, 422, 504, and what the store refuses.
-pub(super) async fn list(front: &Arc<Front>, target: &Target, asked: &Asked) -> Result<Answer, Status> {
-    let form = form_of(target, asked)?;
-    let filter = filter(target, asked)?;
-    if asked.params.has("sendInitialEvents") {
+///
+/// 400, 406, 410, 422, 504, and store errors.
+pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+    let rendering = render_options_for(target, ctx)?;
+    let filter = filter(target, ctx)?;
+    if ctx.params.has("sendInitialEvents") {
         let cause = Cause::forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
         return Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]));
     }
-    let limit = asked.params.number("limit")?.unwrap_or(0);
+    let limit = ctx.params.number("limit")?.unwrap_or(0);
     let query = ListQuery {
         limit: usize::try_from(limit).unwrap_or(0),
-        token: asked.params.text("continue").to_owned(),
-        resource_version: asked.params.text("resourceVersion").to_owned(),
-        matching: asked.params.text("resourceVersionMatch").to_owned(),
-        now: Api::moment().now,
+        token: ctx.params.text("continue").to_owned(),
+        resource_version: ctx.params.text("resourceVersion").to_owned(),
+        resource_version_match: ctx.params.text("resourceVersionMatch").to_owned(),
+        now: Api::request_time().now,
     };
     match read::list(&*front.api.store, target, &filter, &query).await {
         Ok(mut listing) => {
-            listing.items = front.api.selected(target, &filter, listing.items).await?;
-            Ok(render::list(target, listing, form, Api::moment().now).await)
+            listing.items = front.api.convert_and_filter(target, &filter, listing.items).await?;
+            Ok(render::list(target, listing, rendering, Api::request_time().now).await)
         }
-        Err(refused) => Ok(answer::refusal_with(&refused.status, &refused.metadata)),
+        Err(error) => Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     }
 }
 
-/// What nodes or pods use, all that are selected or one; that one with `past=true` also over the last hour.
+/// Returns the resource usage of the selected nodes or pods, or of a named one. For a named one, `past=true` adds the
+/// last hour's history.
 ///
 /// # Errors
-/// 400, 404, 406, and what the store refuses.
-pub(super) async fn usage(front: &Arc<Front>, of: &Target, asked: &Asked) -> Result<Answer, Status> {
-    let form = form(asked)?;
-    let past = asked.params.flag("past")? == Some(true);
-    let metrics = usage::usage(front, of, &filter(of, asked)?, past).await?;
-    Ok(answer::text(200, form.format, form.pretty, metrics.to_string().into()))
+///
+/// 400, 404, 406, and store errors.
+pub(super) async fn usage(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
+    let rendering = render_options(ctx)?;
+    let past = ctx.params.flag("past")? == Some(true);
+    let metrics = usage::usage(front, target, &filter(target, ctx)?, past).await?;
+    Ok(response::negotiated(200, rendering.format, rendering.pretty, metrics.to_string().into()))
 }
 
-/// A watch of a collection or of one object. It has its seat until it has begun.
+/// Watches a collection or one object. The watch holds its seat until the initial events are sent.
 ///
 /// # Errors
-/// 400, 406, 422, 504, and what the store refuses.
+///
+/// 400, 406, 422, 504, and store errors.
 pub(super) async fn watch(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     target: &Target,
-    asked: &Asked,
+    ctx: &RequestContext,
     seat: Option<Seat>,
     upgrade: Option<OnUpgrade>,
-) -> Result<Answer, Status> {
-    let mut form = form_of(target, asked)?;
-    if form.format.encoding == Encoding::Yaml {
-        // Events in text are lines of JSON.
-        form.format.encoding = Encoding::Json;
+) -> Result<HttpResponse, Status> {
+    let mut rendering = render_options_for(target, ctx)?;
+    if rendering.format.encoding == Encoding::Yaml {
+        // Watch events in text form are always JSON lines.
+        rendering.format.encoding = Encoding::Json;
     }
-    let filter = filter(target, asked)?;
+    let filter = filter(target, ctx)?;
     let mut collection = target.clone();
     collection.name.clear();
-    let socket = EventSocket::asked_for(&asked.headers, upgrade)?;
-    watch::watch(front, &collection, &asked.params, filter, form, seat, socket).await
+    let socket = EventSocket::from_request(&ctx.headers, upgrade)?;
+    watch::watch(front, &collection, &ctx.params, filter, rendering, seat, socket).await
 }

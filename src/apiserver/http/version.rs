@@ -1,9 +1,9 @@
 //! `/version`.
 
-use raftsman_api::version::{GIT, MAJOR, MINOR};
+use raftsman_api::version::{GIT_VERSION, MAJOR, MINOR};
 use serde_json::{Value, json};
 
-/// What `/version` says.
+/// Returns the body of `/version`.
 pub(crate) fn version() -> Value {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -17,7 +17,7 @@ pub(crate) fn version() -> Value {
         "emulationMinor": MINOR,
         "minCompatibilityMajor": MAJOR,
         "minCompatibilityMinor": MINOR,
-        "gitVersion": GIT,
+        "gitVersion": GIT_VERSION,
         "gitCommit": "",
         "gitTreeState": "clean",
         "buildDate": "1970-01-01T00:00:00Z",

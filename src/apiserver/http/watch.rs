@@ -1,14 +1,14 @@
-//! Watches: a cursor, woken by the store's revisions.
+//! Watch streams: each is a cursor over the store's history, woken by new revisions.
 
-use super::answer::Answer;
-use super::body::pieces;
+use super::body::streamed;
 use super::feeds::Feed;
-use super::front::Front;
+use super::handler::Handler;
 use super::negotiate::{Encoding, Shape};
 use super::params::Params;
-use super::render::{self, Form};
-use crate::fairness::{Seat, Sending};
-use crate::read::{Cursor, Event, EventKind, Filter, Told, wait_for};
+use super::render::{self, RenderOptions};
+use super::response::HttpResponse;
+use crate::fairness::{Seat, StreamingSeat};
+use crate::read::{Cursor, Event, EventKind, Filter, SentObjects, wait_for_revision};
 use crate::stream::EventSocket;
 use crate::write::{Api, Target, store_error};
 use crate::{cbor, protobuf};
@@ -18,7 +18,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use raftsman_api::status::{Cause, Status};
 use raftsman_state::View;
-use raftsman_store::border::Health;
+use raftsman_store::interface::Health;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,18 +28,17 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-/// Between bookmarks.
-const BOOKMARKS: Duration = Duration::from_secs(60);
-/// A watch without `timeoutSeconds` lives between one and two of these, so that not all end at once.
-const LIFE: Duration = Duration::from_secs(1800);
-/// Most that `timeoutSeconds` may ask for: a year, which no connection lasts.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Events that are sent together, in bytes.
-const PIECE: usize = 32 * 1024;
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
+/// A watch without `timeoutSeconds` lasts between one and two times this long, so that watches do not all end at once.
+const MIN_DEFAULT_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Upper bound of `timeoutSeconds`: one year, longer than any connection lasts.
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Size of a batch of events, in bytes.
+const CHUNK_SIZE: usize = 32 * 1024;
 
-/// How a watch begins.
+/// Where a watch starts.
 enum Start {
-    /// With what is there.
+    /// With an `ADDED` event for each existing object.
     Initial(View),
     /// After a revision.
     After(u64),
@@ -48,94 +47,97 @@ enum Start {
 struct Options {
     bookmarks: bool,
     initial_end: bool,
-    life: Duration,
-    /// Events are put together until they have so many bytes.
-    piece: usize,
+    timeout: Duration,
+    /// Events are batched up to this many bytes.
+    chunk_size: usize,
 }
 
 struct Watch {
     target: Target,
-    form: Form,
+    form: RenderOptions,
     options: Options,
     cursor: Cursor,
-    /// What the client has been told of, if that decides on what it is told next.
-    told: Option<Told>,
-    /// The next line names a table's columns.
-    columns: bool,
-    /// Everything up to the cursor is on its way to the client.
-    level: bool,
+    /// The objects that the client knows of, tracked if later event types depend on it.
+    sent_objects: Option<SentObjects>,
+    /// The next event includes a table's column definitions.
+    needs_columns: bool,
+    /// All events up to the cursor are queued for the client.
+    caught_up: bool,
     api: Arc<Api>,
     feed: Arc<Feed>,
     changes: watch::Receiver<u64>,
     health: watch::Receiver<Health>,
     shutdown: CancellationToken,
-    lines: mpsc::Sender<Bytes>,
-    /// Until what it begins with is on its way.
-    sending: Option<Sending>,
+    sender: mpsc::Sender<Bytes>,
+    /// The seat, held until the initial events are queued.
+    sending: Option<StreamingSeat>,
 }
 
-/// Answers a watch.
+/// Starts a watch and returns its streaming response.
 ///
 /// # Errors
-/// 400 and 422 for a query that contradicts itself, 504 above this master's revision.
+///
+/// 400 or 422 for an inconsistent query, 504 for a revision that this master has not reached.
 pub(super) async fn watch(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     target: &Target,
     params: &Params,
     filter: Filter,
-    form: Form,
+    rendering: RenderOptions,
     seat: Option<Seat>,
     socket: Option<EventSocket>,
-) -> Result<Answer, Status> {
+) -> Result<HttpResponse, Status> {
     let api = front.api.clone();
     let store = api.store.clone();
-    let feed = front.feeds.of(&store, &target.resource());
+    let feed = front.feeds.feed_for(&store, &target.resource());
     let initial_events = params.flag("sendInitialEvents")?;
     let start = start(&api, params, initial_events).await?;
-    let life = match params.number("timeoutSeconds")? {
-        Some(seconds) if seconds > 0 => Duration::from_secs(seconds.unsigned_abs()).min(LONGEST),
-        _ => LIFE + Duration::from_secs(rand::random_range(0..LIFE.as_secs())),
+    let timeout = match params.number("timeoutSeconds")? {
+        Some(seconds) if seconds > 0 => Duration::from_secs(seconds.unsigned_abs()).min(MAX_TIMEOUT),
+        _ => MIN_DEFAULT_TIMEOUT + Duration::from_secs(rand::random_range(0..MIN_DEFAULT_TIMEOUT.as_secs())),
     };
     let options = Options {
         bookmarks: params.flag("allowWatchBookmarks")?.unwrap_or(false),
         initial_end: initial_events == Some(true),
-        life,
-        piece: if socket.is_some() { 1 } else { PIECE },
+        timeout,
+        chunk_size: if socket.is_some() { 1 } else { CHUNK_SIZE },
     };
-    // Small on purpose: history is the queue.
-    let (lines, receiver) = mpsc::channel(4);
+    // Deliberately small: the store's history is the queue.
+    let (sender, receiver) = mpsc::channel(4);
     let watch = Watch {
         target: target.clone(),
-        form,
+        form: rendering,
         options,
-        told: Told::new(&filter),
+        sent_objects: SentObjects::new(&filter),
         cursor: Cursor::new(target, filter, 0),
-        columns: form.format.shape == Shape::Table,
-        level: false,
+        needs_columns: rendering.format.shape == Shape::Table,
+        caught_up: false,
         changes: feed.changes(),
         feed,
         health: store.health(),
         shutdown: front.shutdown.clone(),
         api,
-        lines,
-        sending: seat.and_then(Seat::for_sending),
+        sender,
+        sending: seat.and_then(Seat::hold_while_streaming),
     };
-    let counted = front.clone();
+    let metrics_owner = front.clone();
     let task = tokio::spawn(async move {
-        let _held = counted.metrics.watching();
+        let _watch_guard = metrics_owner.metrics.track_watch();
         watch.run(start).await;
     });
-    let events = ReceiverStream::new(receiver).chain(ending(task));
+    let events = ReceiverStream::new(receiver).chain(propagate_panic(task));
     Ok(match socket {
-        // A message has its length with it.
-        Some(socket) if form.format.encoding == Encoding::Protobuf => socket.send(events.map(protobuf::unframed), true),
-        Some(socket) => socket.send(events, form.format.encoding.is_binary()),
-        None => streaming(events, form.format.encoding),
+        // A WebSocket message carries its own length.
+        Some(socket) if rendering.format.encoding == Encoding::Protobuf => {
+            socket.send(events.map(protobuf::unframed), true)
+        }
+        Some(socket) => socket.send(events, rendering.format.encoding.is_binary()),
+        None => streaming(events, rendering.format.encoding),
     })
 }
 
-/// Nothing more, unless the task panicked: then the answer panics too, and breaks off.
-fn ending(task: JoinHandle<()>) -> impl Stream<Item = Bytes> {
+/// An empty stream that ends with the task. If the task panicked, it resumes the panic, which aborts the response.
+fn propagate_panic(task: JoinHandle<()>) -> impl Stream<Item = Bytes> {
     futures::stream::once(async move {
         if let Err(error) = task.await
             && let Ok(panic) = error.try_into_panic()
@@ -146,16 +148,16 @@ fn ending(task: JoinHandle<()>) -> impl Stream<Item = Bytes> {
     .filter_map(|()| std::future::ready(None))
 }
 
-fn streaming(stream: impl Stream<Item = Bytes> + Send + 'static, encoding: Encoding) -> Answer {
+fn streaming(stream: impl Stream<Item = Bytes> + Send + 'static, encoding: Encoding) -> HttpResponse {
     let content_type = match encoding {
         Encoding::Protobuf => protobuf::WATCH_CONTENT_TYPE,
         Encoding::Cbor => cbor::WATCH_CONTENT_TYPE,
         Encoding::Json | Encoding::Yaml => "application/json",
     };
-    let mut answer = Response::new(pieces(stream));
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
-    answer
+    let mut response = Response::new(streamed(stream));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
+    response
 }
 
 async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Result<Start, Status> {
@@ -178,8 +180,8 @@ async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Resu
     }
     let read = async || api.store.read().await.map_err(|error| store_error(&error));
     let recent = async || api.store.recent().await.map_err(|error| store_error(&error));
-    let asked = params.text("resourceVersion");
-    match (asked, initial_events) {
+    let resource_version = params.text("resourceVersion");
+    match (resource_version, initial_events) {
         ("", Some(false)) => Ok(Start::After(read().await?.revision())),
         ("", _) => Ok(Start::Initial(read().await?)),
         ("0", Some(false)) => Ok(Start::After(recent().await?.revision())),
@@ -188,68 +190,68 @@ async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Resu
             let revision = text
                 .parse()
                 .map_err(|_| Status::bad_request(format!("invalid resource version {text:?}: it must be a number")))?;
-            let view = wait_for(&*api.store, revision).await?;
+            let view = wait_for_revision(&*api.store, revision).await?;
             Ok(if initial == Some(true) { Start::Initial(view) } else { Start::After(revision) })
         }
     }
 }
 
 impl Watch {
-    /// Follows until the watch's end. A client that has stopped reading does not put that off: it is waited for only
-    /// beside the reasons to end.
+    /// Runs the watch until it ends. Sending races with the reasons to stop, so a client that stops reading cannot
+    /// delay the end.
     async fn run(mut self, start: Start) {
-        let end = tokio::time::sleep_until(Instant::now() + self.options.life);
-        let (shutdown, mut health, lines) = (self.shutdown.clone(), self.health.clone(), self.lines.clone());
+        let end = tokio::time::sleep_until(Instant::now() + self.options.timeout);
+        let (shutdown, mut health, sender) = (self.shutdown.clone(), self.health.clone(), self.sender.clone());
         tokio::select! {
             _ = self.follow(start) => {}
             () = end => self.last_bookmark(),
             () = shutdown.cancelled() => {}
             () = unhealthy(&mut health) => {}
-            () = lines.closed() => {}
+            () = sender.closed() => {}
         }
     }
 
-    /// Sends what there is and what comes; `None` when there is no more.
+    /// Sends the initial events, then changes and bookmarks. Returns `None` when the watch has ended.
     async fn follow(&mut self, start: Start) -> Option<()> {
-        self.begin(start).await?;
+        self.send_initial_events(start).await?;
         self.sending = None;
-        let mut bookmarks = tokio::time::interval_at(Instant::now() + BOOKMARKS, BOOKMARKS);
+        let mut bookmarks = tokio::time::interval_at(Instant::now() + BOOKMARK_INTERVAL, BOOKMARK_INTERVAL);
         bookmarks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut marks = false;
+        let mut bookmark_due = false;
         loop {
-            // Marked as seen before the view is taken, so that no change falls between.
+            // Mark as seen before taking the view, so that no change is missed.
             self.changes.borrow_and_update();
-            // Before a bookmark, too: it is to name what other resources' changes have come to, which wake nobody here.
+            // Also before a bookmark, which must reflect revisions from changes to other resources. Those do not wake
+            // this watch.
             self.catch_up().await?;
-            if std::mem::take(&mut marks) {
+            if std::mem::take(&mut bookmark_due) {
                 self.bookmark(false).await?;
             }
             tokio::select! {
                 changed = self.changes.changed() => changed.ok()?,
-                _ = bookmarks.tick() => marks = true,
+                _ = bookmarks.tick() => bookmark_due = true,
             }
         }
     }
 
-    /// Says how far the watch came, to a client that has read so far.
+    /// Sends a final bookmark, if the client has caught up and the channel has room.
     fn last_bookmark(&mut self) {
-        if self.level && self.options.bookmarks {
+        if self.caught_up && self.options.bookmarks {
             let sent = self.cursor.revision();
             let missed = self.cursor.advance(&self.api.store.view());
-            let all = missed.is_ok_and(|events| events.is_empty());
-            let revision = if all { self.cursor.revision() } else { sent };
+            let up_to_date = missed.is_ok_and(|events| events.is_empty());
+            let revision = if up_to_date { self.cursor.revision() } else { sent };
             let line = render::bookmark(&*self.target.kind, revision, false, self.form);
-            let _ = self.lines.try_send(line);
+            let _ = self.sender.try_send(line);
         }
     }
 
-    /// Sends what a watch begins with.
-    async fn begin(&mut self, start: Start) -> Option<()> {
+    async fn send_initial_events(&mut self, start: Start) -> Option<()> {
         match start {
             Start::After(revision) => {
-                self.cursor.moved_to(revision);
-                self.recall(revision).await?;
-                self.level = true;
+                self.cursor.seek(revision);
+                self.restore_sent_objects(revision).await?;
+                self.caught_up = true;
             }
             Start::Initial(view) => {
                 let objects = self.cursor.initial(&view);
@@ -263,31 +265,32 @@ impl Watch {
         Some(())
     }
 
-    /// Learns what a client that begins after a revision knows.
-    async fn recall(&mut self, revision: u64) -> Option<()> {
-        let Some(told) = &mut self.told else { return Some(()) };
-        // What is compacted is refused with the first look for changes.
+    /// Reconstructs which objects a client that resumes after `revision` already knows.
+    async fn restore_sent_objects(&mut self, revision: u64) -> Option<()> {
+        let Some(sent_objects) = &mut self.sent_objects else { return Some(()) };
+        // A compacted revision is reported by the first `catch_up`.
         let Ok(table) = self.api.store.view().table_at(&self.target.resource(), revision) else { return Some(()) };
         let namespace = (!self.target.namespace.is_empty()).then_some(self.target.namespace.as_str());
-        let stored = table.list(namespace, None).filter(|object| told.filter().matches(object)).cloned().collect();
-        let known = self.api.selected(&self.target, told.filter(), stored).await;
-        match known {
-            Ok(known) => {
-                told.knows(&known);
+        let stored =
+            table.list(namespace, None).filter(|object| sent_objects.filter().matches(object)).cloned().collect();
+        let selected = self.api.convert_and_filter(&self.target, sent_objects.filter(), stored).await;
+        match selected {
+            Ok(selected) => {
+                sent_objects.mark_sent(&selected);
                 Some(())
             }
             Err(status) => self.fail(&status).await,
         }
     }
 
-    /// Ends the watch with a refusal.
+    /// Ends the watch with an `ERROR` event.
     async fn fail(&mut self, status: &Status) -> Option<()> {
         let line = render::line("ERROR", status.to_json().to_string().as_bytes(), self.form.format);
-        let _ = self.lines.send(line).await;
+        let _ = self.sender.send(line).await;
         None
     }
 
-    /// Sends what happened since; `None` when the watch has ended.
+    /// Sends all events after the cursor. Returns `None` when the watch has ended.
     async fn catch_up(&mut self) -> Option<()> {
         loop {
             let view = self.api.store.view();
@@ -295,53 +298,56 @@ impl Watch {
                 Ok(events) if events.is_empty() => return Some(()),
                 Ok(events) => self.send(events.into()).await?,
                 Err(compacted) => {
-                    let status =
-                        Status::expired(format!("too old resource version: {} ({})", compacted.asked, compacted.floor));
+                    let status = Status::expired(format!(
+                        "too old resource version: {} ({})",
+                        compacted.requested, compacted.floor
+                    ));
                     let object = status.to_json().to_string();
-                    let _ = self.lines.send(render::line("ERROR", object.as_bytes(), self.form.format)).await;
+                    let _ = self.sender.send(render::line("ERROR", object.as_bytes(), self.form.format)).await;
                     return None;
                 }
             }
         }
     }
 
-    /// Sends events, several in one piece.
+    /// Sends events, batched into chunks.
     async fn send(&mut self, mut events: VecDeque<Event>) -> Option<()> {
-        self.level = false;
-        if self.target.kind.converter().is_some() {
+        self.caught_up = false;
+        if self.target.kind.conversion_webhook().is_some() {
             let objects = events.iter().map(|event| event.object.clone()).collect();
-            match self.api.in_version(&self.target, objects).await {
+            match self.api.convert_to_version(&self.target, objects).await {
                 Ok(objects) => events.iter_mut().zip(objects).for_each(|(event, object)| event.object = object),
                 Err(status) => return self.fail(&status).await,
             }
         }
-        if let Some(told) = &mut self.told {
-            events = events.into_iter().filter_map(|event| told.event(&*self.target.kind, event)).collect();
+        if let Some(sent_objects) = &mut self.sent_objects {
+            events = events.into_iter().filter_map(|event| sent_objects.translate(&*self.target.kind, event)).collect();
         }
-        // What was told of decides on the line: others may see the same change as another event.
-        let shared = !self.columns && self.told.is_none();
+        // With per-client tracking the encoded line cannot be shared: other watches may see the same change as another
+        // event type.
+        let shared = !self.needs_columns && self.sent_objects.is_none();
         if let (1, Some(event), true) = (events.len(), events.front(), shared) {
             let line = self.feed.line(&*self.target.kind, event, self.form);
-            self.lines.send(line).await.ok()?;
-            self.level = true;
+            self.sender.send(line).await.ok()?;
+            self.caught_up = true;
             return Some(());
         }
         let now = self.form.now();
         while !events.is_empty() {
-            let mut piece = BytesMut::new();
-            while piece.len() < self.options.piece {
+            let mut chunk = BytesMut::new();
+            while chunk.len() < self.options.chunk_size {
                 let Some(event) = events.pop_front() else {
                     break;
                 };
-                let columns = std::mem::take(&mut self.columns);
-                piece.extend_from_slice(&render::event_line(&*self.target.kind, &event, self.form, &now, columns));
+                let columns = std::mem::take(&mut self.needs_columns);
+                chunk.extend_from_slice(&render::event_line(&*self.target.kind, &event, self.form, &now, columns));
             }
-            self.lines.send(piece.freeze()).await.ok()?;
+            self.sender.send(chunk.freeze()).await.ok()?;
             if let Some(sending) = &self.sending {
-                sending.piece();
+                sending.record_chunk();
             }
         }
-        self.level = true;
+        self.caught_up = true;
         Some(())
     }
 
@@ -350,12 +356,12 @@ impl Watch {
             return Some(());
         }
         let line = render::bookmark(&*self.target.kind, self.cursor.revision(), initial_end, self.form);
-        self.lines.send(line).await.ok()
+        self.sender.send(line).await.ok()
     }
 }
 
-/// Waits until linearizable answers are no longer possible here.
+/// Waits until this master can no longer serve linearizable reads.
 async fn unhealthy(health: &mut watch::Receiver<Health>) {
-    // An error: the store is gone, which is as good a reason to end.
+    // An error means that the store is gone, which also ends the watch.
     let _ = health.wait_for(|health| !health.ready).await;
 }

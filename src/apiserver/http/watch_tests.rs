@@ -5,7 +5,7 @@ use super::client::{client, names, request, revision};
 use crate::auth::{MASTERS, UserInfo};
 use futures::FutureExt as _;
 use raftsman_state::{Op, Txn};
-use raftsman_store::border::{Health, Store};
+use raftsman_store::interface::{Health, Store};
 use serde_json::json;
 use std::time::Duration;
 
@@ -13,22 +13,22 @@ use std::time::Duration;
 async fn lists_page_at_one_revision_and_expire_with_a_fresh_token() {
     let c = client().await;
     for name in ["a", "b", "c", "d", "e"] {
-        c.config_map(name, "x").await;
+        c.create_config_map(name, "x").await;
     }
     let path = "/api/v1/namespaces/default/configmaps";
     let first = c.get(&format!("{path}?limit=2")).await;
     assert_eq!(names(&first), ["a", "b"]);
     assert_eq!(first["metadata"]["remainingItemCount"], 3);
     let token = first["metadata"]["continue"].as_str().unwrap().to_owned();
-    // What comes and goes meanwhile is not seen on later pages.
+    // Later pages do not show objects created or deleted meanwhile.
     c.send("DELETE", &format!("{path}/c"), &[], "").await;
-    c.config_map("bb", "x").await;
+    c.create_config_map("bb", "x").await;
     let second = c.get(&format!("{path}?limit=2&continue={token}")).await;
     assert_eq!(names(&second), ["c", "d"]);
     assert_eq!(revision(&second), revision(&first));
     let exact = c.get(&format!("{path}?resourceVersion={}&resourceVersionMatch=Exact", revision(&first))).await;
     assert_eq!(names(&exact), ["a", "b", "c", "d", "e"]);
-    // Once compacted: 410, and a token that goes on inconsistently.
+    // After compaction: 410, with a token that continues inconsistently.
     let floor = c.store.view().revision();
     let compact = Op::Compact { resource: "configmaps".into(), floor };
     c.store.propose(Txn { ops: vec![compact], ..Txn::default() }).await.unwrap();
@@ -45,7 +45,7 @@ async fn lists_page_at_one_revision_and_expire_with_a_fresh_token() {
 async fn lists_select_by_labels_and_fields() {
     let c = client().await;
     for (name, label) in [("a", "x"), ("b", "y"), ("c", "x")] {
-        c.config_map(name, label).await;
+        c.create_config_map(name, label).await;
     }
     let path = "/api/v1/configmaps";
     assert_eq!(names(&c.get(&format!("{path}?labelSelector=l%3Dx")).await), ["a", "c"]);
@@ -53,7 +53,7 @@ async fn lists_select_by_labels_and_fields() {
     assert_eq!(names(&c.get(&format!("{path}?fieldSelector=metadata.name%3Db")).await), ["b"]);
     let unknown = c.send("GET", &format!("{path}?fieldSelector=spec.x%3Db"), &[], "").await;
     assert_eq!((unknown.code, unknown.json()["message"].clone()), (400, "field label not supported: spec.x".into()));
-    // A revision that nobody has reached yet.
+    // A future revision.
     tokio::time::pause();
     let far = c.send("GET", &format!("{path}?resourceVersion=999999"), &[], "").await;
     assert_eq!(far.code, 504);
@@ -63,16 +63,16 @@ async fn lists_select_by_labels_and_fields() {
 #[tokio::test]
 async fn watches_follow_selection_and_deletion() {
     let c = client().await;
-    let from = c.config_map("a", "x").await;
+    let from = c.create_config_map("a", "x").await;
     let mut lines = c.watch(&format!("resourceVersion={from}&labelSelector=l%3Dx")).await;
-    c.config_map("b", "x").await;
-    c.config_map("no", "y").await;
+    c.create_config_map("b", "x").await;
+    c.create_config_map("no", "y").await;
     lines.expect("ADDED", "b").await;
     let path = "/api/v1/namespaces/default/configmaps/b";
     let merge = [("content-type", "application/merge-patch+json")];
     let left = c.send("PATCH", path, &merge, r#"{"metadata":{"labels":{"l":"y"}}}"#).await;
     let gone = lines.expect("DELETED", "b").await;
-    // The object as it was when it was selected, at the revision of its leaving.
+    // The event carries the last matching state, at the revision at which the object stopped matching.
     assert_eq!((gone["metadata"]["labels"]["l"].as_str(), revision(&gone)), (Some("x"), revision(&left.json())));
     c.send("PATCH", path, &merge, r#"{"metadata":{"labels":{"l":"x"}}}"#).await;
     lines.expect("ADDED", "b").await;
@@ -84,9 +84,9 @@ async fn watches_follow_selection_and_deletion() {
 }
 
 #[tokio::test]
-async fn watches_begin_with_what_is_there_and_end_with_health() {
+async fn watches_send_initial_events_and_end_when_unhealthy() {
     let c = client().await;
-    c.config_map("a", "x").await;
+    c.create_config_map("a", "x").await;
     let mut plain = c.watch("").await;
     plain.expect("ADDED", "a").await;
     let query = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
@@ -104,9 +104,9 @@ async fn watches_begin_with_what_is_there_and_end_with_health() {
 #[tokio::test(start_paused = true)]
 async fn bookmarks_come_each_minute_and_watches_end_in_time() {
     let c = client().await;
-    let from = c.config_map("a", "x").await;
+    let from = c.create_config_map("a", "x").await;
     let mut lines = c.watch(&format!("resourceVersion={from}&allowWatchBookmarks=true&timeoutSeconds=100")).await;
-    // Others' changes move the bookmark.
+    // Changes to other resources advance the bookmark.
     let body = json!({ "metadata": { "name": "s" } }).to_string();
     c.send("POST", "/api/v1/namespaces/default/secrets", &[], body).await;
     let mark = lines.expect("BOOKMARK", "").await;
@@ -116,33 +116,33 @@ async fn bookmarks_come_each_minute_and_watches_end_in_time() {
 }
 
 #[tokio::test]
-async fn a_master_that_has_just_started_shows_nothing_before_it_has_caught_up() {
+async fn restarted_master_serves_no_reads_before_catching_up() {
     let c = client().await;
-    c.config_map("a", "x").await;
+    c.create_config_map("a", "x").await;
     let path = "/api/v1/namespaces/default/configmaps";
     let paths = ["?resourceVersion=0", "/a?resourceVersion=0", "?watch=1&resourceVersion=0"];
-    let ask = |query: &str| {
-        let (front, path) = (c.front.clone(), format!("{path}{query}"));
+    let get = |query: &str| {
+        let (front, path) = (c.handler.clone(), format!("{path}{query}"));
         async move { front.handle(request("GET", &path, &[], ""), Ok(UserInfo::new("admin", [MASTERS.to_owned()]))).await }
     };
-    c.store.hold_reads(true);
+    c.store.block_reads(true);
     for query in paths {
         c.store.restart();
-        let mut early = Box::pin(ask(query));
+        let mut early = Box::pin(get(query));
         assert!(early.as_mut().now_or_never().is_none(), "{query}");
-        c.store.hold_reads(false);
+        c.store.block_reads(false);
         assert_eq!(early.await.status(), 200, "{query}");
-        c.store.hold_reads(true);
-        // From now on whatever is there will do.
-        assert!(ask(query).now_or_never().is_some(), "{query}");
+        c.store.block_reads(true);
+        // Once caught up, the local state is served without waiting.
+        assert!(get(query).now_or_never().is_some(), "{query}");
     }
 }
 
 #[tokio::test]
-async fn a_watch_below_the_floor_gets_410() {
+async fn watch_from_a_compacted_revision_gets_410() {
     let c = client().await;
-    let from = c.config_map("a", "x").await;
-    c.config_map("b", "x").await;
+    let from = c.create_config_map("a", "x").await;
+    c.create_config_map("b", "x").await;
     let compact = Op::Compact { resource: "configmaps".into(), floor: from + 1 };
     c.store.propose(Txn { ops: vec![compact], ..Txn::default() }).await.unwrap();
     let mut lines = c.watch(&format!("resourceVersion={from}")).await;
@@ -155,7 +155,7 @@ async fn a_watch_below_the_floor_gets_410() {
 async fn shutdown_ends_watches_and_readiness() {
     let c = client().await;
     let mut lines = c.watch("").await;
-    c.front.shutdown.cancel();
+    c.handler.shutdown.cancel();
     assert_eq!(lines.next().await, None);
     let ready = c.send("GET", "/readyz?verbose", &[], "").await;
     assert_eq!(ready.code, 500);
@@ -163,18 +163,19 @@ async fn shutdown_ends_watches_and_readiness() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_that_nobody_reads_ends_all_the_same() {
+async fn unread_watch_still_ends() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
     for n in 0..20 {
         let body = json!({ "metadata": { "name": format!("big{n}") }, "data": { "k": "x".repeat(40_000) } });
         c.send("POST", path, &[], body.to_string()).await;
     }
-    // More than is held for a reader, who goes away after the first line. The clock runs as fast as it likes.
+    // More data than is buffered for a client, which stops reading after the first line. The paused clock
+    // auto-advances.
     let ended = async || {
         let seconds = Duration::from_secs;
         let over = async {
-            while c.front.metrics.watches() > 0 {
+            while c.handler.metrics.watches() > 0 {
                 tokio::time::sleep(seconds(1)).await;
             }
         };
@@ -182,17 +183,17 @@ async fn a_watch_that_nobody_reads_ends_all_the_same() {
     };
     let mut in_time = c.watch("timeoutSeconds=7").await;
     in_time.expect("ADDED", "big0").await;
-    assert!(ended().await, "at its time");
+    assert!(ended().await, "the watch must end at its timeout");
     let mut unhealthy = c.watch("").await;
     unhealthy.expect("ADDED", "big0").await;
     c.store.set_health(Health { ready: false, reason: "no quorum".to_owned() });
-    assert!(ended().await, "with this master's health");
+    assert!(ended().await, "the watch must end when the master becomes unhealthy");
 }
 
 #[tokio::test]
-async fn a_watch_may_ask_for_more_time_than_there_is() {
+async fn watch_accepts_a_huge_timeout() {
     let c = client().await;
-    c.config_map("a", "x").await;
+    c.create_config_map("a", "x").await;
     let mut lines = c.watch(&format!("timeoutSeconds={}", i64::MAX)).await;
     lines.expect("ADDED", "a").await;
 }

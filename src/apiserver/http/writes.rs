@@ -1,18 +1,18 @@
-//! Writing verbs: bodies and queries into calls of the write path.
+//! Handlers of the write verbs: translate bodies and queries into calls of the write path.
 
-use super::answer::{self, Answer, with_warnings};
-use super::discovery::deletes_collection;
-use super::front::{Asked, Front};
-use super::intake;
+use super::discovery::supports_delete_collection;
+use super::handler::{Handler, RequestContext};
 use super::params::{Params, propagation};
-use super::render::{self, Form};
+use super::render::{self, RenderOptions};
+use super::request_body;
 use super::resources::Verb;
-use super::verbs::{form, form_of};
+use super::response::{self, HttpResponse, with_warnings};
+use super::verbs::{render_options, render_options_for};
 use crate::auth::Attributes;
-use crate::read::Listing;
+use crate::read::ListPage;
 use crate::write::{
-    Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Selection, Target, WriteOptions, check_name,
-    scale_of,
+    Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Selection, Target, WriteOptions, scale_of,
+    validate_manager_name,
 };
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::{Cause, Status};
@@ -22,90 +22,100 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The content types of server-side apply.
-const APPLY: [&str; 2] = ["application/apply-patch+yaml", "application/apply-patch+cbor"];
+const APPLY_CONTENT_TYPES: [&str; 2] = ["application/apply-patch+yaml", "application/apply-patch+cbor"];
 
-pub(super) fn options(asked: &Asked) -> Result<WriteOptions, Status> {
-    let manager = asked.params.text("fieldManager");
-    let kind = match asked.method.as_str() {
+pub(super) fn options(ctx: &RequestContext) -> Result<WriteOptions, Status> {
+    let manager = ctx.params.text("fieldManager");
+    let kind = match ctx.method.as_str() {
         "PATCH" => "PatchOptions",
         "PUT" => "UpdateOptions",
         _ => "CreateOptions",
     };
-    check_name(manager, kind)?;
+    validate_manager_name(manager, kind)?;
     let invalid = |cause| invalid_options(kind, cause);
-    let force = asked.params.flag("force")?.unwrap_or(false);
-    if force && kind == "PatchOptions" && !APPLY.contains(&intake::content_type(&asked.headers).as_str()) {
+    let force = ctx.params.flag("force")?.unwrap_or(false);
+    if force
+        && kind == "PatchOptions"
+        && !APPLY_CONTENT_TYPES.contains(&request_body::content_type(&ctx.headers).as_str())
+    {
         return Err(invalid(Cause::forbidden("force", "may not be specified for non-apply patch")));
     }
     Ok(WriteOptions {
-        dry_run: asked.params.dry_run().map_err(invalid)?,
-        validation: asked.params.validation().map_err(invalid)?,
+        dry_run: ctx.params.dry_run().map_err(invalid)?,
+        validation: ctx.params.validation().map_err(invalid)?,
         manager: (!manager.is_empty()).then(|| manager.to_owned()),
         force,
         ..WriteOptions::default()
     })
 }
 
-/// 422 for options of a request.
+/// Returns a 422 for invalid request options.
 fn invalid_options(kind: &str, cause: Cause) -> Status {
     Status::invalid("meta.k8s.io", kind, "", vec![cause])
 }
 
-pub(super) fn caller(asked: &Asked) -> Caller {
-    Caller::client(asked.user.clone(), asked.manager())
+pub(super) fn caller(ctx: &RequestContext) -> Caller {
+    Caller::client(ctx.user.clone(), ctx.default_field_manager())
 }
 
-/// Carries out a write.
+/// Handles a write request.
 ///
 /// # Errors
-/// What [`Api`] refuses, and 400, 405, 415 for bodies and queries.
+///
+/// Errors of [`Api`], and 400, 405 or 415 for an invalid body or query.
 pub(super) async fn write(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     verb: Verb,
     target: &Target,
-    asked: &Asked,
+    ctx: &RequestContext,
     body: &[u8],
-) -> Result<Answer, Status> {
-    // Before anything is written: who does not take the answer would not learn of it.
-    let form = form_of(target, asked)?;
+) -> Result<HttpResponse, Status> {
+    // Negotiate first: a client that accepts no supported format would not learn of the write.
+    let rendering = render_options_for(target, ctx)?;
     match verb {
-        Verb::Create => create(front, target, asked, body, form).await,
-        Verb::Update | Verb::Patch => change(front, verb, target, asked, body, form).await,
-        Verb::Delete => delete(front, target, asked, body, form).await,
-        _ => delete_collection(front, target, asked, body, form).await,
+        Verb::Create => create(front, target, ctx, body, rendering).await,
+        Verb::Update | Verb::Patch => update_or_patch(front, verb, target, ctx, body, rendering).await,
+        Verb::Delete => delete(front, target, ctx, body, rendering).await,
+        _ => delete_collection(front, target, ctx, body, rendering).await,
     }
 }
 
-async fn create(front: &Arc<Front>, target: &Target, asked: &Asked, body: &[u8], form: Form) -> Result<Answer, Status> {
-    match target.part {
+async fn create(
+    front: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+    body: &[u8],
+    rendering: RenderOptions,
+) -> Result<HttpResponse, Status> {
+    match target.subresource {
         None => {}
         Some(Subresource::Binding) => {
-            return bind(front, &target.namespace, &target.name, asked, body).await;
+            return bind(front, &target.namespace, &target.name, ctx, body).await;
         }
-        Some(Subresource::Eviction) => return super::eviction::evict(front, target, asked, body, form).await,
-        Some(Subresource::Token) => return token(front, target, asked, body, form).await,
-        Some(_) => return Err(not_allowed()),
+        Some(Subresource::Eviction) => return super::eviction::evict(front, target, ctx, body, rendering).await,
+        Some(Subresource::Token) => return create_token(front, target, ctx, body, rendering).await,
+        Some(_) => return Err(method_not_allowed()),
     }
     if target.info().namespaced && target.namespace.is_empty() {
-        return Err(not_allowed());
+        return Err(method_not_allowed());
     }
-    let mut options = options(asked)?;
-    let json = intake::object(&asked.headers, body, &mut options)?;
-    let object = front.api.create(&caller(asked), target, json, &options).await?;
-    shown(front, 201, target, object, form, &options).await
+    let mut options = options(ctx)?;
+    let json = request_body::object(&ctx.headers, body, &mut options)?;
+    let object = front.api.create(&caller(ctx), target, json, &options).await?;
+    object_response(front, 201, target, object, rendering, &options).await
 }
 
-async fn change(
-    front: &Arc<Front>,
+async fn update_or_patch(
+    front: &Arc<Handler>,
     verb: Verb,
     target: &Target,
-    asked: &Asked,
+    ctx: &RequestContext,
     body: &[u8],
-    form: Form,
-) -> Result<Answer, Status> {
-    let finalizes = target.part == Some(Subresource::Finalize) && verb == Verb::Update;
+    rendering: RenderOptions,
+) -> Result<HttpResponse, Status> {
+    let finalizes = target.subresource == Some(Subresource::Finalize) && verb == Verb::Update;
     let writable = matches!(
-        target.part,
+        target.subresource,
         None | Some(
             Subresource::Status
                 | Subresource::Scale
@@ -115,10 +125,10 @@ async fn change(
         )
     );
     if !writable && !finalizes {
-        return Err(not_allowed());
+        return Err(method_not_allowed());
     }
-    let mut options = options(asked)?;
-    if target.part.is_none() && (verb != Verb::Update || target.kind.creates_on_update()) {
+    let mut options = options(ctx)?;
+    if target.subresource.is_none() && (verb != Verb::Update || target.kind.creates_on_update()) {
         let info = target.info();
         let create = Attributes {
             verb: "create".to_owned(),
@@ -128,57 +138,57 @@ async fn change(
             name: target.name.clone(),
             path: String::new(),
         };
-        options.may_not_create = front.authorize(&asked.user, &create).err();
+        options.create_denied = front.authorize(&ctx.user, &create).err();
     }
-    let content_type = intake::content_type(&asked.headers);
-    let in_cbor = content_type.ends_with("+cbor");
+    let content_type = request_body::content_type(&ctx.headers);
+    let is_cbor = content_type.ends_with("+cbor");
     let object = if verb == Verb::Update {
-        let json = intake::object(&asked.headers, body, &mut options)?;
-        let (object, created) = front.api.replace(&caller(asked), target, json, &options).await?;
-        return shown(front, if created { 201 } else { 200 }, target, object, form, &options).await;
-    } else if APPLY.contains(&content_type.as_str()) {
-        let json = if in_cbor { intake::cbor(body)? } else { intake::yaml(body, &mut options)? };
-        let (object, created) = front.api.apply(&caller(asked), target, &json, &options).await?;
-        return shown(front, if created { 201 } else { 200 }, target, object, form, &options).await;
+        let json = request_body::object(&ctx.headers, body, &mut options)?;
+        let (object, created) = front.api.replace(&caller(ctx), target, json, &options).await?;
+        return object_response(front, if created { 201 } else { 200 }, target, object, rendering, &options).await;
+    } else if APPLY_CONTENT_TYPES.contains(&content_type.as_str()) {
+        let json = if is_cbor { request_body::cbor(body)? } else { request_body::yaml(body, &mut options)? };
+        let (object, created) = front.api.apply(&caller(ctx), target, &json, &options).await?;
+        return object_response(front, if created { 201 } else { 200 }, target, object, rendering, &options).await;
     } else {
         let kind = PatchKind::from_content_type(&content_type)?;
-        let json = if in_cbor { intake::cbor(body)? } else { intake::json(body, &mut options)? };
-        front.api.patch(&caller(asked), target, kind, &json, &options).await?
+        let json = if is_cbor { request_body::cbor(body)? } else { request_body::json(body, &mut options)? };
+        front.api.patch(&caller(ctx), target, kind, &json, &options).await?
     };
-    shown(front, 200, target, object, form, &options).await
+    object_response(front, 200, target, object, rendering, &options).await
 }
 
-async fn shown(
-    front: &Front,
+async fn object_response(
+    front: &Handler,
     code: u16,
     target: &Target,
     object: Arc<Object>,
-    form: Form,
+    rendering: RenderOptions,
     options: &WriteOptions,
-) -> Result<Answer, Status> {
-    let found = front.api.in_version(target, vec![object]).await?;
-    let object = found.first().ok_or_else(|| Status::internal("the object was lost in its conversion"))?;
-    let answer = if target.part == Some(Subresource::Scale) {
-        let scale = scale_of(&*target.kind, &crate::write::shown(target, object)?);
-        answer::text(code, form.format, form.pretty, scale.to_string().into())
+) -> Result<HttpResponse, Status> {
+    let found = front.api.convert_to_version(target, vec![object]).await?;
+    let object = found.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
+    let response = if target.subresource == Some(Subresource::Scale) {
+        let scale = scale_of(&*target.kind, &crate::write::served_json(target, object)?);
+        response::negotiated(code, rendering.format, rendering.pretty, scale.to_string().into())
     } else {
-        render::object(code, &*target.kind, object, form, &Api::moment().now)
+        render::object(code, &*target.kind, object, rendering, &Api::request_time().now)
     };
-    Ok(with_warnings(answer, options.warnings.take()))
+    Ok(with_warnings(response, options.warnings.take()))
 }
 
-/// A deletion's options, from the body and the query.
-fn delete_options(asked: &Asked, body: &[u8]) -> Result<DeleteOptions, Status> {
+/// Reads the delete options from the body and the query.
+fn delete_options(ctx: &RequestContext, body: &[u8]) -> Result<DeleteOptions, Status> {
     let json = if body.iter().all(u8::is_ascii_whitespace) {
         Value::Null
     } else {
-        intake::object(&asked.headers, body, &mut WriteOptions::default())?
+        request_body::object(&ctx.headers, body, &mut WriteOptions::default())?
     };
-    options_of(&asked.params, &json)
+    parse_delete_options(&ctx.params, &json)
 }
 
-/// A deletion's options as a `DeleteOptions` and a query say them; the query wins where both speak.
-pub(super) fn options_of(params: &Params, json: &Value) -> Result<DeleteOptions, Status> {
+/// Merges a `DeleteOptions` object with the query parameters, which take precedence.
+pub(super) fn parse_delete_options(params: &Params, json: &Value) -> Result<DeleteOptions, Status> {
     if !json.is_object() && !json.is_null() {
         return Err(Status::bad_request("the body must be DeleteOptions as a JSON object"));
     }
@@ -186,7 +196,7 @@ pub(super) fn options_of(params: &Params, json: &Value) -> Result<DeleteOptions,
         return Err(Status::bad_request(format!("the body must be DeleteOptions, not a {}", json.text("kind"))));
     }
     let at = |field: &str| json.at(field);
-    for (field, fits, expected) in [
+    for (field, has_type, expected) in [
         ("gracePeriodSeconds", at("gracePeriodSeconds").is_i64(), "an integer"),
         ("preconditions", at("preconditions").is_object(), "an object"),
         ("preconditions.uid", at("preconditions.uid").is_string(), "a string"),
@@ -195,15 +205,15 @@ pub(super) fn options_of(params: &Params, json: &Value) -> Result<DeleteOptions,
         ("propagationPolicy", at("propagationPolicy").is_string(), "a string"),
         ("dryRun", at("dryRun").is_array(), "a list"),
     ] {
-        if !fits && !at(field).is_null() {
+        if !has_type && !at(field).is_null() {
             return Err(Status::bad_request(format!("DeleteOptions: {field} must be {expected}, not {}", at(field))));
         }
     }
     let grace = params.number("gracePeriodSeconds")?.or(json.int("gracePeriodSeconds"));
     let given = |field: &str| Some(json.text(field)).filter(|text| !text.is_empty()).map(str::to_owned);
     let invalid = |cause| invalid_options("DeleteOptions", cause);
-    let asked_for = propagation(params.text("propagationPolicy"), params.flag("orphanDependents")?);
-    let policy = match asked_for.map_err(invalid)? {
+    let from_query = propagation(params.text("propagationPolicy"), params.flag("orphanDependents")?);
+    let policy = match from_query.map_err(invalid)? {
         Some(policy) => Some(policy),
         None => propagation(json.text("propagationPolicy"), json.at("orphanDependents").as_bool()).map_err(invalid)?,
     };
@@ -223,92 +233,108 @@ pub(super) fn options_of(params: &Params, json: &Value) -> Result<DeleteOptions,
     })
 }
 
-async fn delete(front: &Arc<Front>, target: &Target, asked: &Asked, body: &[u8], form: Form) -> Result<Answer, Status> {
-    let options = delete_options(asked, body)?;
+async fn delete(
+    front: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+    body: &[u8],
+    rendering: RenderOptions,
+) -> Result<HttpResponse, Status> {
+    let options = delete_options(ctx, body)?;
     let warnings = deletion_warnings(target, &options);
-    let deleted = front.api.delete(&caller(asked), target, &options).await?;
-    if !deleted.gone || target.kind.returns_deleted() {
-        let answer = shown(front, 200, target, deleted.object, form, &WriteOptions::default()).await?;
-        return Ok(with_warnings(answer, warnings));
+    let deleted = front.api.delete(&caller(ctx), target, &options).await?;
+    if !deleted.removed || target.kind.returns_deleted() {
+        let response = object_response(front, 200, target, deleted.object, rendering, &WriteOptions::default()).await?;
+        return Ok(with_warnings(response, warnings));
     }
     let info = target.info();
     let mut details = json!({ "name": target.name, "kind": info.plural, "uid": &*deleted.object.meta.uid });
     if !info.group.is_empty() {
         details["group"] = info.group.into();
     }
-    Ok(with_warnings(success(200, form, Some(details)), warnings))
+    Ok(with_warnings(success(200, rendering, Some(details)), warnings))
 }
 
-/// Upstream's, of Jobs that leave their pods behind.
+/// Upstream's warning for a Job deletion that orphans its pods.
 fn deletion_warnings(target: &Target, options: &DeleteOptions) -> Vec<String> {
-    let warns = target.kind.info().qualified() == "jobs.batch" && options.propagation.is_none();
+    let warns = target.kind.info().qualified_resource() == "jobs.batch" && options.propagation.is_none();
     let text = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning";
     warns.then(|| text.to_owned()).into_iter().collect()
 }
 
-pub(super) fn success(code: u16, form: Form, details: Option<Value>) -> Answer {
+pub(super) fn success(code: u16, rendering: RenderOptions, details: Option<Value>) -> HttpResponse {
     let mut status = json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success" });
     match details {
         Some(details) => status["details"] = details,
         None => status["code"] = code.into(),
     }
-    answer::text(code, form.format, false, status.to_string().into())
+    response::negotiated(code, rendering.format, false, status.to_string().into())
 }
 
 async fn delete_collection(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     target: &Target,
-    asked: &Asked,
+    ctx: &RequestContext,
     body: &[u8],
-    form: Form,
-) -> Result<Answer, Status> {
-    let options = delete_options(asked, body)?;
+    rendering: RenderOptions,
+) -> Result<HttpResponse, Status> {
+    let options = delete_options(ctx, body)?;
     let selection = Selection {
-        labels: asked.params.text("labelSelector").to_owned(),
-        fields: asked.params.text("fieldSelector").to_owned(),
+        labels: ctx.params.text("labelSelector").to_owned(),
+        fields: ctx.params.text("fieldSelector").to_owned(),
     };
-    if target.info().namespaced && target.namespace.is_empty() || !deletes_collection(target.info()) {
-        return Err(not_allowed());
+    if target.info().namespaced && target.namespace.is_empty() || !supports_delete_collection(target.info()) {
+        return Err(method_not_allowed());
     }
-    let items = front.api.delete_collection(&caller(asked), target, &selection, &options).await?;
-    let items = front.api.in_version(target, items).await?;
+    let items = front.api.delete_collection(&caller(ctx), target, &selection, &options).await?;
+    let items = front.api.convert_to_version(target, items).await?;
     let revision = front.api.store.view().revision();
-    let listing = Listing { items, revision, token: None, remaining: None };
-    let answer = render::list(target, listing, form, Api::moment().now).await;
-    Ok(with_warnings(answer, deletion_warnings(target, &options)))
+    let listing = ListPage { items, revision, token: None, remaining: None };
+    let response = render::list(target, listing, rendering, Api::request_time().now).await;
+    Ok(with_warnings(response, deletion_warnings(target, &options)))
 }
 
-/// Binds a pod; the name may stand in the body only.
+/// Binds a pod to a node. If `name` is empty, it is taken from the body.
 ///
 /// # Errors
-/// What [`Api::bind`] refuses, and 400, 422 for the body.
+///
+/// Errors of [`Api::bind`], and 400 or 422 for an invalid body.
 pub(super) async fn bind(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     namespace: &str,
     name: &str,
-    asked: &Asked,
+    ctx: &RequestContext,
     body: &[u8],
-) -> Result<Answer, Status> {
-    let form = form(asked)?;
-    let mut options = options(asked)?;
-    let json = intake::object(&asked.headers, body, &mut options)?;
+) -> Result<HttpResponse, Status> {
+    let rendering = render_options(ctx)?;
+    let mut options = options(ctx)?;
+    let json = request_body::object(&ctx.headers, body, &mut options)?;
     let given = json.text("metadata.name");
     let name = if name.is_empty() { given } else { name };
     if name.is_empty() || !given.is_empty() && given != name {
         return Err(Status::bad_request("the name in the binding must be the pod's"));
     }
-    front.api.bind(&caller(asked), namespace, name, &Binding::from_json(&json)?, &options).await?;
-    Ok(success(201, form, None))
+    front.api.bind(&caller(ctx), namespace, name, &Binding::from_json(&json)?, &options).await?;
+    Ok(success(201, rendering, None))
 }
 
-/// Gives a service account a token.
-async fn token(front: &Arc<Front>, target: &Target, asked: &Asked, body: &[u8], form: Form) -> Result<Answer, Status> {
-    let mut options = options(asked)?;
-    let json = intake::object(&asked.headers, body, &mut options)?;
-    let response = front.api.create_token(&caller(asked), target, json, &options).await?;
-    Ok(with_warnings(answer::text(201, form.format, form.pretty, response.to_string().into()), options.warnings.take()))
+/// Issues a service account token (`TokenRequest`).
+async fn create_token(
+    front: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+    body: &[u8],
+    rendering: RenderOptions,
+) -> Result<HttpResponse, Status> {
+    let mut options = options(ctx)?;
+    let json = request_body::object(&ctx.headers, body, &mut options)?;
+    let response = front.api.create_token(&caller(ctx), target, json, &options).await?;
+    Ok(with_warnings(
+        response::negotiated(201, rendering.format, rendering.pretty, response.to_string().into()),
+        options.warnings.take(),
+    ))
 }
 
-fn not_allowed() -> Status {
+fn method_not_allowed() -> Status {
     Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource")
 }

@@ -1,10 +1,10 @@
-//! Messages into the JSON that the client could have sent instead.
+//! Decodes protobuf messages into the equivalent JSON.
 
-use super::alternative::Or;
 use super::encode::GO_ZERO_TIME;
-use super::plan::{Layout, Plan, Slot};
+use super::layout::{FieldOrder, Layout, Slot};
+use super::schema_union::SchemaOr;
 use super::wire::{self, Wire};
-use super::{Fault, ProtobufError};
+use super::{FieldError, ProtobufError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::bounds::truncated;
@@ -12,43 +12,43 @@ use raftsman_api::schema::{Field, Fields, Shape};
 use raftsman_api::time;
 use serde_json::{Map, Value};
 
-/// Deeper than any built-in type but those that hold themselves.
-const DEEPEST: usize = 64;
+/// Deeper than any built-in type that is not recursive.
+const MAX_DEPTH: usize = 64;
 
-/// RFC 3339 has no earlier times.
+/// The earliest time that RFC 3339 can represent, in Unix seconds.
 const YEAR_0: i64 = -62_167_219_200;
 
-/// Reads messages. It holds where it is, for those who sent what it cannot read.
+/// Decodes messages, tracking the field path for error messages.
 #[derive(Default)]
-pub(super) struct Reader {
+pub(super) struct Decoder {
     path: String,
     depth: usize,
 }
 
-impl Reader {
-    /// An object of a type.
+impl Decoder {
+    /// Decodes an object of the given type.
     pub fn object(&mut self, shape: &Shape, bytes: &[u8]) -> Result<Value, ProtobufError> {
         self.value(shape, Wire::Bytes(bytes))
     }
 
-    pub(super) fn fault(&self, fault: Fault) -> ProtobufError {
-        ProtobufError::At(if self.path.is_empty() { "the object".to_owned() } else { self.path.clone() }, fault)
+    pub(super) fn error(&self, error: FieldError) -> ProtobufError {
+        ProtobufError::At(if self.path.is_empty() { "the object".to_owned() } else { self.path.clone() }, error)
     }
 
-    /// The fields of a message, in order. After an error there are no more.
-    pub(super) fn each(
+    /// Visits the fields of a message in order, stopping at the first error.
+    pub(super) fn for_each_field(
         &mut self,
         mut rest: &[u8],
-        mut take: impl FnMut(&mut Self, u32, Wire<'_>) -> Result<(), ProtobufError>,
+        mut visit: impl FnMut(&mut Self, u32, Wire<'_>) -> Result<(), ProtobufError>,
     ) -> Result<(), ProtobufError> {
         while !rest.is_empty() {
-            let (number, wire) = wire::field(&mut rest).ok_or_else(|| self.fault(Fault::Cut))?;
-            take(self, number, wire)?;
+            let (number, wire) = wire::field(&mut rest).ok_or_else(|| self.error(FieldError::Truncated))?;
+            visit(self, number, wire)?;
         }
         Ok(())
     }
 
-    fn within<T>(&mut self, step: impl FnOnce(&mut String), read: impl FnOnce(&mut Self) -> T) -> T {
+    fn with_path<T>(&mut self, step: impl FnOnce(&mut String), read: impl FnOnce(&mut Self) -> T) -> T {
         let mark = self.path.len();
         step(&mut self.path);
         let read = read(self);
@@ -56,22 +56,22 @@ impl Reader {
         read
     }
 
-    /// Reads the fields that `plan` numbers into the JSON of a struct.
+    /// Decodes the fields listed in `plan` into the JSON of a struct.
     fn fields(
         &mut self,
         fields: &Fields,
-        plan: &Plan,
+        plan: &FieldOrder,
         bytes: &[u8],
         out: &mut Map<String, Value>,
     ) -> Result<(), ProtobufError> {
-        self.each(bytes, |this, number, wire| match (plan.slot(number), wire) {
+        self.for_each_field(bytes, |this, number, wire| match (plan.slot(number), wire) {
             (Some(Slot::Embedded(inner)), Wire::Bytes(bytes)) => this.fields(fields, inner, bytes, out),
-            (Some(Slot::Embedded(_)), _) => Err(this.fault(Fault::Kind)),
-            (Some(Slot::Field { place, .. }), wire) => match fields.as_slice().get(*place) {
+            (Some(Slot::Embedded(_)), _) => Err(this.error(FieldError::WireType)),
+            (Some(Slot::Field { position, .. }), wire) => match fields.as_slice().get(*position) {
                 Some(field) => this.field(field, wire, out),
                 None => Ok(()),
             },
-            // A field that this version does not know.
+            // Unknown fields are ignored.
             (None, _) => Ok(()),
         })
     }
@@ -83,10 +83,10 @@ impl Reader {
             }
             path.push_str(field.name);
         };
-        let or = Or::of(field);
-        self.within(step, |this| {
+        let or = SchemaOr::for_field(field);
+        self.with_path(step, |this| {
             match &field.shape {
-                Shape::List(inner) if !field.facts.wrapped() => {
+                Shape::List(inner) if !field.facts.is_wrapped() => {
                     if let Value::Array(list) = out.entry(field.name).or_insert_with(|| Value::Array(Vec::new())) {
                         this.items(inner, wire, list)?;
                     }
@@ -99,7 +99,7 @@ impl Reader {
                 }
                 shape => {
                     let value = this.value_or(shape, or, wire)?;
-                    if !unset(field, &value) {
+                    if !is_unset(field, &value) {
                         out.insert(field.name.to_owned(), value);
                     }
                 }
@@ -108,33 +108,33 @@ impl Reader {
         })
     }
 
-    /// One item, or several numbers packed into one field.
+    /// Decodes one list item, or several from a packed field.
     fn items(&mut self, shape: &Shape, wire: Wire<'_>, list: &mut Vec<Value>) -> Result<(), ProtobufError> {
         if let (Shape::Int32 | Shape::Int64 | Shape::Bool, Wire::Bytes(mut packed)) = (shape, wire) {
             while !packed.is_empty() {
-                let number = wire::varint(&mut packed).ok_or_else(|| self.fault(Fault::Cut))?;
+                let number = wire::varint(&mut packed).ok_or_else(|| self.error(FieldError::Truncated))?;
                 list.push(self.value(shape, Wire::Varint(number))?);
             }
             return Ok(());
         }
         let index = list.len();
         let step = |path: &mut String| path.push_str(&format!("[{index}]"));
-        list.push(self.within(step, |this| this.value(shape, wire))?);
+        list.push(self.with_path(step, |this| this.value(shape, wire))?);
         Ok(())
     }
 
-    /// An entry of a map.
-    fn entry(&mut self, shape: &Shape, or: Option<Or>, wire: Wire<'_>) -> Result<(String, Value), ProtobufError> {
+    /// Decodes a map entry.
+    fn entry(&mut self, shape: &Shape, or: Option<SchemaOr>, wire: Wire<'_>) -> Result<(String, Value), ProtobufError> {
         let Wire::Bytes(bytes) = wire else {
-            return Err(self.fault(Fault::Kind));
+            return Err(self.error(FieldError::WireType));
         };
         let (mut key, mut value) = (String::new(), None);
-        self.each(bytes, |this, number, wire| {
+        self.for_each_field(bytes, |this, number, wire| {
             match (number, wire) {
                 (1, wire) => key = this.text(wire)?,
                 (2, wire) => {
                     let step = |path: &mut String| path.extend(["[", truncated(&key), "]"]);
-                    value = Some(this.within(step, |this| this.value_or(shape, or, wire))?);
+                    value = Some(this.with_path(step, |this| this.value_or(shape, or, wire))?);
                 }
                 _ => {}
             }
@@ -150,34 +150,36 @@ impl Reader {
 
     pub(super) fn text(&self, wire: Wire<'_>) -> Result<String, ProtobufError> {
         match wire {
-            Wire::Bytes(bytes) => std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| self.fault(Fault::Utf8)),
-            _ => Err(self.fault(Fault::Kind)),
+            Wire::Bytes(bytes) => {
+                std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| self.error(FieldError::Utf8))
+            }
+            _ => Err(self.error(FieldError::WireType)),
         }
     }
 
-    fn value_or(&mut self, shape: &Shape, or: Option<Or>, wire: Wire<'_>) -> Result<Value, ProtobufError> {
+    fn value_or(&mut self, shape: &Shape, or: Option<SchemaOr>, wire: Wire<'_>) -> Result<Value, ProtobufError> {
         match or {
-            Some(or) => self.alternative(or, wire),
+            Some(or) => self.schema_union(or, wire),
             None => self.value(shape, wire),
         }
     }
 
     pub(super) fn value(&mut self, shape: &Shape, wire: Wire<'_>) -> Result<Value, ProtobufError> {
-        if self.depth >= DEEPEST {
-            return Err(self.fault(Fault::Depth));
+        if self.depth >= MAX_DEPTH {
+            return Err(self.error(FieldError::Depth));
         }
         self.depth += 1;
-        let value = self.shallow(shape, wire);
+        let value = self.decode_value(shape, wire);
         self.depth -= 1;
         value
     }
 
-    fn shallow(&mut self, shape: &Shape, wire: Wire<'_>) -> Result<Value, ProtobufError> {
+    fn decode_value(&mut self, shape: &Shape, wire: Wire<'_>) -> Result<Value, ProtobufError> {
         Ok(match (shape, wire) {
             (Shape::Struct(index), Wire::Bytes(bytes)) => {
                 let mut out = Map::new();
-                if let Some(layout) = Layout::of(*index) {
-                    self.fields(layout.fields, &layout.plan, bytes, &mut out)?;
+                if let Some(layout) = Layout::for_type(*index) {
+                    self.fields(layout.fields, &layout.order, bytes, &mut out)?;
                 }
                 Value::Object(out)
             }
@@ -188,24 +190,24 @@ impl Reader {
             (Shape::Int32, Wire::Varint(number)) => (number as i32).into(),
             (Shape::Int64, Wire::Varint(number)) => number.cast_signed().into(),
             (Shape::Number, Wire::Fixed64(bits)) => number(f64::from_bits(bits)),
-            (Shape::Time, Wire::Bytes(bytes)) => self.instant(bytes, false)?,
-            (Shape::MicroTime, Wire::Bytes(bytes)) => self.instant(bytes, true)?,
-            (Shape::Quantity, Wire::Bytes(bytes)) => match self.first(bytes)? {
+            (Shape::Time, Wire::Bytes(bytes)) => self.timestamp(bytes, false)?,
+            (Shape::MicroTime, Wire::Bytes(bytes)) => self.timestamp(bytes, true)?,
+            (Shape::Quantity, Wire::Bytes(bytes)) => match self.first_field(bytes)? {
                 Some(wire) => self.text(wire)?.into(),
                 None => "0".into(),
             },
             (Shape::IntOrString, Wire::Bytes(bytes)) => self.int_or_string(bytes)?,
             // `runtime.RawExtension` and `FieldsV1`: JSON in a field of its own.
-            (Shape::Any, Wire::Bytes(bytes)) => match self.first(bytes)? {
+            (Shape::Any, Wire::Bytes(bytes)) => match self.first_field(bytes)? {
                 Some(Wire::Bytes(json)) if !json.is_empty() => {
-                    serde_json::from_slice(json).map_err(|error| self.fault(Fault::Json(error.to_string())))?
+                    serde_json::from_slice(json).map_err(|error| self.error(FieldError::Json(error.to_string())))?
                 }
                 _ => Value::Null,
             },
-            // A list within a map or a message of its own: its items are field 1.
+            // A list inside a map or a wrapper message: its items are field 1.
             (Shape::List(inner), Wire::Bytes(bytes)) => {
                 let mut list = Vec::new();
-                self.each(
+                self.for_each_field(
                     bytes,
                     |this, number, wire| {
                         if number == 1 { this.items(inner, wire, &mut list) } else { Ok(()) }
@@ -213,15 +215,15 @@ impl Reader {
                 )?;
                 Value::Array(list)
             }
-            _ => return Err(self.fault(Fault::Kind)),
+            _ => return Err(self.error(FieldError::WireType)),
         })
     }
 
-    /// Field 1 of a message.
-    fn first<'b>(&self, mut rest: &'b [u8]) -> Result<Option<Wire<'b>>, ProtobufError> {
+    /// Returns field 1 of a message.
+    fn first_field<'b>(&self, mut rest: &'b [u8]) -> Result<Option<Wire<'b>>, ProtobufError> {
         let mut found = None;
         while !rest.is_empty() {
-            let (number, wire) = wire::field(&mut rest).ok_or_else(|| self.fault(Fault::Cut))?;
+            let (number, wire) = wire::field(&mut rest).ok_or_else(|| self.error(FieldError::Truncated))?;
             if number == 1 {
                 found = Some(wire);
             }
@@ -229,9 +231,9 @@ impl Reader {
         Ok(found)
     }
 
-    fn instant(&mut self, bytes: &[u8], micros: bool) -> Result<Value, ProtobufError> {
+    fn timestamp(&mut self, bytes: &[u8], micros: bool) -> Result<Value, ProtobufError> {
         let (mut seconds, mut nanos) = (0, 0);
-        self.each(bytes, |_, number, wire| {
+        self.for_each_field(bytes, |_, number, wire| {
             match (number, wire) {
                 (1, Wire::Varint(number)) => seconds = number.cast_signed(),
                 (2, Wire::Varint(number)) => nanos = number.cast_signed(),
@@ -239,21 +241,23 @@ impl Reader {
             }
             Ok(())
         })?;
-        // Seconds are all that a `Time` has, of whatever stands there.
+        // A `Time` has only seconds; any nanoseconds are ignored.
         let nanos = if micros { i32::try_from(nanos).unwrap_or(-1) } else { 0 };
-        // A time that was not set: nothing, or the beginning of the year 1.
+        // An unset time is either empty or Go's zero time, the start of year 1.
         if bytes.is_empty() || seconds == GO_ZERO_TIME && nanos == 0 {
             return Ok(Value::Null);
         }
-        let writable = seconds >= YEAR_0 && nanos >= 0;
-        let at =
-            jiff::Timestamp::new(seconds, nanos).ok().filter(|_| writable).ok_or_else(|| self.fault(Fault::Time))?;
-        Ok(if micros { time::micros(at) } else { time::seconds(at) }.into())
+        let representable = seconds >= YEAR_0 && nanos >= 0;
+        let at = jiff::Timestamp::new(seconds, nanos)
+            .ok()
+            .filter(|_| representable)
+            .ok_or_else(|| self.error(FieldError::Time))?;
+        Ok(if micros { time::format_micros(at) } else { time::format_seconds(at) }.into())
     }
 
     fn int_or_string(&mut self, bytes: &[u8]) -> Result<Value, ProtobufError> {
         let (mut is_text, mut number, mut text) = (false, 0_i32, String::new());
-        self.each(bytes, |this, field, wire| {
+        self.for_each_field(bytes, |this, field, wire| {
             match (field, wire) {
                 (1, Wire::Varint(kind)) => is_text = kind == 1,
                 (2, Wire::Varint(value)) => number = value as i32,
@@ -266,22 +270,22 @@ impl Reader {
     }
 }
 
-/// Go writes what its types hold by value also when nobody has set it.
-fn unset(field: &Field, value: &Value) -> bool {
+/// Whether a value is a zero that counts as unset. Go encodes non-pointer fields even when they were never set.
+fn is_unset(field: &Field, value: &Value) -> bool {
     match value {
         Value::Null => true,
         _ if field.keeps_zero => false,
         Value::String(text) => text.is_empty(),
-        Value::Bool(said) => !said,
+        Value::Bool(flag) => !flag,
         Value::Number(number) => number.as_f64() == Some(0.0),
         Value::Array(items) => items.is_empty(),
         Value::Object(map) => map.is_empty() && field.shape != Shape::Any,
     }
 }
 
-/// As JSON has it: a whole number is written without a fraction.
+/// Converts to a JSON number, writing whole numbers without a fraction.
 fn number(value: f64) -> Value {
-    // Above that not every whole number can be told from its neighbours.
-    const WHOLE: f64 = 9_007_199_254_740_992.0;
-    if value.fract() == 0.0 && value.abs() < WHOLE { (value as i64).into() } else { value.into() }
+    // 2^53. Above it, an `f64` cannot represent every integer.
+    const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
+    if value.fract() == 0.0 && value.abs() < MAX_EXACT_INTEGER { (value as i64).into() } else { value.into() }
 }

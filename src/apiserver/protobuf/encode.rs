@@ -1,8 +1,8 @@
-//! JSON into messages, in one pass over the text and without a tree of values.
+//! Encodes JSON as protobuf messages in one pass over the text, without building a value tree.
 
-use super::alternative::{Alternative, Or};
-use super::plan::Layout;
-use super::wire::{close, kind, put_bytes, put_tag, put_varint};
+use super::layout::Layout;
+use super::schema_union::{SchemaOr, UnionSeed};
+use super::wire::{kind, prefix_length, put_bytes, put_tag, put_varint};
 use super::writer::Writer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,13 +12,14 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use serde_json::value::RawValue;
 use std::fmt;
 
-/// Seconds from 1970 to the time that Go's types have when none was set: the beginning of the year 1.
+/// Go's zero time (the start of year 1), in Unix seconds.
 pub(super) const GO_ZERO_TIME: i64 = -62_135_596_800;
 
-/// The message of an object of a type, as upstream writes it.
+/// Encodes an object of the given type, byte for byte as upstream does.
 ///
 /// # Errors
-/// The JSON is not of that type.
+///
+/// The JSON does not match the type.
 pub(super) fn message(shape: &Shape, json: &[u8]) -> Result<Vec<u8>, serde_json::Error> {
     let mut writer = Writer::new(json.len());
     let mut deserializer = serde_json::Deserializer::from_slice(json);
@@ -35,34 +36,41 @@ impl Writer {
         mut map: A,
         prefix: bool,
     ) -> Result<(), A::Error> {
-        let layout = Layout::of(index).ok_or_else(|| A::Error::custom("a type that is not known"))?;
-        let begun = self.begin(layout.numbers.len());
-        while let Some(place) = map.next_key_seed(Name(layout.fields))? {
-            let known = place.and_then(|place| {
-                let (number, wrapped) = (*layout.numbers.get(place)?)?;
-                Some((place, layout.fields.as_slice().get(place)?, number, wrapped))
+        let layout = Layout::for_type(index).ok_or_else(|| A::Error::custom("unknown type"))?;
+        let frame = self.begin(layout.numbers.len());
+        while let Some(position) = map.next_key_seed(FieldName(layout.fields))? {
+            let known = position.and_then(|position| {
+                let (number, wrapped) = (*layout.numbers.get(position)?)?;
+                Some((position, layout.fields.as_slice().get(position)?, number, wrapped))
             });
-            let Some((place, field, number, wrapped)) = known else {
+            let Some((position, field, number, wrapped)) = known else {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             };
             let from = self.out.len();
-            let value = Value { writer: self, shape: &field.shape, number, wrapped, item: false, or: Or::of(field) };
+            let value = Value {
+                writer: self,
+                shape: &field.shape,
+                number,
+                wrapped,
+                item: false,
+                or: SchemaOr::for_field(field),
+            };
             map.next_value_seed(value)?;
-            self.written(&begun, place, from);
+            self.record_field(&frame, position, from);
         }
-        self.finish(&layout.plan, &begun, prefix);
+        self.finish(&layout.order, &frame, prefix);
         Ok(())
     }
 }
 
-/// A map's key, which begins an entry: where the entry's content stands.
-struct Key<'a> {
+/// Starts a map entry with its key. Yields the offset of the entry's content.
+struct MapKey<'a> {
     writer: &'a mut Writer,
     number: u32,
 }
 
-impl<'de> DeserializeSeed<'de> for Key<'_> {
+impl<'de> DeserializeSeed<'de> for MapKey<'_> {
     type Value = usize;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<usize, D::Error> {
@@ -70,7 +78,7 @@ impl<'de> DeserializeSeed<'de> for Key<'_> {
     }
 }
 
-impl Visitor<'_> for Key<'_> {
+impl Visitor<'_> for MapKey<'_> {
     type Value = usize;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -86,10 +94,10 @@ impl Visitor<'_> for Key<'_> {
     }
 }
 
-/// A field's name: its place among the type's fields, `None` if it has no such field.
-struct Name<'a>(&'a Fields);
+/// Resolves a field name to its position in the type; `None` for an unknown field.
+struct FieldName<'a>(&'a Fields);
 
-impl<'de> DeserializeSeed<'de> for Name<'_> {
+impl<'de> DeserializeSeed<'de> for FieldName<'_> {
     type Value = Option<usize>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -97,7 +105,7 @@ impl<'de> DeserializeSeed<'de> for Name<'_> {
     }
 }
 
-impl Visitor<'_> for Name<'_> {
+impl Visitor<'_> for FieldName<'_> {
     type Value = Option<usize>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -109,7 +117,7 @@ impl Visitor<'_> for Name<'_> {
     }
 }
 
-/// A whole object, without a field around it.
+/// A top-level object, encoded without an enclosing field.
 struct Message<'a> {
     writer: &'a mut Writer,
     shape: &'a Shape,
@@ -138,31 +146,30 @@ impl<'de> Visitor<'de> for Message<'_> {
     }
 }
 
-/// A value and the field that it stands in.
+/// A value to encode, and its field number.
 pub(super) struct Value<'a> {
     writer: &'a mut Writer,
     shape: &'a Shape,
     number: u32,
-    /// The list stands in a message of its own.
+    /// Whether the list is wrapped in its own message.
     wrapped: bool,
-    /// It is one of a list, and counts there even if it is `null`.
+    /// Whether this is a list item, which counts even if it is `null`.
     item: bool,
-    /// What may stand there instead of a schema.
-    or: Option<Or>,
+    /// The alternative to a schema, for a union type.
+    or: Option<SchemaOr>,
 }
 
 impl<'a> Value<'a> {
-    /// An item of a list.
     pub(super) fn item(writer: &'a mut Writer, shape: &'a Shape, number: u32) -> Self {
         Self { writer, shape, number, wrapped: matches!(shape, Shape::List(_)), item: true, or: None }
     }
 
-    fn wrong<E: Error>(&self, found: &str) -> E {
-        E::custom(format!("{found} where the type has {:?}", self.shape))
+    fn type_error<E: Error>(&self, found: &str) -> E {
+        E::custom(format!("found {found}, expected {:?}", self.shape))
     }
 
-    /// Writes a varint; 32-bit numbers too are extended to 64 bits when they are negative.
-    fn whole(self, value: i64) {
+    /// Writes a varint. Negative 32-bit numbers are sign-extended to 64 bits.
+    fn varint(self, value: i64) {
         put_tag(&mut self.writer.out, self.number, kind::VARINT);
         put_varint(&mut self.writer.out, value.cast_unsigned());
     }
@@ -171,10 +178,10 @@ impl<'a> Value<'a> {
         put_bytes(&mut self.writer.out, self.number, content);
     }
 
-    fn instant<E: Error>(self, text: &str, micros: bool) -> Result<(), E> {
+    fn timestamp<E: Error>(self, text: &str, micros: bool) -> Result<(), E> {
         let at: jiff::Timestamp = text.parse().map_err(E::custom)?;
         let mut content = Vec::with_capacity(16);
-        // A time before 1970 counts its fraction forward from the second before it.
+        // For a time before 1970, the fraction counts forward from the preceding second.
         let seconds = at.as_nanosecond().div_euclid(1_000_000_000);
         let nanos = at.as_nanosecond().rem_euclid(1_000_000_000);
         let nanos = if micros { nanos - nanos % 1000 } else { 0 };
@@ -210,7 +217,7 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
             return deserializer.deserialize_any(self);
         }
         if let Some(or) = self.or {
-            return Alternative { writer: self.writer, or, number: self.number }.deserialize(deserializer);
+            return UnionSeed { writer: self.writer, or, number: self.number }.deserialize(deserializer);
         }
         // `runtime.RawExtension` and `FieldsV1`: JSON in a field of its own.
         let json = <&RawValue>::deserialize(deserializer)?.get();
@@ -232,26 +239,26 @@ impl<'de> Visitor<'de> for Value<'_> {
         write!(f, "{:?}", self.shape)
     }
 
-    /// `null` is what is not there.
+    /// `null` is encoded as an absent field.
     fn visit_unit<E: Error>(self) -> Result<(), E> {
         Ok(())
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
         match self.shape {
-            Shape::Bool => self.whole(value.into()),
-            _ => return Err(self.wrong("a boolean")),
+            Shape::Bool => self.varint(value.into()),
+            _ => return Err(self.type_error("a boolean")),
         }
         Ok(())
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
         match self.shape {
-            Shape::Int32 | Shape::Int64 => self.whole(value),
+            Shape::Int32 | Shape::Int64 => self.varint(value),
             Shape::Number => return self.visit_f64(value as f64),
             Shape::IntOrString => self.int_or_string(value, None),
             Shape::Quantity => self.quantity(&value.to_string()),
-            _ => return Err(self.wrong("a number")),
+            _ => return Err(self.type_error("a number")),
         }
         Ok(())
     }
@@ -259,7 +266,7 @@ impl<'de> Visitor<'de> for Value<'_> {
     fn visit_u64<E: Error>(self, value: u64) -> Result<(), E> {
         match i64::try_from(value) {
             Ok(value) => self.visit_i64(value),
-            Err(_) => Err(self.wrong("a number beyond 64 bits")),
+            Err(_) => Err(self.type_error("a number beyond 64 bits")),
         }
     }
 
@@ -270,7 +277,7 @@ impl<'de> Visitor<'de> for Value<'_> {
                 self.writer.out.extend(value.to_le_bytes());
             }
             Shape::Quantity => self.quantity(&value.to_string()),
-            _ => return Err(self.wrong("a fraction")),
+            _ => return Err(self.type_error("a fraction")),
         }
         Ok(())
     }
@@ -282,20 +289,20 @@ impl<'de> Visitor<'de> for Value<'_> {
                 put_tag(&mut self.writer.out, self.number, kind::BYTES);
                 let start = self.writer.out.len();
                 STANDARD.decode_vec(text, &mut self.writer.out).map_err(E::custom)?;
-                close(&mut self.writer.out, start);
+                prefix_length(&mut self.writer.out, start);
             }
-            Shape::Time => return self.instant(text, false),
-            Shape::MicroTime => return self.instant(text, true),
+            Shape::Time => return self.timestamp(text, false),
+            Shape::MicroTime => return self.timestamp(text, true),
             Shape::Quantity => self.quantity(text),
             Shape::IntOrString => self.int_or_string(0, Some(text)),
-            _ => return Err(self.wrong("a string")),
+            _ => return Err(self.type_error("a string")),
         }
         Ok(())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let Shape::List(shape) = self.shape else {
-            return Err(self.wrong("a list"));
+            return Err(self.type_error("a list"));
         };
         let Self { writer, number, wrapped, .. } = self;
         if wrapped {
@@ -305,7 +312,7 @@ impl<'de> Visitor<'de> for Value<'_> {
         let number = if wrapped { 1 } else { number };
         while items.next_element_seed(Value::item(&mut *writer, shape, number))?.is_some() {}
         if wrapped {
-            close(&mut writer.out, start);
+            prefix_length(&mut writer.out, start);
         }
         Ok(())
     }
@@ -318,14 +325,14 @@ impl<'de> Visitor<'de> for Value<'_> {
                 writer.fields(*index, map, true)
             }
             Shape::Map(shape) => {
-                while let Some(start) = map.next_key_seed(Key { writer: &mut *writer, number })? {
+                while let Some(start) = map.next_key_seed(MapKey { writer: &mut *writer, number })? {
                     let wrapped = matches!(**shape, Shape::List(_));
                     map.next_value_seed(Value { writer: &mut *writer, shape, number: 2, wrapped, item: false, or })?;
-                    close(&mut writer.out, start);
+                    prefix_length(&mut writer.out, start);
                 }
                 Ok(())
             }
-            _ => Err(A::Error::custom(format!("an object where the type has {shape:?}"))),
+            _ => Err(A::Error::custom(format!("found an object, expected {shape:?}"))),
         }
     }
 }

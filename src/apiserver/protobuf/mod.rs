@@ -1,81 +1,77 @@
-//! Kubernetes' protobuf, which typed Go clients prefer to JSON.
+//! The Kubernetes protobuf encoding, which typed Go clients prefer to JSON.
 //!
-//! A body is `k8s\0` and a `runtime.Unknown`: the kind's name and the message's bytes. Objects are stored as JSON; both ways go by the
-//! facts of the types, so that every built-in kind is understood.
+//! A body is `k8s\0` followed by a `runtime.Unknown`: the kind and the message's bytes. Objects are stored as JSON.
+//! Conversion in both directions is driven by the type table, so it covers every built-in kind.
 
-mod alternative;
 mod decode;
 mod encode;
-mod plan;
+mod layout;
+mod schema_union;
 mod wire;
 mod writer;
 
 use bytes::Bytes;
-use decode::Reader;
+use decode::Decoder;
 use raftsman_api::registry;
 use raftsman_api::schema::Shape;
 use serde::Deserialize;
 use serde_json::Value;
 use wire::{Wire, put_bytes, put_tag, put_varint, varint_size};
 
-/// Its content type.
 pub(crate) const CONTENT_TYPE: &str = "application/vnd.kubernetes.protobuf";
-/// That of a watch, whose events have their lengths before them.
+/// The content type of a watch, whose events are length-prefixed.
 pub(crate) const WATCH_CONTENT_TYPE: &str = "application/vnd.kubernetes.protobuf;stream=watch";
 
 const PREFIX: &[u8] = b"k8s\0";
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 
-/// What a body is not.
+/// Why a body cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ProtobufError {
-    /// It does not begin as one.
-    #[error("it does not begin with k8s\\0")]
+    #[error("missing the k8s\\0 prefix")]
     Prefix,
-    /// Its envelope names no kind that is known.
-    #[error("kind {1:?} of {0:?} is not known: send JSON")]
+    #[error("unknown kind {1:?} in {0:?}: send JSON instead")]
     Kind(String, String),
-    /// A place of the object, and what is wrong there.
+    /// The path of an invalid field, and its error.
     #[error("{0}: {1}")]
-    At(String, Fault),
+    At(String, FieldError),
 }
 
-/// What is wrong at a place.
+/// Why a field cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Fault {
-    /// A field goes on after the end of its message, or is none.
+pub(crate) enum FieldError {
+    /// A field is malformed or extends past the end of its message.
     #[error("the message ends within a field")]
-    Cut,
-    /// Another kind of value than the type has.
+    Truncated,
+    /// The wire type does not match the field's type.
     #[error("the field has another wire type")]
-    Kind,
-    /// A string that is none.
+    WireType,
     #[error("the string is not UTF-8")]
     Utf8,
-    /// Seconds or nanoseconds beyond what a time has.
     #[error("the time is out of range")]
     Time,
-    /// Messages within messages beyond any type's depth.
+    /// Messages are nested deeper than any type allows.
     #[error("nested too deeply")]
     Depth,
-    /// JSON within protobuf.
-    #[error("the JSON in it is none: {0}")]
+    /// Embedded JSON is invalid.
+    #[error("invalid embedded JSON: {0}")]
     Json(String),
 }
 
-/// Reads a body.
+/// Decodes a body into JSON.
 ///
 /// # Errors
-/// It is none, or of a kind that is not known; with the place where it is damaged.
+///
+/// The body is malformed, with the path of the invalid field, or its kind is unknown.
 pub(crate) fn decode(body: &[u8]) -> Result<Value, ProtobufError> {
     let mut unknown = body.strip_prefix(PREFIX).ok_or(ProtobufError::Prefix)?;
     let (mut version, mut kind, mut raw) = (String::new(), String::new(), &b""[..]);
-    let damaged = || ProtobufError::At("the envelope".to_owned(), Fault::Cut);
+    let truncated = || ProtobufError::At("the envelope".to_owned(), FieldError::Truncated);
     while !unknown.is_empty() {
-        match wire::field(&mut unknown).ok_or_else(damaged)? {
+        match wire::field(&mut unknown).ok_or_else(truncated)? {
             (1, Wire::Bytes(mut meta)) => {
                 while !meta.is_empty() {
-                    match wire::field(&mut meta).ok_or_else(damaged)? {
+                    match wire::field(&mut meta).ok_or_else(truncated)? {
                         (1, Wire::Bytes(text)) => version = String::from_utf8_lossy(text).into_owned(),
                         (2, Wire::Bytes(text)) => kind = String::from_utf8_lossy(text).into_owned(),
                         _ => {}
@@ -89,7 +85,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Value, ProtobufError> {
     let Some(shape) = shape(&version, &kind) else {
         return Err(ProtobufError::Kind(version, kind));
     };
-    let mut value = Reader::default().object(shape, raw)?;
+    let mut value = Decoder::default().object(shape, raw)?;
     if let Value::Object(map) = &mut value {
         map.insert("apiVersion".to_owned(), version.into());
         map.insert("kind".to_owned(), kind.into());
@@ -97,16 +93,17 @@ pub(crate) fn decode(body: &[u8]) -> Result<Value, ProtobufError> {
     Ok(value)
 }
 
-/// The type of a kind; `None` if there is none that protobuf has.
+/// Returns the type of a kind, or `None` if it has no protobuf schema.
 fn shape(version: &str, kind: &str) -> Option<&'static Shape> {
-    let (group, number) = version.rsplit_once('/').unwrap_or(("", version));
+    let (group, version_name) = version.rsplit_once('/').unwrap_or(("", version));
     let definitions = registry::definitions();
-    // Options are written as of the group that they are for, and metadata alone is in no published schema.
-    let found = definitions.by_kind(group, number, kind).or_else(|| definitions.by_name(&format!("{META}.{kind}")))?;
+    // Options carry the group that they are sent to, and `PartialObjectMetadata` is in no published schema.
+    let found =
+        definitions.by_kind(group, version_name, kind).or_else(|| definitions.by_name(&format!("{META}.{kind}")))?;
     matches!(found, Shape::Struct(_)).then_some(found)
 }
 
-/// The envelope before and after a message of so many bytes.
+/// Returns the envelope bytes before and after a message of `length` bytes.
 fn envelope(version: &str, kind: &str, length: usize) -> (Vec<u8>, &'static [u8]) {
     let mut meta = Vec::with_capacity(version.len() + kind.len() + 4);
     put_bytes(&mut meta, 1, version.as_bytes());
@@ -115,7 +112,7 @@ fn envelope(version: &str, kind: &str, length: usize) -> (Vec<u8>, &'static [u8]
     put_bytes(&mut out, 1, &meta);
     put_tag(&mut out, 2, wire::kind::BYTES);
     put_varint(&mut out, length as u64);
-    // The encoding and the content type of the message, which are empty.
+    // Empty `contentEncoding` and `contentType` fields.
     (out, &[3 << 3 | 2, 0, 4 << 3 | 2, 0])
 }
 
@@ -128,13 +125,13 @@ struct TypeMeta {
     kind: String,
 }
 
-/// An object of any built-in kind as a body; `None` for one that protobuf does not have.
+/// Encodes an object of a built-in kind as a body; `None` if the kind has no protobuf schema.
 pub(crate) fn body(json: &[u8]) -> Option<Bytes> {
     let TypeMeta { api_version, kind } = serde_json::from_slice(json).ok()?;
     body_as(&api_version, &kind, json)
 }
 
-/// The same as another kind than its own, of which it has the fields.
+/// Like [`body`], but encodes the object as another kind whose fields it has.
 pub(crate) fn body_as(version: &str, kind: &str, json: &[u8]) -> Option<Bytes> {
     let message = message(version, kind, json)?;
     let (mut out, tail) = envelope(version, kind, message.len());
@@ -144,18 +141,18 @@ pub(crate) fn body_as(version: &str, kind: &str, json: &[u8]) -> Option<Bytes> {
     Some(out.into())
 }
 
-/// An object's message alone, as it stands in lists.
+/// Encodes an object without the envelope, as in lists.
 pub(crate) fn message(version: &str, kind: &str, json: &[u8]) -> Option<Vec<u8>> {
     match encode::message(shape(version, kind)?, json) {
         Ok(message) => Some(message),
         Err(error) => {
-            tracing::error!(version, kind, %error, "an object cannot be written as protobuf: it is answered as JSON");
+            tracing::error!(version, kind, %error, "failed to encode an object as protobuf; falling back to JSON");
             None
         }
     }
 }
 
-/// A list of messages as a body in pieces. `kind` is the list's; `metadata` is its `ListMeta` as JSON.
+/// Encodes a list of messages as a chunked body. `kind` is the list's kind; `metadata` is its `ListMeta` as JSON.
 pub(crate) fn list(version: &str, kind: &str, metadata: &Value, items: Vec<Bytes>) -> Option<Vec<Bytes>> {
     let name = format!("{META}.ListMeta");
     let metadata = encode::message(registry::definitions().by_name(&name)?, metadata.to_string().as_bytes()).ok()?;
@@ -163,34 +160,34 @@ pub(crate) fn list(version: &str, kind: &str, metadata: &Value, items: Vec<Bytes
     let length = size(metadata.len()) + items.iter().map(|item| size(item.len())).sum::<usize>();
     let (mut head, tail) = envelope(version, kind, length);
     put_bytes(&mut head, 1, &metadata);
-    let mut pieces = Vec::with_capacity(items.len() * 2 + 1);
+    let mut chunks = Vec::with_capacity(items.len() * 2 + 1);
     for item in items {
         put_tag(&mut head, 2, wire::kind::BYTES);
         put_varint(&mut head, item.len() as u64);
-        pieces.push(std::mem::take(&mut head).into());
-        pieces.push(item);
+        chunks.push(std::mem::take(&mut head).into());
+        chunks.push(item);
     }
     head.extend_from_slice(tail);
-    pieces.push(head.into());
-    Some(pieces)
+    chunks.push(head.into());
+    Some(chunks)
 }
 
-/// An event of a watch, with its length before it: four bytes, the highest first. `object` is a whole body.
-pub(crate) fn event(word: &str, object: &[u8]) -> Bytes {
+/// Encodes a watch event, prefixed with its length as four big-endian bytes. `object` is a complete body.
+pub(crate) fn event(event_type: &str, object: &[u8]) -> Bytes {
     let mut extension = Vec::with_capacity(object.len() + 6);
     put_bytes(&mut extension, 1, object);
     let mut out = vec![0; 4];
-    out.reserve_exact(extension.len() + word.len() + 12);
-    put_bytes(&mut out, 1, word.as_bytes());
+    out.reserve_exact(extension.len() + event_type.len() + 12);
+    put_bytes(&mut out, 1, event_type.as_bytes());
     put_bytes(&mut out, 2, &extension);
     let length = u32::try_from(out.len().saturating_sub(4)).unwrap_or(u32::MAX);
-    for (place, byte) in out.iter_mut().zip(length.to_be_bytes()) {
-        *place = byte;
+    for (slot, byte) in out.iter_mut().zip(length.to_be_bytes()) {
+        *slot = byte;
     }
     out.into()
 }
 
-/// An [`event`] without its length.
+/// Strips the length prefix from an [`event`].
 pub(crate) fn unframed(event: Bytes) -> Bytes {
     event.slice(event.len().min(4)..)
 }

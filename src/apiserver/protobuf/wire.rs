@@ -1,6 +1,6 @@
-//! Protobuf's wire format: numbered fields.
+//! Primitives of the protobuf wire format.
 
-/// A field's value as it stands on the wire.
+/// A field's value on the wire.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Wire<'a> {
     Varint(u64),
@@ -9,14 +9,14 @@ pub(super) enum Wire<'a> {
     Bytes(&'a [u8]),
 }
 
-/// The kinds of values, as a field's tag has them.
+/// The wire types in a field's tag.
 pub(super) mod kind {
     pub const VARINT: u32 = 0;
     pub const FIXED64: u32 = 1;
     pub const BYTES: u32 = 2;
 }
 
-/// Takes the next field. `None`: it ends before it should, or is none.
+/// Consumes the next field; `None` if it is truncated or malformed.
 pub(super) fn field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Wire<'a>)> {
     let tag = varint(rest)?;
     let number = u32::try_from(tag >> 3).ok().filter(|number| *number > 0)?;
@@ -39,7 +39,7 @@ fn take<'a>(rest: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
     Some(taken)
 }
 
-/// Takes a varint.
+/// Consumes a varint.
 pub(super) fn varint(rest: &mut &[u8]) -> Option<u64> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
@@ -53,7 +53,6 @@ pub(super) fn varint(rest: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Writes a varint.
 pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -62,28 +61,27 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Writes a field's tag.
 pub(super) fn put_tag(out: &mut Vec<u8>, number: u32, kind: u32) {
     put_varint(out, u64::from(number << 3 | kind));
 }
 
-/// Writes a field of bytes.
+/// Writes a length-delimited field.
 pub(super) fn put_bytes(out: &mut Vec<u8>, number: u32, content: &[u8]) {
     put_tag(out, number, kind::BYTES);
     put_varint(out, content.len() as u64);
     out.extend_from_slice(content);
 }
 
-/// How many bytes a varint has.
+/// The encoded size of a varint, in bytes.
 pub(super) fn varint_size(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Puts the length of what was written since `start` before it.
-pub(super) fn close(out: &mut Vec<u8>, start: usize) {
+/// Inserts a length prefix before everything written since `start`.
+pub(super) fn prefix_length(out: &mut Vec<u8>, start: usize) {
     let (end, length) = (out.len(), out.len().saturating_sub(start));
     put_varint(out, length as u64);
-    // The length was written behind: turned around the end of the content, it stands before.
+    // The length was appended after the content; rotate it to the front.
     if let Some(written) = out.get_mut(start..) {
         written.rotate_left(end - start);
     }

@@ -1,83 +1,83 @@
-//! The bytes of a message while its JSON is read, in whatever order that has.
+//! The encoder's output buffer. Fields are written in JSON order and sorted by number when their struct ends.
 
-use super::plan::{Plan, Slot};
+use super::layout::{FieldOrder, Slot};
 use super::wire::{kind, put_tag, put_varint, varint_size};
 
-/// What was written, and which parts of it still need their order.
+/// The encoded bytes, and the spans that still need sorting.
 pub(super) struct Writer {
     pub out: Vec<u8>,
-    /// The fields of one struct in the order of their numbers, on their way back to `out`.
+    /// Scratch buffer for one struct's fields in number order, before they are copied back to `out`.
     sorted: Vec<u8>,
-    /// Where the fields of the structs that are being written stand in `out`.
+    /// The ranges in `out` of the fields of all open structs.
     spans: Vec<(usize, usize)>,
 }
 
 /// A struct that is being written.
-pub(super) struct Begun {
+pub(super) struct StructFrame {
     start: usize,
     spans: usize,
 }
 
 impl Writer {
-    /// For about so many bytes.
+    /// Creates a writer with capacity for `size` bytes.
     pub fn new(size: usize) -> Self {
         Self { out: Vec::with_capacity(size), sorted: Vec::new(), spans: Vec::new() }
     }
 
-    /// Begins a struct of so many fields.
-    pub fn begin(&mut self, fields: usize) -> Begun {
-        let begun = Begun { start: self.out.len(), spans: self.spans.len() };
-        self.spans.resize(begun.spans + fields, (0, 0));
-        begun
+    /// Opens a struct with `fields` fields.
+    pub fn begin(&mut self, fields: usize) -> StructFrame {
+        let frame = StructFrame { start: self.out.len(), spans: self.spans.len() };
+        self.spans.resize(frame.spans + fields, (0, 0));
+        frame
     }
 
-    /// Notes that what stands in `out` since `from` is a field of the struct, by its place among the type's fields.
-    pub fn written(&mut self, begun: &Begun, place: usize, from: usize) {
+    /// Records that the bytes in `out` since `from` encode the field at `position`.
+    pub fn record_field(&mut self, frame: &StructFrame, position: usize, from: usize) {
         let to = self.out.len();
-        if let Some(span) = self.spans.get_mut(begun.spans + place) {
+        if let Some(span) = self.spans.get_mut(frame.spans + position) {
             *span = (from, to);
         }
     }
 
-    /// Ends a struct: brings its fields into the order of their numbers and adds what Go writes of absent ones. With `prefix` their
-    /// length comes first.
-    pub fn finish(&mut self, plan: &Plan, begun: &Begun, prefix: bool) {
+    /// Closes a struct: sorts its fields by number and adds what Go writes for absent ones. With `prefix`, the length
+    /// is written first.
+    pub fn finish(&mut self, order: &FieldOrder, frame: &StructFrame, prefix: bool) {
         let mut sorted = std::mem::take(&mut self.sorted);
         sorted.clear();
         if prefix {
-            put_varint(&mut sorted, self.size(plan, begun) as u64);
+            put_varint(&mut sorted, self.size(order, frame) as u64);
         }
-        self.sort(plan, begun, &mut sorted);
-        self.out.truncate(begun.start);
+        self.sort(order, frame, &mut sorted);
+        self.out.truncate(frame.start);
         self.out.extend_from_slice(&sorted);
-        self.spans.truncate(begun.spans);
+        self.spans.truncate(frame.spans);
         self.sorted = sorted;
     }
 
-    fn content<'a>(&'a self, begun: &Begun, place: usize, absent: &'a [u8]) -> &'a [u8] {
-        let written = self.spans.get(begun.spans + place).and_then(|(from, to)| self.out.get(*from..*to));
+    fn content<'a>(&'a self, frame: &StructFrame, position: usize, absent: &'a [u8]) -> &'a [u8] {
+        let written = self.spans.get(frame.spans + position).and_then(|(from, to)| self.out.get(*from..*to));
         written.filter(|written| !written.is_empty()).unwrap_or(absent)
     }
 
-    fn size(&self, plan: &Plan, begun: &Begun) -> usize {
+    fn size(&self, order: &FieldOrder, frame: &StructFrame) -> usize {
         let slot = |(number, slot): &(u32, Slot)| match slot {
-            Slot::Field { place, absent } => self.content(begun, *place, absent).len(),
+            Slot::Field { position, absent } => self.content(frame, *position, absent).len(),
             Slot::Embedded(inner) => {
-                let size = self.size(inner, begun);
+                let size = self.size(inner, frame);
                 varint_size(u64::from(number << 3)) + varint_size(size as u64) + size
             }
         };
-        plan.slots().iter().map(slot).sum()
+        order.slots().iter().map(slot).sum()
     }
 
-    fn sort(&self, plan: &Plan, begun: &Begun, sorted: &mut Vec<u8>) {
-        for (number, slot) in plan.slots() {
+    fn sort(&self, order: &FieldOrder, frame: &StructFrame, sorted: &mut Vec<u8>) {
+        for (number, slot) in order.slots() {
             match slot {
-                Slot::Field { place, absent } => sorted.extend_from_slice(self.content(begun, *place, absent)),
+                Slot::Field { position, absent } => sorted.extend_from_slice(self.content(frame, *position, absent)),
                 Slot::Embedded(inner) => {
                     put_tag(sorted, *number, kind::BYTES);
-                    put_varint(sorted, self.size(inner, begun) as u64);
-                    self.sort(inner, begun, sorted);
+                    put_varint(sorted, self.size(inner, frame) as u64);
+                    self.sort(inner, frame, sorted);
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Selections by fields that only the version asked for has: objects are converted first, and then compared.
+//! Field selectors on fields that exist only in the requested version: objects are converted first and then matched.
 
 use super::{Event, EventKind, Filter};
 use crate::write::{Api, Target};
@@ -9,50 +9,52 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 impl Api {
-    /// Of stored objects that a filter takes, those that it selects; in the version that is asked for.
+    /// Converts stored objects that pass [`Filter::matches`] to the requested version, and keeps those that still
+    /// match.
     ///
     /// # Errors
-    /// The webhook cannot convert them.
-    pub(crate) async fn selected(
+    ///
+    /// The conversion webhook failed.
+    pub(crate) async fn convert_and_filter(
         &self,
         target: &Target,
         filter: &Filter,
         objects: Vec<Arc<Object>>,
     ) -> Result<Vec<Arc<Object>>, Status> {
-        let mut objects = self.in_version(target, objects).await?;
+        let mut objects = self.convert_to_version(target, objects).await?;
         objects.retain(|object| filter.matches_converted(&*target.kind, object));
         Ok(objects)
     }
 }
 
-/// What a watch has told of: history knows only how objects were stored, not whether they were selected.
-pub(crate) struct Told {
+/// The objects that a watch has sent. History records only their stored form, not whether they matched after
+/// conversion.
+pub(crate) struct SentObjects {
     filter: Filter,
     names: HashSet<ObjectName>,
 }
 
-impl Told {
-    /// For a watch with this filter; `None` if history is enough.
+impl SentObjects {
+    /// Returns `None` if the filter needs no conversion, so that history suffices.
     pub(crate) fn new(filter: &Filter) -> Option<Self> {
-        filter.compares_converted().then(|| Self { filter: filter.clone(), names: HashSet::new() })
+        filter.needs_conversion().then(|| Self { filter: filter.clone(), names: HashSet::new() })
     }
 
-    /// The filter.
     pub(crate) fn filter(&self) -> &Filter {
         &self.filter
     }
 
-    /// The watcher knows these objects.
-    pub(crate) fn knows(&mut self, objects: &[Arc<Object>]) {
+    /// Records objects that the client already knows.
+    pub(crate) fn mark_sent(&mut self, objects: &[Arc<Object>]) {
         self.names.extend(objects.iter().map(|object| object.key.object.clone()));
     }
 
-    /// An event of a converted object as the watcher is to see it, if at all.
-    pub(crate) fn event(&mut self, kind: &dyn Strategy, event: Event) -> Option<Event> {
+    /// Maps an event of a converted object to the event that the client should see, if any.
+    pub(crate) fn translate(&mut self, kind: &dyn Strategy, event: Event) -> Option<Event> {
         let name = event.object.key.object.clone();
         let selected = event.kind != EventKind::Deleted && self.filter.matches_converted(kind, &event.object);
-        let known = if selected { !self.names.insert(name) } else { self.names.remove(&name) };
-        let kind = match (known, selected) {
+        let was_sent = if selected { !self.names.insert(name) } else { self.names.remove(&name) };
+        let kind = match (was_sent, selected) {
             (false, false) => return None,
             (false, true) => EventKind::Added,
             (true, true) => EventKind::Modified,

@@ -1,24 +1,23 @@
-//! A watch: a place in history and what it selects. It owns no queue; a slow reader costs nothing.
+//! A watch cursor: a position in history and a filter. It has no queue, so a slow reader costs nothing.
 
 use super::Filter;
 use crate::write::Target;
 use raftsman_state::{Change, Compacted, Object, Resource, View};
 use std::sync::Arc;
 
-/// What a watcher is told.
+/// The type of a watch event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EventKind {
-    /// It is selected now.
+    /// The object was created or now matches the filter.
     Added,
-    /// It changed and is still selected.
+    /// The object changed and still matches.
     Modified,
-    /// It is gone or no longer selected.
+    /// The object was deleted or no longer matches.
     Deleted,
 }
 
 impl EventKind {
-    /// The wire's word.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Added => "ADDED",
             Self::Modified => "MODIFIED",
@@ -27,19 +26,18 @@ impl EventKind {
     }
 }
 
-/// One event.
+/// A watch event.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Event {
-    /// What happened.
     pub kind: EventKind,
-    /// The object after it; one that is left as it was before, moved to the revision of its leaving.
+    /// The object after the change. If it stopped matching, its previous state at the revision of the change.
     pub object: Arc<Object>,
 }
 
-/// Most events taken at once, so that a reader far behind holds few.
-const BATCH: usize = 512;
+/// Maximum events per batch, which bounds the memory of a reader that is far behind.
+const MAX_BATCH: usize = 512;
 
-/// A watch's place.
+/// A watch's position in history.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor {
     resource: Resource,
@@ -49,24 +47,22 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// After a revision.
+    /// Creates a cursor positioned after `revision`.
     pub(crate) fn new(target: &Target, filter: Filter, revision: u64) -> Self {
         let namespace = (!target.namespace.is_empty()).then(|| target.namespace.clone());
         Self { resource: target.resource(), namespace, filter, revision }
     }
 
-    /// The same watch at another place.
-    pub(crate) fn moved_to(&mut self, revision: u64) {
+    pub(crate) fn seek(&mut self, revision: u64) {
         self.revision = revision;
     }
 
-    /// Everything up to here was given.
+    /// The revision up to which all events were returned.
     pub(crate) fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The objects that are there now, as the events that a watch without a revision begins with; the cursor stands at
-    /// the view's revision then.
+    /// Returns the matching objects, for a watch's initial events, and moves the cursor to the view's revision.
     pub(crate) fn initial(&mut self, view: &View) -> Vec<Arc<Object>> {
         self.revision = view.revision();
         view.list(&self.resource, self.namespace.as_deref())
@@ -75,21 +71,22 @@ impl Cursor {
             .collect()
     }
 
-    /// What happened since, up to a batch. Empty: the cursor stands at the view's revision.
+    /// Returns the next batch of events. If it is empty, the cursor is at the view's revision.
     ///
     /// # Errors
-    /// History no longer holds what comes next.
+    ///
+    /// The next changes were compacted.
     pub(crate) fn advance(&mut self, view: &View) -> Result<Vec<Event>, Compacted> {
         let mut events = Vec::new();
         let mut changes = view.changes_after(&self.resource, self.revision)?;
         for change in changes.by_ref() {
             self.revision = change.revision;
             events.extend(self.event(change));
-            if events.len() >= BATCH {
+            if events.len() >= MAX_BATCH {
                 return Ok(events);
             }
         }
-        // Other resources' changes are none of this cursor's: it stands where the view stands.
+        // Skip over the revisions of other resources' changes.
         self.revision = self.revision.max(view.revision());
         Ok(events)
     }
@@ -107,7 +104,7 @@ impl Cursor {
             // A deletion's object carries its revision already.
             (Some(_), false) if change.deleted => Event { kind: EventKind::Deleted, object: change.object.clone() },
             (Some(previous), false) => {
-                Event { kind: EventKind::Deleted, object: Arc::new(previous.moved_to(change.revision)) }
+                Event { kind: EventKind::Deleted, object: Arc::new(previous.with_revision(change.revision)) }
             }
         })
     }

@@ -1,16 +1,18 @@
-//! Label and field selectors over what is extracted from objects. Only fields of custom resources need decoding.
+//! Label and field selectors, matched against the metadata extracted from stored objects. Only fields of custom
+//! resources require decoding.
 
 use raftsman_api::kind::{Schema, Strategy};
 use raftsman_api::selector::{FieldSelector, Selector};
 use raftsman_api::status::Status;
 use raftsman_state::Object;
 
-/// A selection within a collection.
+/// The label and field selectors of a request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Filter {
     labels: Selector,
     fields: FieldSelector,
-    /// Fields that are not extracted from what is stored, for another version or a CRD has them.
+    /// Selectors on fields that are not extracted from the stored object, because they belong to another version or to
+    /// a CRD.
     converted: FieldSelector,
 }
 
@@ -23,31 +25,33 @@ fn is_stored(kind: &dyn Strategy, field: &str) -> bool {
 }
 
 impl Filter {
-    /// Reads both selectors as the query has them.
+    /// Parses both selectors from their query strings.
     ///
     /// # Errors
-    /// 400 in upstream's words.
+    ///
+    /// 400, with upstream's message.
     pub(crate) fn parse(kind: &dyn Strategy, labels: &str, fields: &str) -> Result<Self, Status> {
         let labels = Selector::parse(labels)
             .map_err(|error| Status::bad_request(format!("unable to parse requirement: {error}")))?;
         let fields = FieldSelector::parse(fields, kind.selectable_fields())
             .map_err(|error| Status::bad_request(error.to_string()))?;
-        // Objects are selected as they are stored.
-        let (fields, converted) = fields.parted(|field| is_stored(kind, field));
-        Ok(Self { labels, fields: fields.renamed(|field| kind.stored_field(field)), converted })
+        // Objects are matched in their stored version.
+        let (fields, converted) = fields.partition(|field| is_stored(kind, field));
+        Ok(Self { labels, fields: fields.map_fields(|field| kind.stored_field(field)), converted })
     }
 
-    /// Some of the selection is left to [`Filter::matches_converted`].
-    pub(crate) fn compares_converted(&self) -> bool {
+    /// Whether some selectors are left to [`Filter::matches_converted`].
+    pub(crate) fn needs_conversion(&self) -> bool {
         !self.converted.is_everything()
     }
 
-    /// Whether an object that [`Filter::matches`] is selected, once it is in the version that was asked for.
+    /// Whether an object that passed [`Filter::matches`] still matches after conversion to the requested version.
     pub(crate) fn matches_converted(&self, kind: &dyn Strategy, object: &Object) -> bool {
-        if !self.compares_converted() {
+        if !self.needs_conversion() {
             return true;
         }
-        let json = kind.shown(&object.json, object.revision).or_else(|| serde_json::from_slice(&object.json).ok());
+        let json =
+            kind.convert_stored(&object.json, object.revision).or_else(|| serde_json::from_slice(&object.json).ok());
         let Some(json) = json else { return false };
         let fields = kind.fields(&json);
         self.converted.matches(|field| {
@@ -56,7 +60,7 @@ impl Filter {
         })
     }
 
-    /// Whether a stored object is selected, as far as that can be told of it.
+    /// Whether a stored object matches the selectors that need no conversion.
     pub(crate) fn matches(&self, object: &Object) -> bool {
         self.labels.matches(|key| object.meta.label(key))
             && self.fields.matches(|field| match field {
@@ -66,18 +70,18 @@ impl Filter {
             })
     }
 
-    /// Everything is selected.
+    /// Whether the filter matches all objects.
     pub(crate) fn is_everything(&self) -> bool {
-        self.labels.is_everything() && self.fields.is_everything() && !self.compares_converted()
+        self.labels.is_everything() && self.fields.is_everything() && !self.needs_conversion()
     }
 
-    /// The one name that can be selected, if the fields say so.
+    /// The exact name that the field selector requires, if any.
     pub(crate) fn name(&self) -> Option<&str> {
-        self.fields.exact("metadata.name")
+        self.fields.exact_match("metadata.name")
     }
 
-    /// The one namespace that can be selected, if the fields say so.
+    /// The exact namespace that the field selector requires, if any.
     pub(crate) fn namespace(&self) -> Option<&str> {
-        self.fields.exact("metadata.namespace")
+        self.fields.exact_match("metadata.namespace")
     }
 }

@@ -1,4 +1,4 @@
-//! Reading: selections, consistent lists over pages, and watches as cursors into history. Pure over a view.
+//! The read path: selectors, consistent paginated lists, and watches as cursors into history. Pure functions of a view.
 
 mod converted;
 mod cursor;
@@ -6,7 +6,7 @@ mod filter;
 mod list;
 mod token;
 
-pub(crate) use converted::Told;
+pub(crate) use converted::SentObjects;
 pub(crate) use cursor::{Cursor, Event, EventKind};
 pub(crate) use filter::Filter;
-pub(crate) use list::{ListQuery, Listing, list, wait_for};
+pub(crate) use list::{ListPage, ListQuery, list, wait_for_revision};

@@ -1,6 +1,6 @@
-//! Kubernetes' channels over a WebSocket: a message begins with the number of its channel.
+//! Kubernetes' WebSocket channel protocol (`channel.k8s.io`): each message starts with its channel number.
 
-use super::socket::Coding;
+use super::websocket::DataEncoding;
 use bytes::{Bytes, BytesMut};
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output;
@@ -13,10 +13,10 @@ pub(super) const STDOUT: u8 = 1;
 pub(super) const STDERR: u8 = 2;
 pub(super) const STATUS: u8 = 3;
 const RESIZE: u8 = 4;
-/// `v5` only: the channel that the next byte names has ended.
+/// `v5` only: closes the channel given by the next byte.
 const CLOSE: u8 = 255;
 
-/// Sub-protocols. The empty one is spoken with clients that name none.
+/// Supported subprotocols. The empty one is for clients that request none.
 pub(super) const PROTOCOLS: &[&str] = &[
     "v5.channel.k8s.io",
     "v4.channel.k8s.io",
@@ -26,15 +26,15 @@ pub(super) const PROTOCOLS: &[&str] = &[
     "",
 ];
 
-/// A terminal's size as clients write it.
-pub(super) fn resized(data: &[u8]) -> Option<Size> {
+/// Parses a client's terminal resize message.
+pub(super) fn parse_resize(data: &[u8]) -> Option<Size> {
     let size: Value = serde_json::from_slice(data).ok()?;
-    let side = |name: &str| size.get(name).and_then(Value::as_u64).and_then(|n| u32::try_from(n).ok());
-    Some(Size { width: side("Width")?, height: side("Height")? })
+    let dimension = |name: &str| size.get(name).and_then(Value::as_u64).and_then(|n| u32::try_from(n).ok());
+    Some(Size { width: dimension("Width")?, height: dimension("Height")? })
 }
 
-/// The Status of a command that has ended.
-pub(super) fn exited(code: i32) -> Value {
+/// Builds the `Status` for a command's exit code.
+pub(super) fn exit_status(code: i32) -> Value {
     if code == 0 {
         return json!({ "metadata": {}, "status": "Success" });
     }
@@ -45,91 +45,88 @@ pub(super) fn exited(code: i32) -> Value {
     })
 }
 
-/// The Status of a stream that broke.
-pub(super) fn broken(why: &str) -> Value {
-    json!({ "metadata": {}, "status": "Failure", "reason": "InternalError", "code": 500, "message": why })
+/// Builds the `Status` for a failed stream.
+pub(super) fn error_status(message: &str) -> Value {
+    json!({ "metadata": {}, "status": "Failure", "reason": "InternalError", "code": 500, "message": message })
 }
 
-/// How the channels of one connection are written.
+/// The features of a negotiated channel subprotocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Dialect {
-    coding: Coding,
-    /// The command's end is told as a Status; before `v4` as text, and only when it failed.
-    statuses: bool,
-    /// The client says when its input has ended.
-    closes: bool,
+pub(super) struct ChannelProtocol {
+    encoding: DataEncoding,
+    /// Whether the result is sent as a `Status`. Before `v4` it is text, sent only on failure.
+    sends_status: bool,
+    /// Whether the client can signal the end of stdin.
+    supports_close: bool,
 }
 
-impl Dialect {
-    /// Of a sub-protocol.
-    pub(super) fn of(protocol: &str) -> Self {
+impl ChannelProtocol {
+    pub(super) fn from_subprotocol(protocol: &str) -> Self {
         Self {
-            coding: Coding::of(protocol),
-            statuses: protocol.starts_with("v4.") || protocol.starts_with("v5."),
-            closes: protocol.starts_with("v5."),
+            encoding: DataEncoding::from_subprotocol(protocol),
+            sends_status: protocol.starts_with("v4.") || protocol.starts_with("v5."),
+            supports_close: protocol.starts_with("v5."),
         }
     }
 
-    /// A message on a channel.
+    /// Encodes a message for a channel.
     pub(super) fn message(self, channel: u8, data: &[u8]) -> Message {
-        match self.coding {
-            Coding::Plain => {
+        match self.encoding {
+            DataEncoding::Plain => {
                 let mut out = BytesMut::with_capacity(data.len() + 1);
                 out.extend_from_slice(&[channel]);
                 out.extend_from_slice(data);
                 Message::Binary(out.freeze())
             }
-            Coding::Base64 => Message::Text(format!("{channel}{}", self.coding.text(data)).into()),
+            DataEncoding::Base64 => Message::Text(format!("{channel}{}", self.encoding.encode(data)).into()),
         }
     }
 
-    /// Channel and data of a client's message; `None` if it cannot be read.
-    pub(super) fn parts(self, message: &Bytes) -> Option<(u8, Bytes)> {
+    /// Splits a client's message into channel and data; `None` if it is malformed.
+    pub(super) fn split(self, message: &Bytes) -> Option<(u8, Bytes)> {
         let (channel, data) = (*message.first()?, message.slice(1..));
-        match self.coding {
-            Coding::Plain => Some((channel, data)),
-            Coding::Base64 => Some((channel.checked_sub(b'0')?, self.coding.read(&data)?)),
+        match self.encoding {
+            DataEncoding::Plain => Some((channel, data)),
+            DataEncoding::Base64 => Some((channel.checked_sub(b'0')?, self.encoding.decode(&data)?)),
         }
     }
 
-    /// What a client's message means for the node; `None` for what carries nothing.
+    /// Translates a client's message into input for the node; `None` if it carries nothing.
     pub(super) fn input(self, message: &Bytes) -> Option<StreamInput> {
-        let (channel, data) = self.parts(message)?;
+        let (channel, data) = self.split(message)?;
         let input = match channel {
             STDIN if !data.is_empty() => Input::Stdin(data),
-            CLOSE if self.closes && data.first() == Some(&STDIN) => Input::StdinClosed(true),
-            RESIZE => Input::Resize(resized(&data)?),
+            CLOSE if self.supports_close && data.first() == Some(&STDIN) => Input::StdinClosed(true),
+            RESIZE => Input::Resize(parse_resize(&data)?),
             _ => return None,
         };
         Some(StreamInput { input: Some(input) })
     }
 
-    /// What the node's message is for the client (nothing, if the client is not told), and whether it is the last.
+    /// Translates a node's message into a message for the client, if any. Also returns whether it is the last.
     pub(super) fn output(self, message: StreamOutput) -> (Option<Message>, bool) {
         match message.output {
             Some(Output::Stdout(data)) => (Some(self.message(STDOUT, &data)), false),
             Some(Output::Stderr(data)) => (Some(self.message(STDERR, &data)), false),
-            Some(Output::ExitCode(code)) => (self.exited(code), true),
+            Some(Output::ExitCode(code)) => (self.exit_message(code), true),
             None => (None, false),
         }
     }
 
-    /// The end of a command.
-    pub(super) fn exited(self, code: i32) -> Option<Message> {
-        self.ended(&exited(code))
+    pub(super) fn exit_message(self, code: i32) -> Option<Message> {
+        self.status_message(&exit_status(code))
     }
 
-    /// The end of a stream that broke.
-    pub(super) fn broken(self, why: &str) -> Option<Message> {
-        self.ended(&broken(why))
+    pub(super) fn error_message(self, message: &str) -> Option<Message> {
+        self.status_message(&error_status(message))
     }
 
-    fn ended(self, status: &Value) -> Option<Message> {
-        if self.statuses {
+    fn status_message(self, status: &Value) -> Option<Message> {
+        if self.sends_status {
             return Some(self.message(STATUS, status.to_string().as_bytes()));
         }
-        let why = status.get("message").and_then(Value::as_str)?;
-        Some(self.message(STATUS, why.as_bytes()))
+        let message = status.get("message").and_then(Value::as_str)?;
+        Some(self.message(STATUS, message.as_bytes()))
     }
 }
 
@@ -139,11 +136,11 @@ mod tests {
     use super::*;
 
     fn input(protocol: &str, message: &'static [u8]) -> Option<Input> {
-        Dialect::of(protocol).input(&Bytes::from_static(message)).and_then(|input| input.input)
+        ChannelProtocol::from_subprotocol(protocol).input(&Bytes::from_static(message)).and_then(|input| input.input)
     }
 
     #[test]
-    fn channels_both_ways() {
+    fn decodes_client_messages() {
         let v5 = "v5.channel.k8s.io";
         assert_eq!(input(v5, b"\0ls"), Some(Input::Stdin(Bytes::from_static(b"ls"))));
         assert_eq!(input(v5, b"\xff\0"), Some(Input::StdinClosed(true)));
@@ -157,17 +154,18 @@ mod tests {
     }
 
     #[test]
-    fn each_dialect_tells_the_end_in_its_way() {
-        let ended =
-            |protocol: &str, code| Dialect::of(protocol).output(StreamOutput { output: Some(Output::ExitCode(code)) });
-        let (Some(message), true) = ended("v4.channel.k8s.io", 3) else { panic!("nothing is told") };
+    fn each_subprotocol_reports_the_exit_code() {
+        let ended = |protocol: &str, code| {
+            ChannelProtocol::from_subprotocol(protocol).output(StreamOutput { output: Some(Output::ExitCode(code)) })
+        };
+        let (Some(message), true) = ended("v4.channel.k8s.io", 3) else { panic!("no exit message") };
         let message = message.into_data();
         let status: Value = serde_json::from_slice(&message[1..]).unwrap();
         assert_eq!((message[0], &status["details"]["causes"][0]["message"]), (STATUS, &json!("3")));
-        let why = "command terminated with non-zero exit code: exit status 3";
-        assert_eq!(ended("channel.k8s.io", 3), (Some(Message::Binary(format!("\x03{why}").into())), true));
+        let message = "command terminated with non-zero exit code: exit status 3";
+        assert_eq!(ended("channel.k8s.io", 3), (Some(Message::Binary(format!("\x03{message}").into())), true));
         assert_eq!(ended("channel.k8s.io", 0), (None, true));
-        let said = Dialect::of("v4.base64.channel.k8s.io").message(STDOUT, b"hi");
-        assert_eq!(said, Message::Text("1aGk=".into()));
+        let message = ChannelProtocol::from_subprotocol("v4.base64.channel.k8s.io").message(STDOUT, b"hi");
+        assert_eq!(message, Message::Text("1aGk=".into()));
     }
 }

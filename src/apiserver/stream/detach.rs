@@ -1,10 +1,10 @@
-//! What happens to an exec or attach session when its client disconnects: the input is delivered, and the command runs on.
+//! Client disconnects in exec and attach sessions: pending input is delivered, and the command keeps running.
 
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::{StreamInput, StreamOutput};
 use tokio::sync::mpsc;
 
-/// Ends the input, after all that the client has sent.
+/// Closes stdin and detaches, after all input that the client has sent.
 pub(super) async fn detach(to_node: &mpsc::Sender<StreamInput>) {
     for input in [Input::StdinClosed(true), Input::Detach(true)] {
         // An error means that the command has ended.

@@ -1,7 +1,7 @@
-//! A watch over a WebSocket, as pages in browsers ask for it: a message for each event.
+//! Watches over a WebSocket, as browsers use them: one message per event.
 
-use super::socket::{self, Handshake};
-use crate::http::Answer;
+use super::websocket::{self, Handshake};
+use crate::http::HttpResponse;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use http::HeaderMap;
@@ -9,25 +9,27 @@ use hyper::upgrade::OnUpgrade;
 use raftsman_api::status::Status;
 use tokio_tungstenite::tungstenite::Message;
 
-/// A client that wants its events as messages.
+/// A pending WebSocket upgrade for a watch.
 pub(crate) struct EventSocket(Handshake);
 
 impl EventSocket {
-    /// `None` if the request asks for no WebSocket.
+    /// Returns `None` if the request is not a WebSocket upgrade.
     ///
     /// # Errors
-    /// 400 for a handshake that cannot succeed.
-    pub(crate) fn asked_for(headers: &HeaderMap, upgrade: Option<OnUpgrade>) -> Result<Option<Self>, Status> {
-        socket::is_asked_for(headers)
-            .then(|| socket::handshake(headers, upgrade, socket::ONE_WAY).map(Self))
+    ///
+    /// 400 for an invalid handshake.
+    pub(crate) fn from_request(headers: &HeaderMap, upgrade: Option<OnUpgrade>) -> Result<Option<Self>, Status> {
+        websocket::is_websocket_upgrade(headers)
+            .then(|| websocket::handshake(headers, upgrade, websocket::SEND_ONLY_PROTOCOLS).map(Self))
             .transpose()
     }
 
-    /// Says yes and sends the events. As with Kubernetes their encoding says whether they are text, not the sub-protocol.
-    pub(crate) fn send(self, events: impl Stream<Item = Bytes> + Send + 'static, binary: bool) -> Answer {
+    /// Accepts the upgrade and sends the events. As upstream, their encoding decides between text and binary frames,
+    /// not the subprotocol.
+    pub(crate) fn send(self, events: impl Stream<Item = Bytes> + Send + 'static, binary: bool) -> HttpResponse {
         let message = move |event: Bytes| {
             if binary { Message::Binary(event) } else { Message::text(String::from_utf8_lossy(&event).into_owned()) }
         };
-        self.0.accept(move |socket| socket::send_all(socket, events.map(message)))
+        self.0.accept(move |socket| websocket::send_all(socket, events.map(message)))
     }
 }

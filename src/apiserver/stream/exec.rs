@@ -1,13 +1,13 @@
-//! `pods/exec` and `pods/attach`: a WebSocket's channels to the node's gRPC stream and back.
+//! `pods/exec` and `pods/attach`: relays between a WebSocket's channels and the node's gRPC stream.
 
-use super::channels::{Dialect, PROTOCOLS, STATUS, STDERR, STDOUT};
-use super::commands::{self, Command};
+use super::channels::{ChannelProtocol, PROTOCOLS, STATUS, STDERR, STDOUT};
 use super::detach::{detach, discard};
-use super::place::{self, Place};
-use super::socket::{Socket, handshake};
+use super::exec_spdy::{self, SpdySession};
+use super::location::{self, ContainerLocation};
 use super::spdy;
-use super::tunnel::{speaks_spdy, upgraded};
-use crate::http::{Answer, Asked, Front};
+use super::tunnel::{is_spdy_upgrade, upgrade_to_spdy};
+use super::websocket::{Socket, handshake};
+use crate::http::{Handler, HttpResponse, RequestContext};
 use crate::write::{Caller, Target};
 use futures::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::OnUpgrade;
@@ -23,90 +23,93 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_util::sync::CancellationToken;
 
-/// Between pings, which keep middle boxes from forgetting a silent session.
-const PINGS: Duration = Duration::from_secs(30);
+/// Pings keep middleboxes from dropping an idle session.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Answers exec, attach and port-forward.
+/// Handles exec, attach and port-forward requests.
 ///
 /// # Errors
-/// 400 without a WebSocket or for the container, 404, and what the node refuses.
+///
+/// 400 for a missing upgrade or an invalid container, 404, and errors from the node.
 pub(crate) async fn connect(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     target: &Target,
-    asked: &Asked,
+    ctx: &RequestContext,
     upgrade: Option<OnUpgrade>,
-) -> Result<Answer, Status> {
-    if target.part == Some(Subresource::PortForward) {
-        return super::forward::forward(front, target, asked, upgrade).await;
+) -> Result<HttpResponse, Status> {
+    if target.subresource == Some(Subresource::PortForward) {
+        return super::portforward::forward(front, target, ctx, upgrade).await;
     }
-    // First what is wrong with the request itself, however it is sent.
-    let place = place::find(&front.api, target, &asked.params)
+    // Report errors in the request itself before errors in its transport.
+    let location = location::find(&front.api, target, &ctx.params)
         .await?
         .ok_or_else(|| Status::bad_request(format!("pod {} does not have a host assigned", target.name)))?;
-    let start = start(target, asked, &place)?;
-    let (part, caller) =
-        (target.part.map_or("", Subresource::path), Caller::client(asked.user.clone(), asked.manager()));
+    let start = start_message(target, ctx, &location)?;
+    let (subresource, caller) = (
+        target.subresource.map_or("", Subresource::path),
+        Caller::client(ctx.user.clone(), ctx.default_field_manager()),
+    );
     let options = json!({
-        "kind": if part == "attach" { "PodAttachOptions" } else { "PodExecOptions" }, "apiVersion": "v1",
+        "kind": if subresource == "attach" { "PodAttachOptions" } else { "PodExecOptions" }, "apiVersion": "v1",
         "stdin": start.stdin, "stdout": start.stdout, "stderr": start.stderr, "tty": start.tty,
         "container": start.container, "command": start.command,
     });
-    front.api.may_connect(&caller, target, &options).await?;
-    if speaks_spdy(&asked.headers) {
-        let attached = target.part == Some(Subresource::Attach);
-        let (to_node, outputs) = begin(front, &place, start.clone(), attached).await?;
+    front.api.admit_connect(&caller, target, &options).await?;
+    if is_spdy_upgrade(&ctx.headers) {
+        let attached = target.subresource == Some(Subresource::Attach);
+        let (to_node, outputs) = open_node_stream(front, &location, start.clone(), attached).await?;
         let shutdown = front.shutdown.clone();
-        return upgraded(&asked.headers, upgrade, commands::PROTOCOLS, move |protocol, io| {
-            Command::new(protocol, &start, attached).serve(spdy::open(io), to_node, outputs, shutdown)
+        return upgrade_to_spdy(&ctx.headers, upgrade, exec_spdy::PROTOCOLS, move |protocol, io| {
+            SpdySession::new(protocol, &start, attached).serve(spdy::open(io), to_node, outputs, shutdown)
         });
     }
-    let handshake = handshake(&asked.headers, upgrade, PROTOCOLS)?;
-    let dialect = Dialect::of(handshake.protocol);
-    let greeted = match (start.stdout, start.stderr) {
+    let handshake = handshake(&ctx.headers, upgrade, PROTOCOLS)?;
+    let channel_protocol = ChannelProtocol::from_subprotocol(handshake.protocol);
+    let first_channel = match (start.stdout, start.stderr) {
         (true, _) => STDOUT,
         (false, true) => STDERR,
         (false, false) => STATUS,
     };
-    let attached = target.part == Some(Subresource::Attach);
-    let (to_node, outputs) = begin(front, &place, start, attached).await?;
+    let attached = target.subresource == Some(Subresource::Attach);
+    let (to_node, outputs) = open_node_stream(front, &location, start, attached).await?;
     let shutdown = front.shutdown.clone();
     Ok(handshake.accept(move |mut socket| async move {
-        // Tells the client that the connection stands. One that has left already may have sent input.
-        let _ = socket.send(dialect.message(greeted, &[])).await;
-        relay(socket, dialect, to_node, outputs, attached, shutdown).await;
+        // An empty message tells the client that the session is ready. Ignore failure: a client that has already left
+        // may have sent input.
+        let _ = socket.send(channel_protocol.message(first_channel, &[])).await;
+        relay(socket, channel_protocol, to_node, outputs, attached, shutdown).await;
     }))
 }
 
-/// Begins the stream on the pod's node.
-async fn begin(
-    front: &Front,
-    place: &Place,
+async fn open_node_stream(
+    front: &Handler,
+    location: &ContainerLocation,
     start: StreamStart,
     attached: bool,
 ) -> Result<(mpsc::Sender<StreamInput>, tonic::Streaming<StreamOutput>), Status> {
     let (to_node, inputs) = mpsc::channel(16);
-    // There is room: nothing was sent yet.
+    // Cannot fail: the channel is still empty.
     let _ = to_node.try_send(StreamInput { input: Some(Input::Start(start)) });
-    let mut agent = front.nodes.agent(place.address).map_err(|error| Status::internal(error.to_string()))?;
+    let mut agent = front.nodes.agent(location.address).map_err(|error| Status::internal(error.to_string()))?;
     let inputs = ReceiverStream::new(inputs);
     let outputs = if attached { agent.attach(inputs).await } else { agent.exec(inputs).await };
-    Ok((to_node, outputs.map_err(|status| place.failed(&status))?.into_inner()))
+    Ok((to_node, outputs.map_err(|status| location.node_error(&status))?.into_inner()))
 }
 
-fn start(target: &Target, asked: &Asked, place: &Place) -> Result<StreamStart, Status> {
-    let params = &asked.params;
+fn start_message(target: &Target, ctx: &RequestContext, location: &ContainerLocation) -> Result<StreamStart, Status> {
+    let params = &ctx.params;
     let flag = |name: &str| params.flag(name).map(|value| value.unwrap_or(false));
     let start = StreamStart {
-        pod: Some(place.pod.clone()),
-        container: place.container.clone(),
+        pod: Some(location.pod.clone()),
+        container: location.container.clone(),
         command: params.all("command"),
         tty: flag("tty")?,
         stdin: flag("stdin")?,
         stdout: flag("stdout")?,
-        // A terminal has one output: upstream drops the other wish, too.
+        // A terminal has a single output, so stderr is ignored, as upstream does.
         stderr: flag("stderr")? && !flag("tty")?,
     };
-    if target.part == Some(Subresource::Exec) && start.command.is_empty() {
+    if target.subresource == Some(Subresource::Exec) && start.command.is_empty() {
         return Err(Status::bad_request("you must specify at least one command for the container"));
     }
     if !start.stdin && !start.stdout && !start.stderr {
@@ -115,17 +118,17 @@ fn start(target: &Target, asked: &Asked, place: &Place) -> Result<StreamStart, S
     Ok(start)
 }
 
-/// Carries messages both ways until the command ends, a side goes away, or the server ends.
+/// Relays messages both ways until the command exits, either side disconnects, or the server shuts down.
 async fn relay(
     socket: Socket,
-    dialect: Dialect,
+    protocol: ChannelProtocol,
     to_node: mpsc::Sender<StreamInput>,
     mut outputs: tonic::Streaming<StreamOutput>,
     attached: bool,
     shutdown: CancellationToken,
 ) {
     let (mut to_client, mut from_client) = socket.split();
-    let mut pings = tokio::time::interval(PINGS);
+    let mut pings = tokio::time::interval(PING_INTERVAL);
     let disconnected = CancellationToken::new();
     let reading = async {
         while let Some(Ok(message)) = from_client.next().await {
@@ -135,10 +138,10 @@ async fn relay(
                 Message::Close(_) => break,
                 _ => continue,
             };
-            if let Some(input) = dialect.input(&bytes)
+            if let Some(input) = protocol.input(&bytes)
                 && to_node.send(input).await.is_err()
             {
-                // The node listens no more; what it still says is carried on.
+                // The node has stopped reading; keep relaying its output.
                 std::future::pending::<()>().await;
             }
         }
@@ -152,11 +155,11 @@ async fn relay(
                 tokio::select! {
                     output = outputs.message() => {
                         let (message, last) = match output {
-                            Ok(Some(output)) => dialect.output(output),
-                            // An attached client has seen all output; how the container ended stands in the pod's status.
-                            Ok(None) if attached => (dialect.exited(0), true),
-                            Ok(None) => (dialect.broken("the node ended the stream without an exit code"), true),
-                            Err(status) => (dialect.broken(status.message()), true),
+                            Ok(Some(output)) => protocol.output(output),
+                            // An attached client has seen all output; the container's exit code is in the pod's status.
+                            Ok(None) if attached => (protocol.exit_message(0), true),
+                            Ok(None) => (protocol.error_message("the node ended the stream without an exit code"), true),
+                            Err(status) => (protocol.error_message(status.message()), true),
                         };
                         let failed = match message {
                             Some(message) => to_client.send(message).await.is_err(),
@@ -174,14 +177,14 @@ async fn relay(
             discard(&mut outputs).await;
             return false;
         }
-        to_client.send(super::socket::goodbye()).await.is_ok()
+        to_client.send(super::websocket::close_frame()).await.is_ok()
     };
-    let told = tokio::select! {
+    let close_sent = tokio::select! {
         () = reading => false,
-        told = writing => told,
+        close_sent = writing => close_sent,
         () = shutdown.cancelled() => false,
     };
-    if told {
-        super::socket::part(&mut from_client).await;
+    if close_sent {
+        super::websocket::wait_for_close(&mut from_client).await;
     }
 }

@@ -1,8 +1,8 @@
 //! `pods/log`.
 
-use super::place::{self, Place};
-use super::socket::{self, Coding, Socket};
-use crate::http::{Answer, Asked, Body, BrokenOff, Front, Params, answer};
+use super::location::{self, ContainerLocation};
+use super::websocket::{self, DataEncoding, Socket};
+use crate::http::{Body, BodyAborted, Handler, HttpResponse, Params, RequestContext, response};
 use crate::write::Target;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
@@ -15,80 +15,84 @@ use std::future::ready;
 use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
 
-/// Streams a container's log, as the answer's body or over a WebSocket.
+/// Streams a container's log as the response body or over a WebSocket.
 ///
 /// # Errors
-/// 400, 404, 422, and what the node refuses.
+///
+/// 400, 404, 422, and errors from the node.
 pub(crate) async fn logs(
-    front: &Arc<Front>,
+    front: &Arc<Handler>,
     target: &Target,
-    asked: &Asked,
+    ctx: &RequestContext,
     upgrade: Option<OnUpgrade>,
-) -> Result<Answer, Status> {
-    let Some(place) = place::find(&front.api, target, &asked.params).await? else {
-        // It runs nowhere and has said nothing.
-        return Ok(answer::bytes(200, "text/plain", Bytes::new()));
+) -> Result<HttpResponse, Status> {
+    let Some(location) = location::find(&front.api, target, &ctx.params).await? else {
+        // An unscheduled pod has an empty log.
+        return Ok(response::bytes(200, "text/plain", Bytes::new()));
     };
-    let request = request(&asked.params, place.pod.clone(), place.container.clone())?;
-    let handshake = socket::is_asked_for(&asked.headers)
-        .then(|| socket::handshake(&asked.headers, upgrade, socket::ONE_WAY))
+    let request = parse_options(&ctx.params, location.pod.clone(), location.container.clone())?;
+    let handshake = websocket::is_websocket_upgrade(&ctx.headers)
+        .then(|| websocket::handshake(&ctx.headers, upgrade, websocket::SEND_ONLY_PROTOCOLS))
         .transpose()?;
-    let mut agent = front.nodes.agent(place.address).map_err(|error| Status::internal(error.to_string()))?;
+    let mut agent = front.nodes.agent(location.address).map_err(|error| Status::internal(error.to_string()))?;
     let (previous, follow) = (request.previous, request.follow);
-    let chunks = agent.logs(request).await.map_err(|status| refused(&place, previous, &status))?.into_inner();
+    let chunks = agent.logs(request).await.map_err(|status| log_error(&location, previous, &status))?.into_inner();
     let (shutdown, after_log) = (front.shutdown.clone(), front.shutdown.clone());
     // The status line has been sent: only an aborted response tells the client that the log is incomplete.
-    let bytes = chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|_| BrokenOff));
+    let bytes = chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|_| BodyAborted));
     let truncated = futures::stream::once(async move { !follow && after_log.is_cancelled() })
-        .filter_map(|truncated| ready(truncated.then_some(Err::<Bytes, _>(BrokenOff))));
+        .filter_map(|truncated| ready(truncated.then_some(Err::<Bytes, _>(BodyAborted))));
     let bytes = bytes.take_until(async move { shutdown.cancelled().await }).chain(truncated);
     if let Some(handshake) = handshake {
-        let coding = Coding::of(handshake.protocol);
-        let bytes = bytes.take_while(|piece| ready(piece.is_ok())).map(Result::unwrap_or_default);
-        return Ok(handshake.accept(move |socket| relay(socket, coding, bytes)));
+        let encoding = DataEncoding::from_subprotocol(handshake.protocol);
+        let bytes = bytes.take_while(|chunk| ready(chunk.is_ok())).map(Result::unwrap_or_default);
+        return Ok(handshake.accept(move |socket| relay(socket, encoding, bytes)));
     }
-    let mut answer = Answer::new(Body::Pieces(Box::pin(bytes), None));
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    Ok(answer)
+    let mut response = HttpResponse::new(Body::Streamed(Box::pin(bytes), None));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    Ok(response)
 }
 
-/// Sends a log as messages, the first one empty, until it ends or the client goes away.
-async fn relay(socket: Socket, coding: Coding, log: impl Stream<Item = Bytes> + Send) {
-    let message = |data: Bytes| match coding {
-        Coding::Plain => Message::Binary(data),
-        Coding::Base64 => Message::Text(coding.text(&data).into()),
+/// Sends an empty message and then the log, until it ends or the client disconnects.
+async fn relay(socket: Socket, encoding: DataEncoding, log: impl Stream<Item = Bytes> + Send) {
+    let message = |data: Bytes| match encoding {
+        DataEncoding::Plain => Message::Binary(data),
+        DataEncoding::Base64 => Message::Text(encoding.encode(&data).into()),
     };
-    socket::send_all(socket, futures::stream::once(async { Bytes::new() }).chain(log).map(message)).await;
+    websocket::send_all(socket, futures::stream::once(async { Bytes::new() }).chain(log).map(message)).await;
 }
 
-/// What the node refused, as upstream words it.
-fn refused(place: &Place, previous: bool, status: &tonic::Status) -> Status {
+/// Converts a node's error to upstream's wording.
+fn log_error(location: &ContainerLocation, previous: bool, status: &tonic::Status) -> Status {
     if status.code() != tonic::Code::NotFound {
-        return place.failed(status);
+        return location.node_error(status);
     }
-    let (container, pod) = (&place.container, &place.pod.name);
-    let words = match place.waiting.as_str() {
+    let (container, pod) = (&location.container, &location.pod.name);
+    let state = match location.waiting_reason.as_str() {
         _ if previous => {
-            return Status::bad_request(format!("previous terminated {} not found", named(container, pod)));
+            return Status::bad_request(format!(
+                "previous terminated {} not found",
+                describe_container(container, pod)
+            ));
         }
         "" => "not found on its node: it has not started there, or its log is gone".to_owned(),
         "ErrImagePull" => "waiting to start: image can't be pulled".to_owned(),
         "ImagePullBackOff" => "waiting to start: trying and failing to pull image".to_owned(),
         reason => format!("waiting to start: {reason}"),
     };
-    Status::bad_request(format!("{} is {words}", named(container, pod)))
+    Status::bad_request(format!("{} is {state}", describe_container(container, pod)))
 }
 
-fn named(container: &str, pod: &str) -> String {
+fn describe_container(container: &str, pod: &str) -> String {
     format!("container {container:?} in pod {pod:?}")
 }
 
-fn request(params: &Params, pod: PodRef, container: String) -> Result<LogsRequest, Status> {
-    let invalid = |field: &str, why: &str| {
-        Status::invalid("", "PodLogOptions", "", vec![Cause::invalid(field, params.text(field), why)])
+fn parse_options(params: &Params, pod: PodRef, container: String) -> Result<LogsRequest, Status> {
+    let invalid = |field: &str, message: &str| {
+        Status::invalid("", "PodLogOptions", "", vec![Cause::invalid(field, params.text(field), message)])
     };
-    let count = |field: &'static str, least: i64, why: &'static str| match params.number(field)? {
-        Some(number) if number < least => Err(invalid(field, why)),
+    let count = |field: &'static str, min: i64, message: &'static str| match params.number(field)? {
+        Some(number) if number < min => Err(invalid(field, message)),
         number => Ok(number.map(i64::unsigned_abs)),
     };
     let since_time = match params.text("sinceTime") {
@@ -121,27 +125,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_that_is_not_there_yet_says_why() {
+    fn log_error_names_the_waiting_reason() {
         let waiting = |reason: &str| {
             let pod = PodRef { name: "p".to_owned(), ..PodRef::default() };
             let address = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-            let place = Place { pod, container: "c".into(), node: "n".into(), address, waiting: reason.to_owned() };
-            refused(&place, false, &tonic::Status::not_found("x"))
+            let location = ContainerLocation {
+                pod,
+                container: "c".into(),
+                node: "n".into(),
+                address,
+                waiting_reason: reason.to_owned(),
+            };
+            log_error(&location, false, &tonic::Status::not_found("x"))
         };
-        let refused = waiting("ImagePullBackOff");
+        let error = waiting("ImagePullBackOff");
         let expected = "container \"c\" in pod \"p\" is waiting to start: trying and failing to pull image";
-        assert_eq!((refused.code, refused.message.as_str()), (400, expected));
+        assert_eq!((error.code, error.message.as_str()), (400, expected));
         assert!(waiting("ContainerCreating").message.ends_with("is waiting to start: ContainerCreating"));
     }
 
     #[test]
-    fn options_are_read_and_judged() {
-        let of = |query: &str| request(&Params::parse(query), PodRef::default(), "c".to_owned());
-        let asked = of("follow=true&tailLines=0&sinceTime=1970-01-01T00:00:01Z&timestamps=1").unwrap();
-        assert!(asked.follow && asked.timestamps && !asked.previous);
-        assert_eq!((asked.tail_lines, asked.since_time_ms), (Some(0), Some(1000)));
+    fn parses_and_validates_options() {
+        let parse = |query: &str| parse_options(&Params::parse(query), PodRef::default(), "c".to_owned());
+        let options = parse("follow=true&tailLines=0&sinceTime=1970-01-01T00:00:01Z&timestamps=1").unwrap();
+        assert!(options.follow && options.timestamps && !options.previous);
+        assert_eq!((options.tail_lines, options.since_time_ms), (Some(0), Some(1000)));
         for bad in ["tailLines=-1", "sinceSeconds=0", "limitBytes=0", "sinceTime=noon", "tailLines=x"] {
-            assert!(matches!(of(bad).unwrap_err().code, 400 | 422), "{bad}");
+            assert!(matches!(parse(bad).unwrap_err().code, 400 | 422), "{bad}");
         }
     }
 }

@@ -1,25 +1,26 @@
-//! Streaming parts of pods: a client on one side, the pod's node (gRPC, mutual TLS) on the other.
+//! Streaming subresources of pods (log, exec, attach, portforward, proxy): relays between a client and the pod's node
+//! agent (gRPC, mutual TLS).
 
-mod channelled;
 mod channels;
-mod commands;
 mod detach;
 mod events;
 mod exec;
-mod forward;
+mod exec_spdy;
+mod location;
 mod logs;
 mod node_channel;
 mod nodes;
-mod place;
+mod portforward;
+mod portforward_websocket;
 mod proxy;
-mod socket;
 mod spdy;
 mod tunnel;
+mod websocket;
 
 pub(crate) use events::EventSocket;
 pub(crate) use exec::connect;
+pub(crate) use location::address as node_address;
 pub(crate) use logs::logs;
 pub use nodes::{NodeClients, NodeTls};
-pub(crate) use place::address as node_address;
 pub(crate) use proxy::{Proxied, admit_proxy, proxy};
-pub(crate) use socket::is_asked_for;
+pub(crate) use websocket::is_websocket_upgrade;

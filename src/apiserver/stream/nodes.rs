@@ -1,4 +1,4 @@
-//! Connections to the nodes' own service, kept for the next request.
+//! A pool of gRPC connections to the node agents.
 
 use super::node_channel::NodeChannel;
 use parking_lot::Mutex;
@@ -8,41 +8,42 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-/// What a master shows to nodes, and whom it trusts, all PEM.
+/// A master's client certificate and trusted CA for connections to nodes, all PEM.
 #[derive(Clone)]
 pub struct NodeTls {
-    /// The cluster's authority.
+    /// The cluster CA.
     pub ca: Vec<u8>,
     /// This master's certificate.
     pub certificate: Vec<u8>,
-    /// Its key.
+    /// The certificate's private key.
     pub key: Vec<u8>,
 }
 
-/// Channels by address, made when first needed and mended by themselves.
+/// gRPC channels by node address. They are created on first use and reconnect automatically.
 #[derive(Default)]
 pub struct NodeClients {
     tls: Option<NodeTls>,
-    /// By what it speaks for users, if that is another.
-    speaker: Option<NodeTls>,
+    /// The front-proxy client certificate, if it differs from `tls`.
+    front_proxy: Option<NodeTls>,
     channels: Mutex<HashMap<SocketAddr, NodeChannel>>,
 }
 
-/// A node that accepts a connection and then hangs would keep it for ever.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+/// Without it, a node that accepts a connection and then hangs would block forever.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Most channels kept; beyond, all are let go and made anew as needed (nodes come and go).
-const MOST: usize = 10_000;
+/// At this size the pool is cleared and refilled on demand, which drops the channels of departed nodes.
+const MAX_CHANNELS: usize = 10_000;
 
 impl NodeClients {
-    /// With mutual TLS.
+    /// Creates a pool that uses mutual TLS.
     pub fn new(tls: NodeTls) -> Self {
         Self { tls: Some(tls), ..Self::default() }
     }
 
-    /// Speaks for users to the servers of other API groups by this, and not as it speaks to nodes.
-    pub fn speaking_by(self, identity: NodeTls) -> Self {
-        Self { speaker: Some(identity), ..self }
+    /// Sets the client certificate for proxying users' requests to aggregated API servers, instead of the one for
+    /// nodes.
+    pub fn with_front_proxy_identity(self, identity: NodeTls) -> Self {
+        Self { front_proxy: Some(identity), ..self }
     }
 
     /// Without encryption: for tests on loopback.
@@ -51,15 +52,16 @@ impl NodeClients {
         Self::default()
     }
 
-    /// What this master shows to those servers.
+    /// The client certificate to present to aggregated API servers.
     pub(crate) fn identity(&self) -> Option<&NodeTls> {
-        self.speaker.as_ref().or(self.tls.as_ref())
+        self.front_proxy.as_ref().or(self.tls.as_ref())
     }
 
-    /// A node's service.
+    /// Returns a client for a node's agent.
     ///
     /// # Errors
-    /// The certificates cannot be used.
+    ///
+    /// The certificates are unusable.
     pub(crate) fn agent(&self, address: SocketAddr) -> Result<AgentClient<NodeChannel>, tonic::transport::Error> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&address) {
@@ -75,11 +77,11 @@ impl NodeClients {
             let config = ClientTlsConfig::new()
                 .ca_certificate(Certificate::from_pem(&tls.ca))
                 .identity(Identity::from_pem(&tls.certificate, &tls.key))
-                .timeout(HANDSHAKE);
+                .timeout(HANDSHAKE_TIMEOUT);
             endpoint = endpoint.tls_config(config)?;
         }
         let channel = NodeChannel::new(endpoint);
-        if channels.len() >= MOST {
+        if channels.len() >= MAX_CHANNELS {
             channels.clear();
         }
         channels.insert(address, channel.clone());

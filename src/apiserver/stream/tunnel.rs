@@ -1,8 +1,8 @@
-//! Connections that carry another protocol: a WebSocket whose messages are its bytes, or the upgraded connection itself.
+//! Transports for SPDY: tunneled through a WebSocket's messages, or directly on an upgraded connection.
 
-use super::socket::{Socket, goodbye, part};
+use super::websocket::{Socket, close_frame, wait_for_close};
 use crate::audit;
-use crate::http::{Answer, whole};
+use crate::http::{HttpResponse, buffered};
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use http::StatusCode;
@@ -14,15 +14,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio_tungstenite::tungstenite::Message;
 
 const SPDY: HeaderValue = HeaderValue::from_static("SPDY/3.1");
-/// Which protocols the client speaks within SPDY, and which one is chosen.
-const VERSION: HeaderName = HeaderName::from_static("x-stream-protocol-version");
-const PIECE: usize = 32 * 1024;
+/// Negotiates the subprotocol over SPDY, in both request and response.
+const PROTOCOL_VERSION_HEADER: HeaderName = HeaderName::from_static("x-stream-protocol-version");
+const CHUNK_SIZE: usize = 32 * 1024;
 
-/// The bytes that a WebSocket's messages carry.
-pub(super) fn tunnelled(socket: Socket) -> DuplexStream {
-    let (ours, theirs) = tokio::io::duplex(4 * PIECE);
+/// Adapts a WebSocket's binary messages to a byte stream.
+pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
+    let (spdy_end, socket_end) = tokio::io::duplex(4 * CHUNK_SIZE);
     let (mut to_client, mut from_client) = socket.split();
-    let (mut outgoing, mut incoming) = tokio::io::split(theirs);
+    let (mut outgoing, mut incoming) = tokio::io::split(socket_end);
     tokio::spawn(async move {
         let reading = async {
             while let Some(Ok(message)) = from_client.next().await {
@@ -35,72 +35,72 @@ pub(super) fn tunnelled(socket: Socket) -> DuplexStream {
             let _ = incoming.shutdown().await;
         };
         let writing = async {
-            let mut piece = vec![0; PIECE];
-            while let Ok(length @ 1..) = outgoing.read(&mut piece).await {
-                let bytes = Bytes::copy_from_slice(piece.get(..length).unwrap_or_default());
+            let mut chunk = vec![0; CHUNK_SIZE];
+            while let Ok(length @ 1..) = outgoing.read(&mut chunk).await {
+                let bytes = Bytes::copy_from_slice(chunk.get(..length).unwrap_or_default());
                 if to_client.send(Message::Binary(bytes)).await.is_err() {
                     return false;
                 }
             }
-            to_client.send(goodbye()).await.is_ok()
+            to_client.send(close_frame()).await.is_ok()
         };
-        let told = tokio::select! {
+        let close_sent = tokio::select! {
             () = reading => false,
-            told = writing => told,
+            close_sent = writing => close_sent,
         };
-        if told {
-            part(&mut from_client).await;
+        if close_sent {
+            wait_for_close(&mut from_client).await;
         }
     });
-    ours
+    spdy_end
 }
 
-/// The client asks for SPDY.
-pub(super) fn speaks_spdy(headers: &HeaderMap) -> bool {
+pub(super) fn is_spdy_upgrade(headers: &HeaderMap) -> bool {
     headers.get(UPGRADE).is_some_and(|wanted| wanted.as_bytes().eq_ignore_ascii_case(SPDY.as_bytes()))
 }
 
-/// Upgrades a connection to SPDY, and hands it over with the protocol within that both sides speak.
+/// Upgrades a connection to SPDY and passes it to `serve` with the negotiated subprotocol.
 ///
 /// # Errors
-/// 400 for a request that asks for no upgrade, 403 if no protocol is common, as upstream.
-pub(super) fn upgraded<F, T>(
+///
+/// 400 if the request is not an upgrade; 403 if there is no common subprotocol, as upstream.
+pub(super) fn upgrade_to_spdy<F, T>(
     headers: &HeaderMap,
     upgrade: Option<OnUpgrade>,
     offered: &[&'static str],
     serve: F,
-) -> Result<Answer, Status>
+) -> Result<HttpResponse, Status>
 where
     F: FnOnce(&'static str, TokioIo<Upgraded>) -> T + Send + 'static,
     T: Future<Output = ()> + Send + 'static,
 {
-    let (Some(upgrade), true) = (upgrade, speaks_spdy(headers)) else {
+    let (Some(upgrade), true) = (upgrade, is_spdy_upgrade(headers)) else {
         return Err(Status::bad_request("you must send an upgrade to websocket or SPDY/3.1 over HTTP/1.1"));
     };
     let wanted: Vec<&str> = headers
-        .get_all(VERSION)
+        .get_all(PROTOCOL_VERSION_HEADER)
         .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .map(str::trim)
         .collect();
-    let protocol = wanted.iter().find_map(|one| offered.iter().copied().find(|own| own == one));
+    let protocol = wanted.iter().find_map(|name| offered.iter().copied().find(|supported| supported == name));
     let Some(protocol) = protocol else {
-        let why = format!("unable to negotiate protocol: client supports {wanted:?}, server accepts {offered:?}");
-        return Err(Status::new(403, "Forbidden", why));
+        let message = format!("unable to negotiate protocol: client supports {wanted:?}, server accepts {offered:?}");
+        return Err(Status::new(403, "Forbidden", message));
     };
-    let mut answer = Answer::new(whole(Bytes::new()));
-    *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-    answer.headers_mut().insert(UPGRADE, SPDY);
-    answer.headers_mut().insert(VERSION, HeaderValue::from_static(protocol));
-    let held = audit::held();
+    let mut response = HttpResponse::new(buffered(Bytes::new()));
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    response.headers_mut().insert(UPGRADE, SPDY);
+    response.headers_mut().insert(PROTOCOL_VERSION_HEADER, HeaderValue::from_static(protocol));
+    let audit_guard = audit::current_record();
     tokio::spawn(async move {
-        let _held = held;
+        let _audit_guard = audit_guard;
         match upgrade.await {
             Ok(connection) => serve(protocol, TokioIo::new(connection)).await,
-            Err(error) => tracing::debug!(%error, "a client went away while its connection was upgraded"),
+            Err(error) => tracing::debug!(%error, "client disconnected during the connection upgrade"),
         }
     });
-    Ok(answer)
+    Ok(response)
 }

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// What a node or a pod uses, as its node said it; `None`: that knows nothing of it.
-pub(super) fn of(object: &Object, said: &StatsResponse) -> Option<Value> {
-    let time = time::seconds(time::from_system(UNIX_EPOCH.checked_add(Duration::from_millis(said.time_ms))?));
+/// Builds the metrics of a node or pod from its node's statistics; `None` if they do not include it.
+pub(super) fn object_metrics(object: &Object, stats: &StatsResponse) -> Option<Value> {
+    let time = time::format_seconds(time::from_system(UNIX_EPOCH.checked_add(Duration::from_millis(stats.time_ms))?));
     let mut metadata = json!({ "name": object.key.name(), "creationTimestamp": time });
     if !object.key.namespace().is_empty() {
         metadata["namespace"] = object.key.namespace().into();
@@ -19,23 +19,23 @@ pub(super) fn of(object: &Object, said: &StatsResponse) -> Option<Value> {
         let labels: BTreeMap<&str, &str> = object.meta.labels.iter().map(|(key, value)| (&**key, &**value)).collect();
         metadata["labels"] = json!(labels);
     }
-    let window = format!("{}s", Duration::from_millis(said.window_ms).as_secs_f64());
+    let window = format!("{}s", Duration::from_millis(stats.window_ms).as_secs_f64());
     let mut metrics = json!({ "metadata": metadata, "timestamp": time, "window": window });
     if object.key.resource.plural() == "nodes" {
-        metrics["usage"] = usage(said.node.as_ref()?);
+        metrics["usage"] = usage(stats.node.as_ref()?);
         return Some(metrics);
     }
-    let pod = said.pods.iter().find(|pod| pod.pod.as_ref().is_some_and(|pod| pod.uid == *object.meta.uid))?;
+    let pod = stats.pods.iter().find(|pod| pod.pod.as_ref().is_some_and(|pod| pod.uid == *object.meta.uid))?;
     let containers = pod.containers.iter();
-    let containers =
-        containers.filter_map(|one| Some(json!({ "name": one.name, "usage": usage(one.usage.as_ref()?) })));
+    let containers = containers
+        .filter_map(|container| Some(json!({ "name": container.name, "usage": usage(container.usage.as_ref()?) })));
     metrics["containers"] = containers.collect();
     Some(metrics)
 }
 
-/// What was used some time ago.
-pub(super) fn past(used: &PastUsage) -> Option<Value> {
-    let time = time::seconds(time::from_system(UNIX_EPOCH.checked_add(Duration::from_millis(used.time_ms))?));
+/// Builds one sample of the usage history.
+pub(super) fn history_sample(used: &PastUsage) -> Option<Value> {
+    let time = time::format_seconds(time::from_system(UNIX_EPOCH.checked_add(Duration::from_millis(used.time_ms))?));
     let mut past = usage(&Usage { cpu_total: 0, cpu_rate: used.cpu_rate, memory: used.memory });
     past["timestamp"] = json!(time);
     Some(past)
@@ -43,7 +43,7 @@ pub(super) fn past(used: &PastUsage) -> Option<Value> {
 
 fn usage(used: &Usage) -> Value {
     let cpu: Quantity = format!("{}n", used.cpu_rate).parse().unwrap_or_default();
-    let memory = Quantity::bytes(i64::try_from(used.memory).unwrap_or(i64::MAX));
+    let memory = Quantity::from_bytes(i64::try_from(used.memory).unwrap_or(i64::MAX));
     json!({ "cpu": cpu.to_string(), "memory": memory.to_string() })
 }
 
@@ -69,7 +69,7 @@ mod tests {
             usage: used(9, 9),
             containers: vec![ContainerUsage { name: "c".to_owned(), usage: used(0, 5 << 20) }],
         };
-        let said = StatsResponse {
+        let stats = StatsResponse {
             time_ms: 1_767_366_245_678,
             window_ms: 15_044,
             node: used(187_621_438, 1_466_016 * 1024),
@@ -81,13 +81,13 @@ mod tests {
             "metadata": { "name": "x", "creationTimestamp": time, "labels": { "app": "web" } },
             "timestamp": time, "window": "15.044s", "usage": { "cpu": "187621438n", "memory": "1466016Ki" },
         });
-        assert_eq!(of(&object("nodes", "", "n"), &said).unwrap(), node);
+        assert_eq!(object_metrics(&object("nodes", "", "n"), &stats).unwrap(), node);
         let pod = json!({
             "metadata": { "name": "x", "namespace": "a", "creationTimestamp": time, "labels": { "app": "web" } },
             "timestamp": time, "window": "15.044s",
             "containers": [{ "name": "c", "usage": { "cpu": "0", "memory": "5Mi" } }],
         });
-        assert_eq!(of(&object("pods", "a", "u"), &said).unwrap(), pod);
-        assert_eq!(of(&object("pods", "a", "another"), &said), None);
+        assert_eq!(object_metrics(&object("pods", "a", "u"), &stats).unwrap(), pod);
+        assert_eq!(object_metrics(&object("pods", "a", "another"), &stats), None);
     }
 }

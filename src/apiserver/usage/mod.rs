@@ -1,13 +1,13 @@
-//! `metrics.k8s.io`: what nodes and pods use now. Nothing of it is stored: when somebody wants to know, their nodes are
-//! asked.
+//! The resource metrics API (`metrics.k8s.io`): current CPU and memory usage of nodes and pods. Nothing is stored; each
+//! request queries the nodes.
 
-mod ask;
 mod metrics;
 mod node_pods;
+mod scrape;
 
 pub(crate) use node_pods::node_pods;
 
-use crate::http::Front;
+use crate::http::Handler;
 use crate::read::Filter;
 use crate::stream::{NodeClients, node_address};
 use crate::write::{Api, Target, store_error};
@@ -18,53 +18,54 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The API group.
 pub(crate) const GROUP: &str = "metrics.k8s.io";
-/// Its only version.
 pub(crate) const VERSION: &str = "v1beta1";
 
-/// What nodes or pods use: one of them if `of` has a name, else a list of those that are selected and whose nodes answer. With
-/// `past`, one also says what it used over the last hour.
+/// Returns the metrics of the named node or pod, or a list for the selected ones whose nodes respond. With `past`, a
+/// single object also includes its last hour.
 ///
 /// # Errors
-/// 404 for what is not there, or what nothing is known of; and what the store refuses.
-pub(crate) async fn usage(front: &Front, of: &Target, filter: &Filter, past: bool) -> Result<Value, Status> {
+///
+/// 404 if the object or its metrics do not exist, and store errors.
+pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, past: bool) -> Result<Value, Status> {
     let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
-    let info = of.info();
-    if !of.name.is_empty() && view.get(&of.key()).is_none() {
-        return Err(Status::not_found(info.group, info.plural, &of.name));
+    let info = target.info();
+    if !target.name.is_empty() && view.get(&target.key()).is_none() {
+        return Err(Status::not_found(info.group, info.plural, &target.name));
     }
-    let namespace = Some(of.namespace.as_str()).filter(|namespace| !namespace.is_empty());
-    let selected = view.list(&of.resource(), namespace).filter(|object| filter.matches(object));
+    let namespace = Some(target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
+    let selected = view.list(&target.resource(), namespace).filter(|object| filter.matches(object));
     let selected: Vec<Arc<Object>> = selected.cloned().collect();
-    let hosts: BTreeSet<&str> = selected.iter().filter_map(|object| host(object)).collect();
+    let node_names: BTreeSet<&str> = selected.iter().filter_map(|object| node_name(object)).collect();
     let port = front.api.config.node_port;
-    // One without an address has not reported yet.
-    let places = hosts.into_iter().filter_map(|host| Some((host, node_address(&view, host, port).ok()?)));
-    // A node keeps its own under no name, for its uid is the masters' matter.
-    let uid = selected.first().map(|one| if info.plural == "nodes" { "" } else { &*one.meta.uid });
-    let past_of = uid.filter(|_| past && !of.name.is_empty());
-    let said = ask::ask(&front.nodes, places.collect(), past_of).await;
-    let mut known = selected.iter().filter_map(|object| metrics::of(object, said.get(host(object)?)?));
+    // A node without an address has not reported its status yet.
+    let addresses = node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, port).ok()?)));
+    // A node keeps its own history under the empty key, since only the masters track its UID.
+    let uid = selected.first().map(|item| if info.plural == "nodes" { "" } else { &*item.meta.uid });
+    let past_of = uid.filter(|_| past && !target.name.is_empty());
+    let stats = scrape::scrape_stats(&front.nodes, addresses.collect(), past_of).await;
+    let mut measured =
+        selected.iter().filter_map(|object| metrics::object_metrics(object, stats.get(node_name(object)?)?));
     let (version, kind) = (format!("{GROUP}/{VERSION}"), format!("{}Metrics", info.kind));
-    if of.name.is_empty() {
-        let items: Vec<Value> = known.collect();
+    if target.name.is_empty() {
+        let items: Vec<Value> = measured.collect();
         return Ok(json!({ "kind": format!("{kind}List"), "apiVersion": version, "metadata": {}, "items": items }));
     }
-    let mut one = known.next().ok_or_else(|| Status::not_found(GROUP, &kind.to_lowercase(), &of.name))?;
-    one["kind"] = kind.into();
+    let mut item = measured.next().ok_or_else(|| Status::not_found(GROUP, &kind.to_lowercase(), &target.name))?;
+    item["kind"] = kind.into();
     if past_of.is_some() {
-        one["past"] = said.values().flat_map(|said| &said.past).filter_map(metrics::past).collect();
+        item["past"] = stats.values().flat_map(|stats| &stats.past).filter_map(metrics::history_sample).collect();
     }
-    one["apiVersion"] = version.into();
-    Ok(one)
+    item["apiVersion"] = version.into();
+    Ok(item)
 }
 
-/// What a node has counted, as Prometheus reads it.
+/// Returns a node's metrics in the Prometheus text format.
 ///
 /// # Errors
-/// 404 without such a node, 503 if it does not answer.
-pub(crate) async fn figures(front: &Front, node: &str) -> Result<String, Status> {
+///
+/// 404 if the node does not exist, 503 if it does not respond.
+pub(crate) async fn node_metrics(front: &Handler, node: &str) -> Result<String, Status> {
     let address = {
         let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
         if view.get(&Key::new(&Resource::from("nodes"), "", node)).is_none() {
@@ -72,53 +73,54 @@ pub(crate) async fn figures(front: &Front, node: &str) -> Result<String, Status>
         }
         node_address(&view, node, front.api.config.node_port)?
     };
-    ask::figures(&front.nodes, address)
+    scrape::scrape_metrics(&front.nodes, address)
         .await
-        .map_err(|why| Status::unavailable(format!("node {node} ({address}) does not say what it has counted: {why}")))
+        .map_err(|error| Status::unavailable(format!("failed to get metrics from node {node} ({address}): {error}")))
 }
 
 /// The node that measures an object; `None` for a pod that does not run.
-fn host(object: &Object) -> Option<&str> {
+fn node_name(object: &Object) -> Option<&str> {
     if object.key.resource.plural() == "nodes" {
         return Some(object.key.name());
     }
-    let runs = object.meta.field("status.phase") == Some("Running");
-    object.meta.field("spec.nodeName").filter(|_| runs)
+    let is_running = object.meta.field("status.phase") == Some("Running");
+    object.meta.field("spec.nodeName").filter(|_| is_running)
 }
 
-/// What a pod's containers used while they were measured.
+/// The resource usage of a pod's containers over one window.
 #[derive(Debug, Clone)]
-pub struct Measured {
+pub struct PodMeasurement {
     /// The pod's uid.
     pub pod: String,
-    /// When the measuring ended.
+    /// The end of the window.
     pub time: jiff::Timestamp,
-    /// How long it took.
+    /// The length of the window.
     pub window: Duration,
-    /// Name, billionths of a core and bytes of each.
+    /// Per container: name, CPU in nanocores and memory in bytes.
     pub containers: Vec<(String, u64, u64)>,
 }
 
-/// What pods use. Those of nodes that do not answer are left out.
-pub async fn usage_of(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> Vec<Measured> {
+/// Returns the usage of pods, omitting those whose nodes do not respond.
+pub async fn pod_usage(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> Vec<PodMeasurement> {
     let view = api.store.view();
-    let hosts: BTreeSet<&str> = pods.iter().filter_map(|pod| host(pod)).collect();
-    let places =
-        hosts.into_iter().filter_map(|host| Some((host, node_address(&view, host, api.config.node_port).ok()?)));
-    let said = ask::ask(nodes, places.collect(), None).await;
-    let one = |pod: &Arc<Object>| {
-        let said = said.get(host(pod)?)?;
-        let used = said.pods.iter().find(|used| used.pod.as_ref().is_some_and(|own| own.uid == *pod.meta.uid))?;
-        let containers = used.containers.iter().filter_map(|one| {
-            let usage = one.usage.as_ref()?;
-            Some((one.name.clone(), usage.cpu_rate, usage.memory))
+    let node_names: BTreeSet<&str> = pods.iter().filter_map(|pod| node_name(pod)).collect();
+    let addresses =
+        node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, api.config.node_port).ok()?)));
+    let stats = scrape::scrape_stats(nodes, addresses.collect(), None).await;
+    let measure = |pod: &Arc<Object>| {
+        let stats = stats.get(node_name(pod)?)?;
+        let used =
+            stats.pods.iter().find(|used| used.pod.as_ref().is_some_and(|reference| reference.uid == *pod.meta.uid))?;
+        let containers = used.containers.iter().filter_map(|measure| {
+            let usage = measure.usage.as_ref()?;
+            Some((measure.name.clone(), usage.cpu_rate, usage.memory))
         });
-        Some(Measured {
+        Some(PodMeasurement {
             pod: pod.meta.uid.to_string(),
-            time: jiff::Timestamp::from_millisecond(i64::try_from(said.time_ms).ok()?).ok()?,
-            window: Duration::from_millis(said.window_ms),
+            time: jiff::Timestamp::from_millisecond(i64::try_from(stats.time_ms).ok()?).ok()?,
+            window: Duration::from_millis(stats.window_ms),
             containers: containers.collect(),
         })
     };
-    pods.iter().filter_map(one).collect()
+    pods.iter().filter_map(measure).collect()
 }

@@ -1,6 +1,6 @@
-//! The kubelet's `/pods` page, served from the store: a node's pods with the status that it last reported.
+//! The kubelet's `/pods` endpoint, served from the store: a node's pods with the status that it last reported.
 
-use crate::http::Front;
+use crate::http::Handler;
 use crate::write::store_error;
 use raftsman_api::status::Status;
 use raftsman_state::{Key, Resource};
@@ -12,7 +12,7 @@ const POD_NODE: &str = "pod-node";
 ///
 /// # Errors
 /// 404 without such a node.
-pub(crate) async fn node_pods(front: &Front, name: &str) -> Result<Vec<u8>, Status> {
+pub(crate) async fn node_pods(front: &Handler, name: &str) -> Result<Vec<u8>, Status> {
     let node = name.split_once(':').map_or(name, |(node, _port)| node);
     let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
     if view.get(&Key::new(&Resource::from("nodes"), "", node)).is_none() {

@@ -1,166 +1,175 @@
-//! The write path's executor: plans, asks what a plan must know, proposes, plans again when another write came first.
+//! The executor of the write path: plans a write, calls the webhooks that the plan needs, proposes it, and retries on
+//! conflict.
 
 use super::Caller;
-use super::errors::{deposed, store_error};
-use super::known::Known;
-use super::plan::{Done, Plan};
-use super::together::Together;
-use super::turns::{Turns, key_of};
-use crate::admission::{Admission, built_in};
+use super::batcher::WriteBatcher;
+use super::context::WriteContext;
+use super::errors::{leadership_lost, store_error};
+use super::key_locks::{KeyLocks, key_of};
+use super::plan::{Plan, WriteResult};
+use crate::admission::{AdmissionPlugin, built_in};
 use crate::auth::Access;
 use crate::config::ApiConfig;
-use crate::kinds::Served;
-use crate::outside::{Answers, Halt, Nobody, Outside};
-use raftsman_api::kind::Moment;
+use crate::kinds::ServedKinds;
+use crate::webhook_client::{NoopWebhookClient, PlanError, WebhookClient, WebhookResponses};
+use raftsman_api::kind::RequestTime;
 use raftsman_api::registry::Kinds;
 use raftsman_api::status::Status;
 use raftsman_api::time;
 use raftsman_state::{Outcome, View};
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// How often a write is planned anew before its caller hears of the conflict.
-const ATTEMPTS: usize = 32;
-/// Most questions of one request.
-const QUESTIONS: usize = 1000;
+/// How often a write is planned before the conflict is returned to its caller.
+const MAX_ATTEMPTS: usize = 32;
+/// Maximum webhook calls for one request.
+const MAX_WEBHOOK_CALLS: usize = 1000;
 
-/// The one write path, shared by requests, controllers, scheduler and node streams.
+/// The write path, shared by API requests, controllers, the scheduler and node streams.
 pub struct Api {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) config: ApiConfig,
     pub(crate) access: Access,
-    pub(crate) admission: Vec<Box<dyn Admission>>,
-    pub(super) outside: Arc<dyn Outside>,
-    served: Served,
-    turns: Turns,
-    together: Arc<Together>,
+    pub(crate) admission: Vec<Box<dyn AdmissionPlugin>>,
+    pub(super) webhook_client: Arc<dyn WebhookClient>,
+    served: ServedKinds,
+    key_locks: KeyLocks,
+    batcher: Arc<WriteBatcher>,
 }
 
 impl Api {
-    /// A write path over a store, with the built-in admission, which asks nobody.
+    /// Creates a write path with the built-in admission plugins and no webhook client.
     pub fn new(store: Arc<dyn Store>, config: ApiConfig) -> Arc<Self> {
-        Self::asking(store, config, Arc::new(Nobody))
+        Self::with_webhook_client(store, config, Arc::new(NoopWebhookClient))
     }
 
-    /// The same with somebody who reaches webhooks.
-    pub fn asking(store: Arc<dyn Store>, config: ApiConfig, outside: Arc<dyn Outside>) -> Arc<Self> {
-        Arc::new(Self::with(store, config, outside, built_in))
-    }
-
-    /// The same with an admission of one's own.
-    pub(crate) fn with(
+    /// Like [`Api::new`], with a webhook client.
+    pub fn with_webhook_client(
         store: Arc<dyn Store>,
         config: ApiConfig,
-        outside: Arc<dyn Outside>,
-        admission: impl FnOnce(&Access) -> Vec<Box<dyn Admission>>,
+        webhook_client: Arc<dyn WebhookClient>,
+    ) -> Arc<Self> {
+        Arc::new(Self::with_admission(store, config, webhook_client, built_in))
+    }
+
+    /// Like [`Api::new`], with a webhook client and a custom admission chain.
+    pub(crate) fn with_admission(
+        store: Arc<dyn Store>,
+        config: ApiConfig,
+        webhook_client: Arc<dyn WebhookClient>,
+        admission: impl FnOnce(&Access) -> Vec<Box<dyn AdmissionPlugin>>,
     ) -> Self {
         let access = Access::new(&config);
         let admission = admission(&access);
-        let (served, turns, together) = (Served::default(), Turns::default(), Arc::default());
-        Self { store, config, access, admission, outside, served, turns, together }
+        let (served, key_locks, batcher) = (ServedKinds::default(), KeyLocks::default(), Arc::default());
+        Self { store, config, access, admission, webhook_client, served, key_locks, batcher }
     }
 
-    /// The kinds that a state serves.
+    /// The kinds served in a view, including custom resources.
     pub fn kinds(&self, view: &View) -> Arc<Kinds> {
-        self.served.of(view)
+        self.served.at(view)
     }
 
-    /// The store below.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
     }
 
-    /// The configuration.
     pub fn config(&self) -> &ApiConfig {
         &self.config
     }
 
-    /// The time of a request.
-    pub(crate) fn moment() -> Moment {
-        Moment { now: time::seconds(time::from_system(SystemTime::now())) }
+    /// The current time, as a request's timestamp.
+    pub(crate) fn request_time() -> RequestTime {
+        RequestTime { now: time::format_seconds(time::from_system(SystemTime::now())) }
     }
 
-    /// Plans on this master's view, then on linearizable ones, until a plan is settled, refused or committed.
-    pub(super) async fn carry_out(
+    /// Plans on the local view, then on linearizable ones, until the write is a no-op, rejected or committed.
+    pub(super) async fn execute(
         &self,
         caller: &Caller,
         dry_run: bool,
-        mut plan: impl FnMut(&Known<'_>) -> Result<Plan, Halt>,
-    ) -> Result<Done, Status> {
-        let (moment, request) = (Self::moment(), uuid::Uuid::new_v4().to_string());
-        let mut answers = Answers::default();
+        mut plan: impl FnMut(&WriteContext<'_>) -> Result<Plan, PlanError>,
+    ) -> Result<WriteResult, Status> {
+        let (request_time, request_uid) = (Self::request_time(), uuid::Uuid::new_v4().to_string());
+        let mut responses = WebhookResponses::default();
         let mut view = self.store.view();
-        let (mut fresh, mut attempts) = (false, 0);
-        // Held while this write tries again.
-        let mut turn = None;
-        while attempts < ATTEMPTS {
+        let (mut is_linearizable, mut attempts) = (false, 0);
+        // The lock on a contended key, held while this write retries.
+        let mut key_lock = None;
+        while attempts < MAX_ATTEMPTS {
             let kinds = self.kinds(&view);
-            let known = Known { view: &view, kinds: &kinds, moment: &moment, request: &request, answers: &answers };
-            let answer = match plan(&known) {
+            let ctx = WriteContext {
+                view: &view,
+                kinds: &kinds,
+                request_time: &request_time,
+                request_uid: &request_uid,
+                webhook_responses: &responses,
+            };
+            let result = match plan(&ctx) {
                 Ok(Plan::Write(change)) if !dry_run => {
                     let txn = change.txn(caller.term);
-                    let outcome = if caller.alone {
+                    let outcome = if caller.unbatched {
                         self.store.propose(txn).await
                     } else {
-                        self.together.propose(&self.store, txn).await
+                        self.batcher.propose(&self.store, txn).await
                     };
                     let outcome = outcome.map_err(|e| store_error(&e))?;
                     match outcome {
                         Outcome::Committed(revisions) => {
                             let revision = revisions.first().copied().unwrap_or_default();
-                            return Ok(Done { object: change.draft.at(revision), removed: change.removes });
+                            return Ok(WriteResult { object: change.draft.at(revision), removed: change.removes });
                         }
                         Outcome::Failed { compare: 0, .. } if caller.term.is_some() => {
-                            return Err(deposed(caller.term.unwrap_or_default()));
+                            return Err(leadership_lost(caller.term.unwrap_or_default()));
                         }
                         Outcome::Failed { compare, .. } => {
-                            // Another write came first.
-                            let place = compare.checked_sub(usize::from(caller.term.is_some()));
-                            let met = place.and_then(|place| change.compares.get(place)).and_then(key_of);
-                            // One at a time: whoever held two could wait for somebody who waits for them.
-                            drop(turn.take());
-                            if let Some(key) = met {
-                                turn = Some(self.turns.take(key).await);
+                            // Conflict with a concurrent write.
+                            let index = compare.checked_sub(usize::from(caller.term.is_some()));
+                            let conflicting_key = index.and_then(|index| change.compares.get(index)).and_then(key_of);
+                            // Hold at most one lock at a time, to avoid deadlock.
+                            drop(key_lock.take());
+                            if let Some(key) = conflicting_key {
+                                key_lock = Some(self.key_locks.lock(key).await);
                             }
                             view = self.store.read().await.map_err(|e| store_error(&e))?;
-                            fresh = true;
+                            is_linearizable = true;
                             attempts += 1;
                             continue;
                         }
                         Outcome::Expired => {
                             return Err(Status::internal(
-                                "this write was answered before and its outcome is forgotten",
+                                "this write was already processed and its result has expired",
                             ));
                         }
                     }
                 }
-                Ok(Plan::Write(change)) => Ok(Done { object: change.dry(), removed: change.removes }),
-                Ok(Plan::Settled(object)) => Ok(Done { object, removed: false }),
-                Err(Halt::Ask(questions)) if answers.len() < QUESTIONS => {
-                    let asked = questions.iter().map(|question| self.outside.ask(question));
-                    let said = futures::future::join_all(asked).await;
-                    questions.into_iter().zip(said).for_each(|(question, said)| answers.add(question, said));
+                Ok(Plan::Write(change)) => Ok(WriteResult { object: change.dry_run_object(), removed: change.removes }),
+                Ok(Plan::Unchanged(object)) => Ok(WriteResult { object, removed: false }),
+                Err(PlanError::NeedsWebhooks(requests)) if responses.len() < MAX_WEBHOOK_CALLS => {
+                    let calls = requests.iter().map(|request| self.webhook_client.call(request));
+                    let response = futures::future::join_all(calls).await;
+                    requests.into_iter().zip(response).for_each(|(request, response)| responses.add(request, response));
                     continue;
                 }
-                Err(Halt::Ask(_)) => Err(Status::internal("webhooks were asked too many questions for one request")),
-                Err(Halt::Refused(refusal)) => Err(refusal),
+                Err(PlanError::NeedsWebhooks(_)) => Err(Status::internal("too many webhook calls for one request")),
+                Err(PlanError::Rejected(status)) => Err(status),
             };
-            if fresh {
-                return answer;
+            if is_linearizable {
+                return result;
             }
-            // The view may have been stale; the same revision is the same view.
+            // The local view may have been stale. If the revision is unchanged, so is the result.
             let newer = self.store.read().await.map_err(|e| store_error(&e))?;
             if newer.revision() == view.revision() {
-                return answer;
+                return result;
             }
             view = newer;
-            fresh = true;
+            is_linearizable = true;
         }
         Err(Status::new(
             409,
             "Conflict",
-            "the object was changed by others all the time while this write was tried; try again later",
+            "the write kept conflicting with concurrent changes to the object; try again later",
         ))
     }
 }

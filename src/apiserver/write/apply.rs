@@ -1,9 +1,9 @@
-//! Server-side apply: creates or changes, and owns what the configuration says.
+//! Server-side apply: creates or updates an object, and records ownership of the applied fields.
 
-use super::convert::present;
-use super::create::addressed;
-use super::decode::{decode, named};
-use super::known::Known;
+use super::context::WriteContext;
+use super::convert::to_request_version;
+use super::create::with_path_identity;
+use super::decode::{decode, require_name};
 use super::managers::{self, Ownership};
 use super::{Api, Caller, Target, WriteOptions, scale};
 use raftsman_api::kind::Subresource;
@@ -14,11 +14,12 @@ use serde_json::Value;
 use std::sync::Arc;
 
 impl Api {
-    /// Applies a manager's configuration. Gives the object, and whether it is new.
+    /// Applies a manager's configuration. Returns the object and whether it was created.
     ///
     /// # Errors
-    /// 400, 403, 404 (namespace, or a part of what is not there), 409 with the conflicting fields, 422, 500 in upstream's
-    /// way for a configuration that does not fit the kind, and what the store refuses.
+    ///
+    /// 400, 403, 404 (for the namespace, or a subresource of a missing object), 409 with the conflicting fields, 422,
+    /// 500 as upstream for a configuration that does not match the schema, and store errors.
     pub async fn apply(
         &self,
         caller: &Caller,
@@ -26,47 +27,47 @@ impl Api {
         config: &Value,
         options: &WriteOptions,
     ) -> Result<(Arc<Object>, bool), Status> {
-        let is_scale = target.part == Some(Subresource::Scale);
-        let translated = is_scale.then(|| scale::configuration(target, config, options)).transpose()?;
+        let is_scale = target.subresource == Some(Subresource::Scale);
+        let translated = is_scale.then(|| scale::apply_configuration(target, config, options)).transpose()?;
         let config = translated.as_ref().unwrap_or(config);
-        let manager = managers::applier(target, config, options)?;
+        let manager = managers::validate_apply(target, config, options)?;
         let uid = uuid::Uuid::new_v4().to_string();
         let mut created = false;
-        let plan = |known: &Known<'_>| {
-            let current = known.view.get(&target.key()).cloned();
-            let live = current.as_ref().map(|current| present(known, target, current)).transpose()?;
-            let object = managers::apply(target, live.as_ref(), config, manager, options, &known.moment.now)?;
+        let plan = |ctx: &WriteContext<'_>| {
+            let current = ctx.view.get(&target.key()).cloned();
+            let live = current.as_ref().map(|current| to_request_version(ctx, target, current)).transpose()?;
+            let object = managers::apply(target, live.as_ref(), config, manager, options, &ctx.request_time.now)?;
             let object = decode(target, object, options)?;
             created = current.is_none();
-            if created && target.part.is_none() {
-                options.may_create()?;
-                gone(target, &object)?;
+            if created && target.subresource.is_none() {
+                options.check_create_allowed()?;
+                reject_uid_on_create(target, &object)?;
             }
-            let object = addressed(target, named(target, object)?)?;
-            let how = Ownership::Applied;
+            let object = with_path_identity(target, require_name(target, object)?)?;
+            let ownership = Ownership::Applied;
             match (current, live) {
                 (Some(current), Some(old)) => {
-                    self.plan_update(known, caller, target, &current, &old, object, options, how)
+                    self.plan_update(ctx, caller, target, &current, &old, object, options, ownership)
                 }
-                _ if target.part.is_some() => Err(self
-                    .current(known.view, target)
+                _ if target.subresource.is_some() => Err(self
+                    .current(ctx.view, target)
                     .err()
-                    .unwrap_or_else(|| Status::internal("it is there"))
+                    .unwrap_or_else(|| Status::internal("the object unexpectedly exists"))
                     .into()),
-                _ => self.plan_create(known, caller, target, &object, &uid, options, how),
+                _ => self.plan_create(ctx, caller, target, &object, &uid, options, ownership),
             }
         };
-        let done = self.carry_out(caller, options.dry_run, plan).await?;
+        let done = self.execute(caller, options.dry_run, plan).await?;
         Ok((done.object, created))
     }
 }
 
-/// A configuration that names a uid means one object, and no other in its place.
-fn gone(target: &Target, object: &Value) -> Result<(), Status> {
+/// A configuration with a UID refers to an existing object, so it must not create a new one.
+fn reject_uid_on_create(target: &Target, object: &Value) -> Result<(), Status> {
     let (info, uid) = (target.info(), object.text("metadata.uid"));
     if uid.is_empty() {
         return Ok(());
     }
-    let why = format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
-    Err(Status::conflict(info.group, info.plural, &target.name, &why))
+    let message = format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
+    Err(Status::conflict(info.group, info.plural, &target.name, &message))
 }

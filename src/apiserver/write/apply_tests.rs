@@ -3,10 +3,10 @@ use super::fixture::{fixture, pod, service, target, value};
 use super::{Binding, PatchKind, WriteOptions};
 use raftsman_api::kind::Subresource;
 use raftsman_api::value::At;
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use serde_json::{Value, json};
 
-fn by(name: &str) -> WriteOptions {
+fn as_manager(name: &str) -> WriteOptions {
     WriteOptions { manager: Some(name.to_owned()), ..WriteOptions::default() }
 }
 
@@ -17,26 +17,29 @@ fn deployment() -> Value {
 }
 
 #[tokio::test]
-async fn nobody_owns_what_the_server_allocated() {
+async fn allocated_fields_have_no_manager() {
     let f = fixture().await;
-    let made = value(&f.create("services", service("s", json!({ "type": "NodePort" }))).await.unwrap());
-    let owned = made.at("metadata.managedFields")[0].at("fieldsV1").at("f:spec").clone();
+    let created = value(&f.create("services", service("s", json!({ "type": "NodePort" }))).await.unwrap());
+    let owned = created.at("metadata.managedFields")[0].at("fieldsV1").at("f:spec").clone();
     for allocated in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
-        assert!(made.at("spec").get(allocated).is_some() && owned.get(format!("f:{allocated}")).is_none(), "{owned}");
+        assert!(
+            created.at("spec").get(allocated).is_some() && owned.get(format!("f:{allocated}")).is_none(),
+            "{owned}"
+        );
     }
     let port = &owned["f:ports"]["k:{\"port\":80,\"protocol\":\"TCP\"}"];
     assert!(port.get("f:port").is_some() && port.get("f:nodePort").is_none(), "{port}");
     let ports = json!([{ "port": 80, "protocol": "TCP", "nodePort": 30998 }]);
     let config =
         json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": "s" }, "spec": { "ports": ports } });
-    let (after, _) = f.api.apply(&f.caller, &target("services", "s"), &config, &by("kubectl")).await.unwrap();
+    let (after, _) = f.api.apply(&f.caller, &target("services", "s"), &config, &as_manager("kubectl")).await.unwrap();
     assert_eq!(value(&after).at("spec.ports")[0]["nodePort"], 30998);
 }
 
 #[tokio::test]
-async fn configurations_that_cannot_be_are_refused_as_upstream_refuses_them() {
+async fn invalid_configurations_get_upstream_errors() {
     let f = fixture().await;
-    let refused = async |plural: &str, config: Value| {
+    let error_of = async |plural: &str, config: Value| {
         let config = match config {
             Value::Object(mut map) => {
                 map.entry("apiVersion").or_insert("v1".into());
@@ -44,7 +47,7 @@ async fn configurations_that_cannot_be_are_refused_as_upstream_refuses_them() {
             }
             other => other,
         };
-        let error = f.api.apply(&f.caller, &target(plural, "a"), &config, &by("x")).await.unwrap_err();
+        let error = f.api.apply(&f.caller, &target(plural, "a"), &config, &as_manager("x")).await.unwrap_err();
         (error.code, error.message)
     };
     let (c, ports) = ("ConfigMap", json!([{ "port": 80 }, { "port": 80 }]));
@@ -88,35 +91,35 @@ async fn configurations_that_cannot_be_are_refused_as_upstream_refuses_them() {
             "Operation cannot be fulfilled on configmaps \"a\": uid mismatch: the provided object specified uid x, and no existing object was found",
         ),
     ] {
-        assert_eq!(refused(plural, config).await, (code, message.to_owned()));
+        assert_eq!(error_of(plural, config).await, (code, message.to_owned()));
     }
 }
 
 #[tokio::test]
-async fn patches_that_make_no_object_are_refused() {
+async fn patches_that_yield_an_invalid_object_are_rejected() {
     let f = fixture().await;
-    let made = f.create("configmaps", json!({ "metadata": { "name": "c", "labels": { "l": "1" } } })).await.unwrap();
+    let created = f.create("configmaps", json!({ "metadata": { "name": "c", "labels": { "l": "1" } } })).await.unwrap();
     let c = target("configmaps", "c");
-    let refused = async |kind, patch: Value| {
+    let error_of = async |kind, patch: Value| {
         f.api.patch(&f.caller, &c, kind, &patch, &WriteOptions::default()).await.unwrap_err()
     };
     for kind in [PatchKind::Merge, PatchKind::Strategic] {
-        let nameless = refused(kind, json!({ "metadata": null })).await;
+        let nameless = error_of(kind, json!({ "metadata": null })).await;
         assert_eq!(nameless.code, 400);
         assert!(nameless.message.ends_with("was undeterminable: name must be provided"), "{nameless}");
-        let wrong = refused(kind, json!({ "data": { "a": 5 } })).await;
-        assert_eq!((wrong.code, wrong.reason), (422, "Invalid"));
-        assert!(wrong.message.starts_with(" \"\" is invalid: patch: Invalid value: "), "{wrong}");
-        let none = refused(kind, json!("x")).await;
+        let invalid = error_of(kind, json!({ "data": { "a": 5 } })).await;
+        assert_eq!((invalid.code, invalid.reason), (422, "Invalid"));
+        assert!(invalid.message.starts_with(" \"\" is invalid: patch: Invalid value: "), "{invalid}");
+        let none = error_of(kind, json!("x")).await;
         assert_eq!(none.message, "json: cannot unmarshal string into Go value of type map[string]interface {}");
     }
-    let none = refused(PatchKind::Json, json!({ "op": "add" })).await;
+    let none = error_of(PatchKind::Json, json!({ "op": "add" })).await;
     assert_eq!(none.code, 400);
-    assert_eq!(f.store.view().get(&c.key()).unwrap().revision, made.revision);
+    assert_eq!(f.store.view().get(&c.key()).unwrap().revision, created.revision);
 }
 
 #[tokio::test]
-async fn generations_count_what_controllers_must_look_at() {
+async fn generation_tracks_changes_that_matter_to_controllers() {
     let f = fixture().await;
     f.create("deployments", deployment()).await.unwrap();
     let d = target("deployments", "d");
@@ -128,18 +131,23 @@ async fn generations_count_what_controllers_must_look_at() {
         let metadata = object.at("metadata");
         (metadata.text("annotations.n").to_owned(), metadata.text("labels.l").to_owned(), metadata.int("generation"))
     };
-    let three = |a: &str, b: &str, c| (a.to_owned(), b.to_owned(), Some(c));
-    assert_eq!(patched(d.clone(), "1").await, three("1", "1", 2));
-    assert_eq!(patched(d.part(Subresource::Status), "2").await, three("2", "1", 2), "a status changes no labels here");
-    // Elsewhere it does, as it does finalizers.
+    let expected = |a: &str, b: &str, c| (a.to_owned(), b.to_owned(), Some(c));
+    assert_eq!(patched(d.clone(), "1").await, expected("1", "1", 2));
+    assert_eq!(
+        patched(d.with_subresource(Subresource::Status), "2").await,
+        expected("2", "1", 2),
+        "a Deployment's status update must not change labels"
+    );
+    // For other kinds, a status update does change labels and finalizers.
     f.create("services", service("s", json!({}))).await.unwrap();
-    let (annotation, label, _) = patched(target("services", "s").part(Subresource::Status), "3").await;
+    let (annotation, label, _) = patched(target("services", "s").with_subresource(Subresource::Status), "3").await;
     assert_eq!((annotation.as_str(), label.as_str()), ("3", "3"));
-    let (status, held) = (target("services", "s").part(Subresource::Status), json!(["example.com/held"]));
-    let patch = json!({ "metadata": { "finalizers": held } });
+    let (status, finalizers) =
+        (target("services", "s").with_subresource(Subresource::Status), json!(["example.com/held"]));
+    let patch = json!({ "metadata": { "finalizers": finalizers } });
     let after = f.api.patch(&f.caller, &status, PatchKind::Merge, &patch, &WriteOptions::default()).await.unwrap();
-    assert_eq!(value(&after).at("metadata.finalizers"), &held);
-    // Who says where a pod runs does not change what it is to be.
+    assert_eq!(value(&after).at("metadata.finalizers"), &finalizers);
+    // Binding a pod does not increment its generation.
     f.create("pods", pod("p")).await.unwrap();
     let bound = f.api.bind(&f.caller, "default", "p", &Binding::to("n1"), &WriteOptions::default()).await.unwrap();
     let bound = value(&bound);
@@ -148,13 +156,13 @@ async fn generations_count_what_controllers_must_look_at() {
 }
 
 #[tokio::test]
-async fn the_last_label_and_finalizer_go_and_the_object_stays() {
-    let (f, at, options) = (fixture().await, target("configmaps", "c"), by("me"));
+async fn apply_removes_the_last_label_and_finalizer_and_keeps_the_object() {
+    let (f, config_map, options) = (fixture().await, target("configmaps", "c"), as_manager("me"));
     let config = |metadata: Value| json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata });
     let with = config(json!({ "name": "c", "labels": { "a": "b" }, "finalizers": ["example.org/held"] }));
-    let (made, _) = f.api.apply(&f.caller, &at, &with, &options).await.unwrap();
-    let (bare, _) = f.api.apply(&f.caller, &at, &config(json!({ "name": "c" })), &options).await.unwrap();
-    assert_eq!(bare.meta.uid, made.meta.uid);
+    let (created, _) = f.api.apply(&f.caller, &config_map, &with, &options).await.unwrap();
+    let (bare, _) = f.api.apply(&f.caller, &config_map, &config(json!({ "name": "c" })), &options).await.unwrap();
+    assert_eq!(bare.meta.uid, created.meta.uid);
     let bare = value(&bare);
     assert!(!bare.has("metadata.labels") && !bare.has("metadata.finalizers"), "{bare}");
 }

@@ -1,4 +1,4 @@
-//! Deleting what a selection names.
+//! `deletecollection`: deletes all objects that match the selectors.
 
 use super::{Api, Caller, DeleteOptions, Target};
 use crate::read::Filter;
@@ -7,10 +7,9 @@ use raftsman_api::status::Status;
 use raftsman_state::Object;
 use std::sync::Arc;
 
-/// Deletions under way at once.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_DELETES: usize = 16;
 
-/// What of a collection: label and field selectors in their query form; empty selects all.
+/// Label and field selectors in their query form; empty selects everything.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
     /// `labelSelector`.
@@ -20,11 +19,12 @@ pub struct Selection {
 }
 
 impl Api {
-    /// Deletes what is selected of the target's namespace (all namespaces if it is empty), and gives what was found. An
-    /// object that goes in the meantime is no error.
+    /// Deletes the matching objects in the target's namespace (all namespaces if it is empty) and returns them. Objects
+    /// that disappear meanwhile are skipped.
     ///
     /// # Errors
-    /// As [`Api::delete`]; the first one ends it.
+    ///
+    /// As [`Api::delete`]; stops at the first error.
     pub async fn delete_collection(
         &self,
         caller: &Caller,
@@ -37,16 +37,17 @@ impl Api {
         let namespace = (!target.namespace.is_empty()).then_some(target.namespace.as_str());
         let found: Vec<Arc<Object>> =
             view.list(&target.resource(), namespace).filter(|object| filter.matches(object)).cloned().collect();
-        let found = if filter.compares_converted() { self.selected(target, &filter, found).await? } else { found };
+        let found =
+            if filter.needs_conversion() { self.convert_and_filter(target, &filter, found).await? } else { found };
         let deletions = stream::iter(found.into_iter().map(|object| async move {
-            let one = Target::new(target.kind.clone(), object.key.namespace(), object.key.name());
-            match self.delete(caller, &one, options).await {
+            let item = Target::new(target.kind.clone(), object.key.namespace(), object.key.name());
+            match self.delete(caller, &item, options).await {
                 Ok(deleted) => Ok(Some(deleted.object)),
-                Err(gone) if gone.code == 404 => Ok(None),
+                Err(error) if error.code == 404 => Ok(None),
                 Err(other) => Err(other),
             }
         }));
-        let mut deletions = deletions.buffered(AT_ONCE);
+        let mut deletions = deletions.buffered(MAX_CONCURRENT_DELETES);
         let mut deleted = Vec::new();
         while let Some(result) = deletions.next().await {
             deleted.extend(result?);

@@ -1,13 +1,13 @@
-//! Custom kinds whose versions differ in more than their names: a webhook turns one into the other.
+//! Conversion webhooks, which convert custom resources between versions with different schemas.
 
-use super::decode::{canonical, stored};
-use super::known::Known;
+use super::context::WriteContext;
+use super::decode::{canonical, stored_json};
 use super::{Api, Target};
-use crate::outside::{Halt, Question, Whom};
+use crate::webhook_client::{PlanError, WebhookEndpoint, WebhookRequest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::kind::Strategy;
-use raftsman_api::metadata;
+use raftsman_api::meta_validation;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::value::{At, copy, set};
 use raftsman_state::{Body, Object};
@@ -15,42 +15,53 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// As upstream.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The same as upstream's.
+const CONVERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The question for objects in another version; `None`: they are in it.
-fn question(kind: &dyn Strategy, objects: &[&Value], version: &str, request: &str) -> Option<Question> {
-    let config = kind.converter()?;
+/// Builds the `ConversionReview` for the objects that are not in `version`; `None` if all are.
+fn conversion_request(
+    kind: &dyn Strategy,
+    objects: &[&Value],
+    version: &str,
+    request_uid: &str,
+) -> Option<WebhookRequest> {
+    let config = kind.conversion_webhook()?;
     let others: Vec<&&Value> = objects.iter().filter(|object| object.text("apiVersion") != version).collect();
     if others.is_empty() {
         return None;
     }
     let review = json!({
         "kind": "ConversionReview", "apiVersion": "apiextensions.k8s.io/v1",
-        "request": { "uid": request, "desiredAPIVersion": version, "objects": others },
+        "request": { "uid": request_uid, "desiredAPIVersion": version, "objects": others },
     });
     let client = config.at("clientConfig");
-    let authorities = STANDARD.decode(client.text("caBundle")).unwrap_or_default();
-    Some(Question { whom: Whom::read(client), authorities, body: review, patience: PATIENCE })
+    let ca_bundle = STANDARD.decode(client.text("caBundle")).unwrap_or_default();
+    Some(WebhookRequest {
+        endpoint: WebhookEndpoint::from_client_config(client),
+        ca_bundle,
+        body: review,
+        timeout: CONVERSION_TIMEOUT,
+    })
 }
 
-/// The objects with those that were converted in their places. `request` is the uid that the webhook was sent.
-fn answered(
+/// Validates the webhook's response and replaces each converted object in place. `request_uid` is the UID that the
+/// webhook was sent.
+fn merge_converted(
     kind: &dyn Strategy,
     objects: Vec<Value>,
     version: &str,
-    request: &str,
-    answer: &Result<Value, String>,
+    request_uid: &str,
+    result: &Result<Value, String>,
 ) -> Result<Vec<Value>, Status> {
     let info = kind.info();
-    let failed = |why: &str| {
+    let failed = |reason: &str| {
         let message =
-            format!("conversion webhook for {}/{}, Kind={} failed: {why}", info.group, info.version, info.kind);
+            format!("conversion webhook for {}/{}, Kind={} failed: {reason}", info.group, info.version, info.kind);
         Status::internal(message)
     };
-    let response = answer.as_ref().map_err(|why| failed(why))?.at("response");
-    if response.text("uid") != request {
-        return Err(failed(&format!("expected response.uid={request:?}, got {:?}", response.text("uid"))));
+    let response = result.as_ref().map_err(|reason| failed(reason))?.at("response");
+    if response.text("uid") != request_uid {
+        return Err(failed(&format!("expected response.uid={request_uid:?}, got {:?}", response.text("uid"))));
     }
     match (response.text("result.status"), response.text("result.message")) {
         ("Success", _) => {}
@@ -62,18 +73,20 @@ fn answered(
     if converted.len() != sent {
         return Err(failed(&format!("returned {} objects, expected {sent}", converted.len())));
     }
-    let one = |object: Value| {
+    let merge = |object: Value| {
         if object.text("apiVersion") == version {
             return Ok(object);
         }
         let new = converted.next().cloned().unwrap_or_default();
-        checked(&object, new, version).map_err(|why| failed(&format!("returned an invalid object: {why}")))
+        validate_converted(&object, new, version)
+            .map_err(|reason| failed(&format!("returned an invalid object: {reason}")))
     };
-    objects.into_iter().map(one).collect()
+    objects.into_iter().map(merge).collect()
 }
 
-/// A converted object, if it is still the same object. Of its metadata, a conversion may change labels and annotations alone.
-fn checked(original: &Value, mut converted: Value, version: &str) -> Result<Value, String> {
+/// Checks that a converted object has kept its identity. Within metadata, a conversion may change only labels and
+/// annotations.
+fn validate_converted(original: &Value, mut converted: Value, version: &str) -> Result<Value, String> {
     if converted.text("apiVersion") != version {
         return Err(format!("expected apiVersion {version:?}, got {:?}", converted.text("apiVersion")));
     }
@@ -83,8 +96,10 @@ fn checked(original: &Value, mut converted: Value, version: &str) -> Result<Valu
         }
     }
     type Validate = fn(&Value, &str) -> Vec<Cause>;
-    let maps: [(&str, Validate); 2] =
-        [("metadata.labels", metadata::labels), ("metadata.annotations", metadata::annotations)];
+    let maps: [(&str, Validate); 2] = [
+        ("metadata.labels", meta_validation::validate_labels),
+        ("metadata.annotations", meta_validation::validate_annotations),
+    ];
     let returned = maps.map(|(path, validate)| (path, validate, converted.at(path).clone()));
     copy(&mut converted, original, "metadata");
     for (path, validate, map) in returned.into_iter().filter(|(path, _, map)| map != original.at(path)) {
@@ -99,66 +114,76 @@ fn checked(original: &Value, mut converted: Value, version: &str) -> Result<Valu
     Ok(converted)
 }
 
-/// An object in a version of its kind.
+/// Converts an object to a version of its kind.
 ///
 /// # Errors
-/// The webhook must be asked first, or cannot convert it.
-pub(crate) fn converted(known: &Known<'_>, kind: &dyn Strategy, object: Value, version: &str) -> Result<Value, Halt> {
-    let Some(question) = question(kind, &[&object], version, known.request) else { return Ok(object) };
-    let answer = known.ask(question)?;
-    let mut all = answered(kind, vec![object], version, known.request, answer)?;
+///
+/// The webhook must be called first, or it failed.
+pub(crate) fn convert(
+    ctx: &WriteContext<'_>,
+    kind: &dyn Strategy,
+    object: Value,
+    version: &str,
+) -> Result<Value, PlanError> {
+    let Some(review) = conversion_request(kind, &[&object], version, ctx.request_uid) else { return Ok(object) };
+    let result = ctx.webhook_response(review)?;
+    let mut all = merge_converted(kind, vec![object], version, ctx.request_uid, result)?;
     Ok(all.pop().unwrap_or_default())
 }
 
-/// The stored object as the target's kind has it, decoded as a client's would be.
+/// Returns the stored object in the target's version, decoded as a client's object would be.
 ///
 /// # Errors
-/// It must be converted first, or cannot be; 500: the store holds what is no JSON.
-pub(super) fn present(known: &Known<'_>, target: &Target, object: &Object) -> Result<Value, Halt> {
+///
+/// The webhook must be called first, or it failed; 500 if the stored object is not valid JSON.
+pub(super) fn to_request_version(ctx: &WriteContext<'_>, target: &Target, object: &Object) -> Result<Value, PlanError> {
     let kind = &*target.kind;
-    if kind.converter().is_none() {
+    if kind.conversion_webhook().is_none() {
         return Ok(canonical(target, object)?);
     }
-    let json = converted(known, kind, stored(object)?, &kind.info().api_version())?;
-    let json = kind.shown(json.to_string().as_bytes(), 0).unwrap_or(json);
+    let json = convert(ctx, kind, stored_json(object)?, &kind.info().api_version())?;
+    let json = kind.convert_stored(json.to_string().as_bytes(), 0).unwrap_or(json);
     Ok(kind.decode(json.clone()).map_or(json, |decoded| decoded.object))
 }
 
-/// An object of the target's kind in the version that is stored.
+/// Converts an object from the target's version to the storage version.
 ///
 /// # Errors
-/// It must be converted first, or cannot be.
-pub(super) fn for_store(known: &Known<'_>, target: &Target, object: Value) -> Result<Value, Halt> {
+///
+/// The webhook must be called first, or it failed.
+pub(super) fn to_storage_version(ctx: &WriteContext<'_>, target: &Target, object: Value) -> Result<Value, PlanError> {
     match target.kind.stored_as() {
-        Some(stored) => converted(known, &*target.kind, object, &stored.info().api_version()),
+        Some(stored) => convert(ctx, &*target.kind, object, &stored.info().api_version()),
         None => Ok(object),
     }
 }
 
 impl Api {
-    /// Stored objects as the version that is asked for has them. Mostly that is for rendering to say, and they stay as they are.
+    /// Converts stored objects to the requested version. Without a conversion webhook they are returned unchanged, and
+    /// rendering adapts them.
     ///
     /// # Errors
-    /// The webhook cannot convert them.
-    pub(crate) async fn in_version(
+    ///
+    /// The webhook failed.
+    pub(crate) async fn convert_to_version(
         &self,
         target: &Target,
         objects: Vec<Arc<Object>>,
     ) -> Result<Vec<Arc<Object>>, Status> {
         let kind = &*target.kind;
-        if kind.converter().is_none() || objects.is_empty() {
+        if kind.conversion_webhook().is_none() || objects.is_empty() {
             return Ok(objects);
         }
         let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json).unwrap_or_default();
         let (values, version) = (objects.iter().map(read).collect::<Vec<Value>>(), kind.info().api_version());
         let all: Vec<&Value> = values.iter().collect();
-        let request = uuid::Uuid::new_v4().to_string();
-        let Some(question) = question(kind, &all, &version, &request) else {
+        let request_uid = uuid::Uuid::new_v4().to_string();
+        let Some(review) = conversion_request(kind, &all, &version, &request_uid) else {
             return Ok(objects);
         };
-        let answer = self.outside.ask(&question).await;
-        let converted = answered(kind, values, &version, &request, &answer)?;
-        let with = |(object, json): (&Arc<Object>, Value)| {
+        let result = self.webhook_client.call(&review).await;
+        let converted = merge_converted(kind, values, &version, &request_uid, &result)?;
+        let rebuild = |(object, json): (&Arc<Object>, Value)| {
             Arc::new(Object::new(
                 object.key.clone(),
                 object.meta.clone(),
@@ -166,6 +191,6 @@ impl Api {
                 object.revision,
             ))
         };
-        Ok(objects.iter().zip(converted).map(with).collect())
+        Ok(objects.iter().zip(converted).map(rebuild).collect())
     }
 }

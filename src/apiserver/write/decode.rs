@@ -1,4 +1,5 @@
-//! From a client's JSON to an object of the kind: wrong types refused, unknown fields as the request wishes.
+//! Decodes a client's JSON into an object of its kind. Wrong types are rejected; unknown fields are handled according
+//! to `fieldValidation`.
 
 use super::{FieldValidation, Target, WriteOptions};
 use raftsman_api::kind::Decoded;
@@ -30,31 +31,32 @@ pub(super) fn decode(target: &Target, json: Value, options: &WriteOptions) -> Re
             info.kind
         )));
     }
-    read(target, json, options).map_err(|why| {
+    decode_fields(target, json, options).map_err(|message| {
         let (kind, version) = (info.kind, info.version);
-        Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {why}"))
+        Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {message}"))
     })
 }
 
-/// Decodes what a patch has made of an object.
+/// Decodes the result of a patch.
 ///
 /// # Errors
-/// 422 for the patch, for what [`decode`] refuses.
+///
+/// 422 on the field `patch`, where [`decode`] would fail.
 pub(super) fn decode_patched(
     target: &Target,
     json: Value,
     patch: &Value,
     options: &WriteOptions,
 ) -> Result<Value, Status> {
-    let refused = |why| Status::invalid("", "", "", vec![Cause::invalid("patch", patch.to_string(), why)]);
-    read(target, json, options).map_err(refused)
+    let invalid = |message| Status::invalid("", "", "", vec![Cause::invalid("patch", patch.to_string(), message)]);
+    decode_fields(target, json, options).map_err(invalid)
 }
 
-fn read(target: &Target, json: Value, options: &WriteOptions) -> Result<Value, String> {
-    // An empty list ends the account of managers. Decoding drops it, as it drops all empty lists.
-    let ends_account = json.at("metadata.managedFields").as_array().is_some_and(Vec::is_empty);
-    let mut object = accept(target.kind.decode(json), options)?;
-    if ends_account {
+fn decode_fields(target: &Target, json: Value, options: &WriteOptions) -> Result<Value, String> {
+    // An empty list resets `managedFields`, but decoding drops all empty lists.
+    let resets_managed_fields = json.at("metadata.managedFields").as_array().is_some_and(Vec::is_empty);
+    let mut object = apply_field_validation(target.kind.decode(json), options)?;
+    if resets_managed_fields {
         set(&mut object, "metadata.managedFields", json!([{}]));
     }
     Ok(object)
@@ -64,27 +66,31 @@ fn read(target: &Target, json: Value, options: &WriteOptions) -> Result<Value, S
 ///
 /// # Errors
 /// The wrong types, or the unknown and duplicate fields of a strict request.
-pub(super) fn accept(decoded: Result<Decoded, Vec<Cause>>, options: &WriteOptions) -> Result<Value, String> {
+pub(super) fn apply_field_validation(
+    decoded: Result<Decoded, Vec<Cause>>,
+    options: &WriteOptions,
+) -> Result<Value, String> {
     let decoded = decoded.map_err(|causes| {
         let listed: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         listed.join(", ")
     })?;
     let unknown = decoded.unknown.iter().map(ToString::to_string);
-    let complaints: Vec<String> = unknown.chain(options.duplicates.iter().cloned()).collect();
-    if options.validation == FieldValidation::Strict && !complaints.is_empty() {
-        return Err(format!("strict decoding error: {}", complaints.join(", ")));
+    let problems: Vec<String> = unknown.chain(options.duplicates.iter().cloned()).collect();
+    if options.validation == FieldValidation::Strict && !problems.is_empty() {
+        return Err(format!("strict decoding error: {}", problems.join(", ")));
     }
     if options.validation == FieldValidation::Warn {
-        complaints.into_iter().for_each(|complaint| options.warnings.add(complaint));
+        problems.into_iter().for_each(|problem| options.warnings.add(problem));
     }
     Ok(decoded.object)
 }
 
-/// What a patch has made of an object still says its name.
+/// Checks that a patched object still has a name.
 ///
 /// # Errors
-/// 400 in upstream's words.
-pub(super) fn named(target: &Target, object: Value) -> Result<Value, Status> {
+///
+/// 400, with upstream's message.
+pub(super) fn require_name(target: &Target, object: Value) -> Result<Value, Status> {
     if object.text("metadata.name").is_empty() {
         let name = &target.name;
         return Err(Status::bad_request(format!(
@@ -94,33 +100,36 @@ pub(super) fn named(target: &Target, object: Value) -> Result<Value, Status> {
     Ok(object)
 }
 
-/// The stored object as a client's would be decoded today: what an earlier version stored in another form is no change when
-/// it comes back.
+/// Normalizes the stored object as a client's would be decoded now, so that an object stored in an older form does not
+/// count as changed when it is sent back.
 ///
 /// # Errors
-/// 500: the store holds what is no JSON.
+///
+/// 500 if the stored object is not valid JSON.
 pub(super) fn canonical(target: &Target, object: &raftsman_state::Object) -> Result<Value, Status> {
-    let mut object = match target.kind.decode(shown(target, object)?) {
+    let mut object = match target.kind.decode(served_json(target, object)?) {
         Ok(decoded) => decoded.object,
-        Err(_) => shown(target, object)?,
+        Err(_) => served_json(target, object)?,
     };
     schema::add_zero_values(target.kind.schema(), &mut object);
     Ok(object)
 }
 
-/// The stored object as the target's kind shows it.
+/// Returns the stored object as the target's kind serves it.
 ///
 /// # Errors
-/// 500: the store holds what is no JSON.
-pub(crate) fn shown(target: &Target, object: &raftsman_state::Object) -> Result<Value, Status> {
-    target.kind.shown(&object.json, object.revision).map_or_else(|| stored(object), Ok)
+///
+/// 500 if the stored object is not valid JSON.
+pub(crate) fn served_json(target: &Target, object: &raftsman_state::Object) -> Result<Value, Status> {
+    target.kind.convert_stored(&object.json, object.revision).map_or_else(|| stored_json(object), Ok)
 }
 
-/// The stored object as JSON.
+/// Parses the stored object.
 ///
 /// # Errors
-/// 500: the store holds what is no JSON.
-pub(crate) fn stored(object: &raftsman_state::Object) -> Result<Value, Status> {
+///
+/// 500 if it is not valid JSON.
+pub(crate) fn stored_json(object: &raftsman_state::Object) -> Result<Value, Status> {
     serde_json::from_slice(&object.json)
-        .map_err(|error| Status::internal(format!("the stored {} is no JSON: {error}", object.key)))
+        .map_err(|error| Status::internal(format!("the stored object {} is not valid JSON: {error}", object.key)))
 }

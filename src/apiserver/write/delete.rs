@@ -1,53 +1,54 @@
-//! Deleting.
+//! The delete verb.
 
-use super::decode::stored;
-use super::deletion::{self, Verdict};
-use super::known::Known;
+use super::context::WriteContext;
+use super::decode::stored_json;
+use super::deletion::{self, DeleteAction};
 use super::plan::{Change, Draft, Effects, Plan};
-use super::update::check;
+use super::update::check_preconditions;
 use super::{Api, Caller, DeleteOptions, Target, Warnings};
-use crate::admission::{Asking, Operation};
+use crate::admission::{Operation, Requester};
 use raftsman_api::status::Status;
 use raftsman_state::{Compare, Object};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What a delete did.
+/// The result of a delete.
 #[derive(Debug, Clone)]
 pub struct Deleted {
-    /// The object: as it was if it is gone, else marked as being deleted.
+    /// The object's last state if it was removed, otherwise the object marked for deletion.
     pub object: Arc<Object>,
-    /// It is gone. Otherwise finalizers or a grace period hold it.
-    pub gone: bool,
+    /// Whether the object was removed. Otherwise finalizers or a grace period delay its removal.
+    pub removed: bool,
 }
 
 impl Api {
-    /// Deletes an object: at once, or by marking it when finalizers or a grace period hold it.
+    /// Deletes an object: immediately, or by marking it if it has finalizers or a grace period.
     ///
     /// # Errors
-    /// 403 (immortal namespaces), 404, 409 (preconditions), and what the store refuses.
+    ///
+    /// 403 (immortal namespaces), 404, 409 (preconditions), and store errors.
     pub async fn delete(&self, caller: &Caller, target: &Target, options: &DeleteOptions) -> Result<Deleted, Status> {
         let warnings = Warnings::default();
-        let asking = Asking { caller, dry_run: options.dry_run, warnings: &warnings };
-        let plan = |known: &Known<'_>| {
-            let current = self.current(known.view, target)?;
-            check(&options.preconditions, &current, target)?;
-            let mut object = stored(&current)?;
-            self.mutate(known, asking, Operation::Delete, target, &mut object.clone(), Some(&object))?;
+        let requester = Requester { caller, dry_run: options.dry_run, warnings: &warnings };
+        let plan = |ctx: &WriteContext<'_>| {
+            let current = self.current(ctx.view, target)?;
+            check_preconditions(&options.preconditions, &current, target)?;
+            let mut object = stored_json(&current)?;
+            self.mutate(ctx, requester, Operation::Delete, target, &mut object.clone(), Some(&object))?;
             let old = object.clone();
-            let effects = self.validate(known, asking, Operation::Delete, target, &mut object, Some(&old))?;
-            Ok(self.plan_delete(known, target, &current, &old, &old, options, effects)?)
+            let effects = self.validate(ctx, requester, Operation::Delete, target, &mut object, Some(&old))?;
+            Ok(self.plan_delete(ctx, target, &current, &old, &old, options, effects)?)
         };
-        let done = self.carry_out(caller, options.dry_run, plan).await?;
-        Ok(Deleted { object: done.object, gone: done.removed })
+        let done = self.execute(caller, options.dry_run, plan).await?;
+        Ok(Deleted { object: done.object, removed: done.removed })
     }
 
-    /// The transaction that deletes or marks an object. `object` is what is marked: the stored one, `old`, but for what is said of its
-    /// end.
+    /// Plans the transaction that removes or marks an object. `old` is the stored object; `object` is the one to mark,
+    /// which may add conditions about its termination.
     #[allow(clippy::too_many_arguments, reason = "what deletion and eviction share")]
     pub(super) fn plan_delete(
         &self,
-        known: &Known<'_>,
+        ctx: &WriteContext<'_>,
         target: &Target,
         current: &Arc<Object>,
         old: &Value,
@@ -55,16 +56,22 @@ impl Api {
         options: &DeleteOptions,
         effects: Effects,
     ) -> Result<Plan, Status> {
-        match deletion::judge(target, object, options, known.moment) {
-            Verdict::Pending => Ok(Plan::Settled(current.clone())),
-            Verdict::Mark(marked) => self.plan_put(known, target, current, old, marked, effects),
-            Verdict::Remove => {
+        match deletion::decide(target, object, options, ctx.request_time) {
+            DeleteAction::Pending => Ok(Plan::Unchanged(current.clone())),
+            DeleteAction::Mark(marked) => self.plan_put(ctx, target, current, old, marked, effects),
+            DeleteAction::Remove => {
                 let mut compares = vec![Compare::Revision(current.key.clone(), current.revision)];
                 compares.extend(effects.compares);
-                let mut ops = deletion::removal(known.view, target, old);
+                let mut ops = deletion::removal_ops(ctx.view, target, old);
                 ops.extend(effects.ops);
                 let draft = Draft { key: current.key.clone(), meta: current.meta.clone(), body: current.body() };
-                Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes: true, before: current.revision })))
+                Ok(Plan::Write(Box::new(Change {
+                    compares,
+                    ops,
+                    draft,
+                    removes: true,
+                    previous_revision: current.revision,
+                })))
             }
         }
     }

@@ -1,9 +1,9 @@
-//! What a delete does to an object: pure.
+//! Deletion semantics as pure functions: grace periods, finalizers and propagation policies.
 
 use super::{DeleteOptions, Propagation, Target};
-use crate::unique;
-use raftsman_api::custom::DEFINITIONS;
-use raftsman_api::kind::{DeletionGrace, Moment};
+use crate::allocator;
+use raftsman_api::crd::CRDS;
+use raftsman_api::kind::{DeletionGrace, RequestTime};
 use raftsman_api::value::{At, remove, set};
 use raftsman_api::{meta, time};
 use raftsman_state::{Op, Resource, View};
@@ -12,65 +12,70 @@ use serde_json::Value;
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
 
-/// The verdict on a delete.
+/// What a delete does to an object.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Verdict {
-    /// Nothing holds it: it goes at once.
+pub(super) enum DeleteAction {
+    /// Remove it immediately.
     Remove,
-    /// It is marked (or marked anew) and stays for now.
+    /// Mark it for deletion, or update its mark, and keep it for now.
     Mark(Value),
-    /// It is marked already; nothing changes.
+    /// It is already marked; nothing changes.
     Pending,
 }
 
-/// Judges the delete of an object.
-pub(super) fn judge(target: &Target, object: &Value, options: &DeleteOptions, moment: &Moment) -> Verdict {
+pub(super) fn decide(
+    target: &Target,
+    object: &Value,
+    options: &DeleteOptions,
+    request_time: &RequestTime,
+) -> DeleteAction {
     let mut marked = object.clone();
-    propagate(&mut marked, options.propagation.or_else(|| unasked(target, object)));
+    propagate(&mut marked, options.propagation.or_else(|| default_propagation(target, object)));
     if !meta::is_deleting(object) {
-        target.kind.prepare_delete(&mut marked, moment);
+        target.kind.prepare_delete(&mut marked, request_time);
     }
     if target.is_core("namespaces") {
-        return namespace(marked, object, moment);
+        return decide_namespace(marked, object, request_time);
     }
-    let grace = grace(target, object, options);
-    let held = !meta::finalizers(&marked).is_empty();
-    if grace == 0 && !held {
-        return Verdict::Remove;
+    let grace = grace_period(target, object, options);
+    let has_finalizers = !meta::finalizers(&marked).is_empty();
+    if grace == 0 && !has_finalizers {
+        return DeleteAction::Remove;
     }
-    mark(&mut marked, object, grace, options.grace.is_some(), moment);
-    if marked == *object { Verdict::Pending } else { Verdict::Mark(marked) }
+    mark(&mut marked, object, grace, options.grace.is_some(), request_time);
+    if marked == *object { DeleteAction::Pending } else { DeleteAction::Mark(marked) }
 }
 
-/// Seconds that the object has left once it is marked.
-fn grace(target: &Target, object: &Value, options: &DeleteOptions) -> i64 {
+/// The effective grace period, in seconds.
+fn grace_period(target: &Target, object: &Value, options: &DeleteOptions) -> i64 {
     match target.kind.deletion_grace(object) {
         DeletionGrace::Immediate => 0,
-        DeletionGrace::Seconds(own) => match options.grace {
+        DeletionGrace::Seconds(default_grace) => match options.grace {
             // Upstream: negative means one second.
-            Some(asked) if asked < 0 => 1,
-            Some(asked) => asked,
-            None => own,
+            Some(requested) if requested < 0 => 1,
+            Some(requested) => requested,
+            None => default_grace,
         },
     }
 }
 
-fn mark(marked: &mut Value, object: &Value, grace: i64, asked: bool, moment: &Moment) {
-    let now = moment.now.as_str();
+fn mark(marked: &mut Value, object: &Value, grace: i64, requested: bool, request_time: &RequestTime) {
+    let now = request_time.now.as_str();
     match meta::deletion_timestamp(object) {
         None => {
-            let at = time::after(now, grace).unwrap_or_else(|| now.to_owned());
+            let at = time::add_seconds(now, grace).unwrap_or_else(|| now.to_owned());
             set(marked, "metadata.deletionTimestamp", at);
             set(marked, "metadata.deletionGracePeriodSeconds", grace);
             if let Some(generation) = object.int("metadata.generation").filter(|generation| *generation > 0) {
                 set(marked, "metadata.generation", generation.saturating_add(1));
             }
         }
-        // A second delete only shortens; without a period of its own it changes nothing, unless nobody waits any more.
+        // A repeated delete can only shorten the grace period, and only if it requests one or the effective period is
+        // now zero.
         Some(at) => {
             let given = object.int("metadata.deletionGracePeriodSeconds").unwrap_or(0);
-            if grace < given && (asked || grace == 0) {
-                let at = time::after(at, grace - given).unwrap_or_else(|| now.to_owned());
+            if grace < given && (requested || grace == 0) {
+                let at = time::add_seconds(at, grace - given).unwrap_or_else(|| now.to_owned());
                 set(marked, "metadata.deletionTimestamp", at);
                 set(marked, "metadata.deletionGracePeriodSeconds", grace);
             }
@@ -78,22 +83,22 @@ fn mark(marked: &mut Value, object: &Value, grace: i64, asked: bool, moment: &Mo
     }
 }
 
-/// Namespaces are marked and their content goes first: the finalizers in their spec hold them.
-fn namespace(mut marked: Value, object: &Value, moment: &Moment) -> Verdict {
+/// A namespace stays terminating until its content is deleted and its `spec.finalizers` are removed.
+fn decide_namespace(mut marked: Value, object: &Value, request_time: &RequestTime) -> DeleteAction {
     if meta::finalizers(&marked).is_empty() && object.list("spec.finalizers").is_empty() {
-        return Verdict::Remove;
+        return DeleteAction::Remove;
     }
     if !meta::is_deleting(object) {
-        set(&mut marked, "metadata.deletionTimestamp", moment.now.as_str());
+        set(&mut marked, "metadata.deletionTimestamp", request_time.now.as_str());
     }
     set(&mut marked, "status.phase", "Terminating");
-    if marked == *object { Verdict::Pending } else { Verdict::Mark(marked) }
+    if marked == *object { DeleteAction::Pending } else { DeleteAction::Mark(marked) }
 }
 
-/// The propagation of a delete that names none: the finalizers that are there say it, else the kind does.
-fn unasked(target: &Target, object: &Value) -> Option<Propagation> {
-    let said = meta::finalizers(object).iter().any(|name| matches!(*name, FOREGROUND | ORPHAN));
-    (target.kind.orphans_by_default() && !said).then_some(Propagation::Orphan)
+/// The policy of a delete that specifies none: existing finalizers decide, otherwise the kind's default.
+fn default_propagation(target: &Target, object: &Value) -> Option<Propagation> {
+    let has_policy_finalizer = meta::finalizers(object).iter().any(|name| matches!(*name, FOREGROUND | ORPHAN));
+    (target.kind.orphans_by_default() && !has_policy_finalizer).then_some(Propagation::Orphan)
 }
 
 /// `propagationPolicy` becomes finalizers, which the garbage collector removes.
@@ -118,7 +123,7 @@ fn propagate(object: &mut Value, policy: Option<Propagation>) {
     }
 }
 
-/// A deleting object that nothing holds any more: no finalizers, and no grace period that somebody still waits for.
+/// Whether a terminating object can be removed: it has no finalizers and no grace period.
 pub(super) fn is_finished(target: &Target, object: &Value) -> bool {
     if !meta::is_deleting(object) || !meta::finalizers(object).is_empty() {
         return false;
@@ -129,13 +134,13 @@ pub(super) fn is_finished(target: &Target, object: &Value) -> bool {
     object.int("metadata.deletionGracePeriodSeconds").unwrap_or(0) == 0
 }
 
-/// The operations that remove an object and what is reserved for it: by what it is in the store, `old`, whatever the write
-/// that lets it go would have made of it.
-pub(super) fn removal(view: &View, target: &Target, old: &Value) -> Vec<Op> {
+/// The operations that remove an object and release its reservations. They are derived from the stored object, `old`,
+/// not from the write that triggers the removal.
+pub(super) fn removal_ops(view: &View, target: &Target, old: &Value) -> Vec<Op> {
     let mut ops = vec![Op::Delete { key: target.key() }];
-    ops.extend(unique::release(view, target, old));
-    if target.resource() == Resource::from(DEFINITIONS) {
-        // Nobody reads the history of a kind that is gone.
+    ops.extend(allocator::release(view, target, old));
+    if target.resource() == Resource::from(CRDS) {
+        // Drop the history of a deleted CRD's resource; it can no longer be read.
         let (plural, group) = (old.text("spec.names.plural"), old.text("spec.group"));
         ops.push(Op::Compact { resource: Resource::from(format!("{group}/{plural}").as_str()), floor: u64::MAX });
     }

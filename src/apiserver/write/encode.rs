@@ -1,4 +1,5 @@
-//! From an object to what the store keeps: the bytes with a place for the revision, and what is known without decoding.
+//! Encodes an object for the store: its JSON with a placeholder for the revision, and the metadata that is available
+//! without decoding.
 
 use super::Target;
 use super::plan::Draft;
@@ -6,29 +7,31 @@ use memchr::memmem::Finder;
 use raftsman_api::bounds::MAX_OBJECT_BYTES;
 use raftsman_api::kind::Strategy;
 use raftsman_api::status::Status;
-use raftsman_api::value::{At, DEEPEST, depth_within};
+use raftsman_api::value::{At, MAX_DEPTH, depth_within};
 use raftsman_api::{meta, schema};
 use raftsman_state::{Body, Meta, Owner};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 
-/// serde_json reads a map that begins with this key as the JSON in its value, or not at all.
-const RESERVED: &str = "$serde_json::private::RawValue";
-static MISREAD: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(&format!("{{\"{RESERVED}\":")).into_owned());
+/// serde_json treats a map that starts with this key specially: it parses the value as JSON, or fails.
+const RESERVED_KEY: &str = "$serde_json::private::RawValue";
+static RESERVED_KEY_FINDER: LazyLock<Finder<'static>> =
+    LazyLock::new(|| Finder::new(&format!("{{\"{RESERVED_KEY}\":")).into_owned());
 
-/// An object ready for the store, under the target's key. Stored bytes are served as they are, so they get the keys that
-/// kube-apiserver always writes.
+/// Prepares an object for the store, under the target's key. Stored bytes are served unchanged, so they get the fields
+/// that kube-apiserver always writes.
 ///
 /// # Errors
-/// 413 if it is too large, 422 if it could not be read again, 500 if it cannot be written as JSON.
+///
+/// 413 if it is too large, 422 if it could not be decoded again, 500 if it cannot be serialized.
 pub(super) fn draft(target: &Target, object: Value) -> Result<Draft, Status> {
     let (kind, mut object) = match target.kind.stored_as() {
         Some(stored) => (stored, target.kind.to_stored(object)),
         None => (&*target.kind, object),
     };
     schema::add_unset_fields(kind.schema(), &mut object);
-    if depth_within(&object, DEEPEST).is_none() {
-        let message = format!("the object must not be nested more than {DEEPEST} levels deep");
+    if depth_within(&object, MAX_DEPTH).is_none() {
+        let message = format!("the object must not be nested more than {MAX_DEPTH} levels deep");
         return Err(Status::new(422, "Invalid", message));
     }
     let body =
@@ -38,14 +41,14 @@ pub(super) fn draft(target: &Target, object: Value) -> Result<Draft, Status> {
             format!("Request entity too large: with its defaults the object has more than {MAX_OBJECT_BYTES} bytes");
         return Err(Status::new(413, "RequestEntityTooLarge", message));
     }
-    if MISREAD.find(&body.json).is_some() {
-        return Err(Status::new(422, "Invalid", format!("no field of the object may be named {RESERVED:?}")));
+    if RESERVED_KEY_FINDER.find(&body.json).is_some() {
+        return Err(Status::new(422, "Invalid", format!("no field of the object may be named {RESERVED_KEY:?}")));
     }
-    Ok(Draft { key: target.key(), meta: Arc::new(extract(kind, &object)), body })
+    Ok(Draft { key: target.key(), meta: Arc::new(extract_meta(kind, &object)), body })
 }
 
-/// What must be known of an object without decoding it.
-pub(super) fn extract(kind: &dyn Strategy, object: &Value) -> Meta {
+/// Extracts the metadata that must be available without decoding the object.
+pub(super) fn extract_meta(kind: &dyn Strategy, object: &Value) -> Meta {
     let pairs = |entries: Vec<(&'static str, String)>| {
         entries.into_iter().map(|(name, value)| (Arc::from(name), Arc::from(value))).collect()
     };
@@ -64,22 +67,22 @@ pub(super) fn extract(kind: &dyn Strategy, object: &Value) -> Meta {
     }
 }
 
-/// Members of `metadata` that stand first, in this order; the revision's place follows them.
-const FIRST: &[&str] = &["name", "generateName", "namespace", "uid"];
+/// The fields of `metadata` that are written first, in this order. `resourceVersion` follows them.
+const LEADING_METADATA_FIELDS: &[&str] = &["name", "generateName", "namespace", "uid"];
 
-/// The JSON, written so that the place of the revision is known.
+/// Serializes the object and records the offset at which the revision is inserted.
 pub(super) fn body(object: &Value) -> Result<Body, serde_json::Error> {
     let mut out = Vec::with_capacity(1024);
     out.push(b'{');
     for name in ["kind", "apiVersion"] {
-        member(&mut out, name, object.at(name))?;
+        write_member(&mut out, name, object.at(name))?;
         out.push(b',');
     }
     out.extend_from_slice(b"\"metadata\":{");
     let metadata = object.get("metadata").and_then(Value::as_object);
-    for name in FIRST {
+    for name in LEADING_METADATA_FIELDS {
         if let Some(value) = metadata.and_then(|metadata| metadata.get(*name)) {
-            member(&mut out, name, value)?;
+            write_member(&mut out, name, value)?;
             out.push(b',');
         }
     }
@@ -87,23 +90,23 @@ pub(super) fn body(object: &Value) -> Result<Body, serde_json::Error> {
     let at = out.len();
     out.push(b'"');
     for (name, value) in metadata.into_iter().flatten() {
-        if !FIRST.contains(&name.as_str()) && name != "resourceVersion" {
+        if !LEADING_METADATA_FIELDS.contains(&name.as_str()) && name != "resourceVersion" {
             out.push(b',');
-            member(&mut out, name, value)?;
+            write_member(&mut out, name, value)?;
         }
     }
     out.push(b'}');
     for (name, value) in object.as_object().into_iter().flatten() {
         if !matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
             out.push(b',');
-            member(&mut out, name, value)?;
+            write_member(&mut out, name, value)?;
         }
     }
     out.push(b'}');
     Ok(Body { json: out.into(), at: u32::try_from(at).ok() })
 }
 
-fn member(out: &mut Vec<u8>, name: &str, value: &Value) -> Result<(), serde_json::Error> {
+fn write_member(out: &mut Vec<u8>, name: &str, value: &Value) -> Result<(), serde_json::Error> {
     serde_json::to_writer(&mut *out, name)?;
     out.push(b':');
     serde_json::to_writer(out, value)
@@ -117,19 +120,19 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_could_not_be_read_again_is_not_written() {
+    fn rejects_objects_that_could_not_be_decoded_again() {
         let target = Target::named("", "v1", "configmaps", "d", "c").unwrap();
         let nested = |levels| (0..levels).fold(json!({}), |inner, _| json!({ "metadata": inner }));
-        assert!(draft(&target, nested(DEEPEST - 1)).is_ok());
-        assert_eq!(draft(&target, nested(DEEPEST)).unwrap_err().code, 422);
-        let reserved = json!({ "spec": { RESERVED: 1 } });
+        assert!(draft(&target, nested(MAX_DEPTH - 1)).is_ok());
+        assert_eq!(draft(&target, nested(MAX_DEPTH)).unwrap_err().code, 422);
+        let reserved = json!({ "spec": { RESERVED_KEY: 1 } });
         assert!(serde_json::from_str::<Value>(&reserved.to_string()).is_err());
         assert_eq!(draft(&target, reserved.clone()).unwrap_err().code, 422);
         assert!(draft(&target, json!({ "data": { "text": reserved.to_string() } })).is_ok());
     }
 
     #[test]
-    fn the_revision_goes_into_metadata_wherever_else_its_name_stands() {
+    fn revision_is_inserted_only_into_metadata() {
         let object = json!({
             "apiVersion": "v1", "kind": "ConfigMap",
             "data": { "a": "\"resourceVersion\":\"\"" },

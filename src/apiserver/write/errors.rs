@@ -1,10 +1,9 @@
-//! The store's errors as clients read them.
+//! Maps store errors to API `Status` errors.
 
 use raftsman_api::status::Status;
-use raftsman_store::border::StoreError;
+use raftsman_store::interface::StoreError;
 use serde_json::json;
 
-/// An answer to a request that the store could not serve.
 pub(crate) fn store_error(error: &StoreError) -> Status {
     match error {
         StoreError::NoLeader(_)
@@ -14,14 +13,18 @@ pub(crate) fn store_error(error: &StoreError) -> Status {
         | StoreError::Stalled => Status::unavailable(error.to_string()),
         StoreError::Unknown { .. } => Status {
             details: Some(json!({ "retryAfterSeconds": 1 })),
-            ..Status::new(504, "Timeout", format!("Timeout: {error}; look before you repeat it"))
+            ..Status::new(504, "Timeout", format!("Timeout: {error}; check whether it took effect before retrying"))
         },
-        StoreError::Behind { asked, current } => Status {
+        StoreError::Behind { requested, current } => Status {
             details: Some(json!({
                 "retryAfterSeconds": 1,
                 "causes": [{ "reason": "ResourceVersionTooLarge", "message": "Too large resource version" }],
             })),
-            ..Status::new(504, "Timeout", format!("Timeout: Too large resource version: {asked}, current: {current}"))
+            ..Status::new(
+                504,
+                "Timeout",
+                format!("Timeout: Too large resource version: {requested}, current: {current}"),
+            )
         },
         StoreError::Overloaded(_) => Status {
             details: Some(json!({ "retryAfterSeconds": 1 })),
@@ -35,7 +38,7 @@ pub(crate) fn store_error(error: &StoreError) -> Status {
     }
 }
 
-/// A leader's duty goes on writing after its leadership ended.
-pub(super) fn deposed(term: u64) -> Status {
+/// The error for a leader task that writes after its term has ended.
+pub(super) fn leadership_lost(term: u64) -> Status {
     Status::unavailable(format!("the leadership of term {term} has ended"))
 }

@@ -1,10 +1,10 @@
-//! A write path over a store in memory, for tests.
+//! Test fixture: a write path over an in-memory store.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::{Api, Caller, Target, WriteOptions};
 use crate::config::ApiConfig;
 use raftsman_state::{Key, Object};
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use raftsman_store::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl Fixture {
         self.api.create(&self.caller, &target(plural, ""), json, &WriteOptions::default()).await
     }
 
-    pub fn held(&self, resource: &str, name: &str) -> bool {
+    pub fn is_reserved(&self, resource: &str, name: &str) -> bool {
         self.store.view().get(&Key::new(&resource.into(), "", name)).is_some()
     }
 }

@@ -1,4 +1,4 @@
-//! What a namespace's LimitRanges and labels ask of what is written in it.
+//! Tests of LimitRange and Pod Security admission.
 #![allow(clippy::unwrap_used)]
 
 use super::fixture::{fixture, pod, target, value};
@@ -15,28 +15,28 @@ async fn containers_get_the_limits_of_their_namespace() {
     ]);
     let range = json!({ "metadata": { "name": "l" }, "spec": { "limits": limits } });
     f.create("limitranges", range).await.unwrap();
-    let made = value(&f.create("pods", pod("plain")).await.unwrap());
+    let created = value(&f.create("pods", pod("plain")).await.unwrap());
     let given = json!({ "requests": { "cpu": "100m" }, "limits": { "cpu": "500m" } });
-    assert_eq!(made["spec"]["containers"][0]["resources"], given);
-    assert_eq!(made["status"]["qosClass"], "Burstable");
+    assert_eq!(created["spec"]["containers"][0]["resources"], given);
+    assert_eq!(created["status"]["qosClass"], "Burstable");
     let mut large = pod("large");
     set(&mut large["spec"]["containers"][0], "resources.requests.cpu", "600m");
-    let refused = f.create("pods", large).await.unwrap_err();
-    assert_eq!((refused.code, refused.reason), (422, "Invalid"), "more is asked for than the limit it got: {refused}");
+    let error = f.create("pods", large).await.unwrap_err();
+    assert_eq!((error.code, error.reason), (422, "Invalid"), "the request exceeds the default limit: {error}");
     let mut large = pod("large");
     set(&mut large["spec"]["containers"][0], "resources.limits.cpu", "600m");
-    let refused = f.create("pods", large).await.unwrap_err();
-    let why = "pods \"large\" is forbidden: maximum cpu usage per Container is 500m, but limit is 600m";
-    assert_eq!((refused.code, refused.message.as_str()), (403, why));
+    let error = f.create("pods", large).await.unwrap_err();
+    let expected = "pods \"large\" is forbidden: maximum cpu usage per Container is 500m, but limit is 600m";
+    assert_eq!((error.code, error.message.as_str()), (403, expected));
     let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "2Gi" } } });
     let claim = json!({ "metadata": { "name": "c" }, "spec": spec });
-    let refused = f.create("persistentvolumeclaims", claim).await.unwrap_err();
-    let why = "maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi";
-    assert!(refused.message.ends_with(why), "{refused}");
+    let error = f.create("persistentvolumeclaims", claim).await.unwrap_err();
+    let expected = "maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi";
+    assert!(error.message.ends_with(expected), "{error}");
 }
 
 #[tokio::test]
-async fn pods_are_held_to_their_namespaces_standard() {
+async fn pod_security_level_of_the_namespace_is_enforced() {
     let f = fixture().await;
     let mut bad = pod("bad");
     set(&mut bad, "spec.hostPID", true);
@@ -48,32 +48,33 @@ async fn pods_are_held_to_their_namespaces_standard() {
         let result = f.api.patch(&f.caller, &ns, PatchKind::Merge, &patch, &options).await;
         (result.map(drop), options.warnings.take())
     };
-    let (refused, _) = label("strict").await;
-    let why = "Namespace \"default\" is invalid: metadata.labels[pod-security.kubernetes.io/enforce]: Invalid value: \"strict\": must be one of privileged, baseline, restricted";
-    assert_eq!(refused.unwrap_err().message, why);
-    let told = [
+    let (error, _) = label("strict").await;
+    let expected = "Namespace \"default\" is invalid: metadata.labels[pod-security.kubernetes.io/enforce]: Invalid value: \"strict\": must be one of privileged, baseline, restricted";
+    assert_eq!(error.unwrap_err().message, expected);
+    let warnings = [
         "existing pods in namespace \"default\" violate the new PodSecurity enforce level \"baseline:latest\"",
         "bad: host namespaces",
     ];
-    assert_eq!(label("baseline").await, (Ok(()), told.map(str::to_owned).to_vec()));
+    assert_eq!(label("baseline").await, (Ok(()), warnings.map(str::to_owned).to_vec()));
     set(&mut bad, "metadata.name", "worse");
-    let refused = f.create("pods", bad.clone()).await.unwrap_err();
-    let why = "pods \"worse\" is forbidden: violates PodSecurity \"baseline:latest\": host namespaces (hostPID=true)";
-    assert_eq!((refused.code, refused.message.as_str()), (403, why));
+    let error = f.create("pods", bad.clone()).await.unwrap_err();
+    let expected =
+        "pods \"worse\" is forbidden: violates PodSecurity \"baseline:latest\": host namespaces (hostPID=true)";
+    assert_eq!((error.code, error.message.as_str()), (403, expected));
     f.create("pods", pod("good")).await.unwrap();
-    // The pod that was there stays, also when its labels change.
+    // An existing pod is unaffected, even when its labels change.
     let relabelled = |old: &Value| {
         let mut new = old.clone();
         set(&mut new, "metadata.labels", json!({ "a": "b" }));
         Some(new)
     };
     f.api.modify(&f.caller, &target("pods", "bad"), relabelled).await.unwrap();
-    // Who writes a workload is told what will become of its pods.
+    // Creating a workload warns about its pods' violations.
     let template = json!({ "metadata": { "labels": { "a": "b" } }, "spec": bad["spec"] });
     let set = json!({ "metadata": { "name": "r" }, "spec": { "selector": { "matchLabels": { "a": "b" } }, "template": template } });
     let options = WriteOptions::default();
     f.api.create(&f.caller, &target("replicasets", ""), set, &options).await.unwrap();
-    let told = options.warnings.take();
-    let why = "would violate PodSecurity \"baseline:latest\": host namespaces (hostPID=true)";
-    assert!(told.iter().any(|warning| warning == why), "{told:?}");
+    let warnings = options.warnings.take();
+    let expected = "would violate PodSecurity \"baseline:latest\": host namespaces (hostPID=true)";
+    assert!(warnings.iter().any(|warning| warning == expected), "{warnings:?}");
 }

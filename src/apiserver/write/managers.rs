@@ -1,23 +1,24 @@
-//! `metadata.managedFields`: every write passes here.
+//! Field managers: maintains `metadata.managedFields` on every write.
 
 use super::{Caller, Target, WriteOptions};
 use raftsman_api::kind::Subresource;
-use raftsman_api::managed_fields::{self, Applier, Conflict, Operation};
+use raftsman_api::managed_fields::{self, ApplyOptions, Conflict, Operation};
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::value::At;
 use serde_json::{Value, json};
 
-/// Most bytes of a manager's name, as upstream.
-const NAME_MOST: usize = 128;
+/// The same as upstream's.
+const MAX_NAME_BYTES: usize = 128;
 
-/// Judges the `fieldManager` of a request; `kind` names its options.
+/// Validates a request's `fieldManager`. `kind` is the kind of its options, for the error.
 ///
 /// # Errors
-/// 422 for a name that is too long or cannot be shown.
-pub(crate) fn check_name(name: &str, kind: &str) -> Result<(), Status> {
+///
+/// 422 if the name is too long or not printable.
+pub(crate) fn validate_manager_name(name: &str, kind: &str) -> Result<(), Status> {
     let mut causes = Vec::new();
-    if name.len() > NAME_MOST {
-        causes.push(Cause::too_long("fieldManager", NAME_MOST));
+    if name.len() > MAX_NAME_BYTES {
+        causes.push(Cause::too_long("fieldManager", MAX_NAME_BYTES));
     }
     if !name.chars().all(is_printable) {
         causes.push(Cause::invalid("fieldManager", name, "should only contain printable characters"));
@@ -25,17 +26,17 @@ pub(crate) fn check_name(name: &str, kind: &str) -> Result<(), Status> {
     if causes.is_empty() { Ok(()) } else { Err(Status::invalid("meta.k8s.io", kind, "", causes)) }
 }
 
-/// Of white space, only the space itself.
+/// Whether a character is printable. The only whitespace allowed is the space.
 pub(crate) fn is_printable(c: char) -> bool {
     c == ' ' || !c.is_control() && !c.is_whitespace()
 }
 
-/// How a write comes to own fields.
+/// How a write acquires field ownership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ownership {
-    /// It owns what it changes.
+    /// The write owns the fields that it changes.
     Changes,
-    /// Server-side apply, which has recorded it already.
+    /// Server-side apply, which has already recorded ownership.
     Applied,
 }
 
@@ -44,55 +45,61 @@ pub(super) fn manager<'a>(caller: &'a Caller, options: &'a WriteOptions) -> &'a 
     options.manager.as_deref().unwrap_or(&caller.manager)
 }
 
-fn part_name(part: Option<Subresource>) -> &'static str {
-    part.map_or("", Subresource::path)
+fn subresource_name(subresource: Option<Subresource>) -> &'static str {
+    subresource.map_or("", Subresource::path)
 }
 
-/// Records that `manager` turned `old` into `object`, as the client has it: what the server then fills in and allocates is
-/// nobody's.
+/// Records that `manager` changed `old` into `object`, as the client sent it. Fields that the server sets or allocates
+/// afterwards have no manager.
 pub(super) fn record(object: &mut Value, old: Option<&Value>, target: &Target, manager: &str, now: &str) {
-    managed_fields::update(&*target.kind, object, old, manager, part_name(target.part), now);
+    managed_fields::update(&*target.kind, object, old, manager, subresource_name(target.subresource), now);
 }
 
-/// Judges a configuration that is to be applied, and says whose it is.
+/// Validates an apply configuration and returns its manager.
 ///
 /// # Errors
-/// 422 without a manager, 400 for another kind or when it names managed fields, 500 as upstream for what the kind does not
-/// have.
-pub(super) fn applier<'a>(target: &Target, config: &Value, options: &'a WriteOptions) -> Result<&'a str, Status> {
+///
+/// 422 without a manager, 400 for another kind or if it sets `managedFields`, 500 as upstream for fields that are not
+/// in the schema.
+pub(super) fn validate_apply<'a>(
+    target: &Target,
+    config: &Value,
+    options: &'a WriteOptions,
+) -> Result<&'a str, Status> {
     let Some(manager) = options.manager.as_deref().filter(|manager| !manager.is_empty()) else {
         let cause = Cause::required("fieldManager", "is required for apply patch");
         return Err(Status::invalid("meta.k8s.io", "PatchOptions", "", vec![cause]));
     };
     let info = target.info();
-    let shown = |version: &str, kind: &str| {
+    let format_gvk = |version: &str, kind: &str| {
         let slash = if version.contains('/') { "" } else { "/" };
         format!("{slash}{version}, Kind={kind}")
     };
     if config.text("apiVersion") != info.api_version() || config.text("kind") != info.kind {
-        let found = shown(config.text("apiVersion"), config.text("kind"));
+        let found = format_gvk(config.text("apiVersion"), config.text("kind"));
         return Err(Status::bad_request(format!("invalid object type: {found}")));
     }
     if config.has("metadata.managedFields") {
         return Err(Status::bad_request("metadata.managedFields must be nil"));
     }
-    let faults = managed_fields::check(&*target.kind, config);
-    if faults.is_empty() {
+    let errors = managed_fields::validate_config(&*target.kind, config);
+    if errors.is_empty() {
         return Ok(manager);
     }
-    let listed = match faults.as_slice() {
-        [fault] => fault.clone(),
-        faults => format!("errors:\n  {}", faults.join("\n  ")),
+    let listed = match errors.as_slice() {
+        [error] => error.clone(),
+        errors => format!("errors:\n  {}", errors.join("\n  ")),
     };
     let (namespace, name) = (config.text("metadata.namespace"), config.text("metadata.name"));
-    let kind = shown(&info.api_version(), info.kind);
+    let kind = format_gvk(&info.api_version(), info.kind);
     let message = format!("failed to create typed patch object ({namespace}/{name}; {kind}): {listed}");
     Err(Status::new(500, "", message))
 }
 
-/// The object that an applied configuration makes of `live`, ownership recorded. It is yet to be decoded.
+/// Merges an apply configuration into `live` and records ownership. The result is not yet decoded.
 ///
 /// # Errors
+///
 /// 409 with all conflicts.
 pub(super) fn apply(
     target: &Target,
@@ -102,36 +109,37 @@ pub(super) fn apply(
     options: &WriteOptions,
     now: &str,
 ) -> Result<Value, Status> {
-    let applier = Applier { manager, subresource: part_name(target.part), force: options.force, now };
-    managed_fields::apply(&*target.kind, live, config, &applier).map_err(|all| refusal(&all))
+    let apply_options =
+        ApplyOptions { manager, subresource: subresource_name(target.subresource), force: options.force, now };
+    managed_fields::apply(&*target.kind, live, config, &apply_options).map_err(|conflicts| conflict_error(&conflicts))
 }
 
-fn owner(conflict: &Conflict) -> String {
-    let mut shown = format!("{:?}", conflict.manager);
+fn describe_owner(conflict: &Conflict) -> String {
+    let mut text = format!("{:?}", conflict.manager);
     if !conflict.subresource.is_empty() {
-        shown += &format!(" with subresource {:?}", conflict.subresource);
+        text += &format!(" with subresource {:?}", conflict.subresource);
     }
     if conflict.operation == Operation::Update {
-        shown += &format!(" using {}", conflict.api_version);
+        text += &format!(" using {}", conflict.api_version);
     }
-    shown
+    text
 }
 
-fn refusal(all: &[Conflict]) -> Status {
+fn conflict_error(conflicts: &[Conflict]) -> Status {
     let fields: Vec<(&Conflict, &String)> =
-        all.iter().flat_map(|conflict| conflict.fields.iter().map(move |field| (conflict, field))).collect();
+        conflicts.iter().flat_map(|conflict| conflict.fields.iter().map(move |field| (conflict, field))).collect();
     let listed = match fields.as_slice() {
-        [(conflict, field)] => format!("1 conflict: conflict with {}: {field}", owner(conflict)),
+        [(conflict, field)] => format!("1 conflict: conflict with {}: {field}", describe_owner(conflict)),
         _ => {
-            let by = |conflict: &Conflict| {
-                format!("conflicts with {}:\n- {}", owner(conflict), conflict.fields.join("\n- "))
+            let describe = |conflict: &Conflict| {
+                format!("conflicts with {}:\n- {}", describe_owner(conflict), conflict.fields.join("\n- "))
             };
-            format!("{} conflicts: {}", fields.len(), all.iter().map(by).collect::<Vec<_>>().join("\n"))
+            format!("{} conflicts: {}", fields.len(), conflicts.iter().map(describe).collect::<Vec<_>>().join("\n"))
         }
     };
     let cause = |(conflict, field): &(&Conflict, &String)| {
         json!({
-            "reason": "FieldManagerConflict", "message": format!("conflict with {}", owner(conflict)), "field": field,
+            "reason": "FieldManagerConflict", "message": format!("conflict with {}", describe_owner(conflict)), "field": field,
         })
     };
     let causes: Vec<Value> = fields.iter().map(cause).collect();

@@ -1,25 +1,21 @@
-//! The one write path: everything that changes an object goes through [`Api`], whoever asks.
+//! The write path: every change to an object goes through [`Api`], whatever its origin.
 //!
-//! A write is a pure plan over what is [`Known`] (decode, default, mutate, prepare, validate, stamp, and the
-//! transaction that follows), proposed, and planned again on a fresh view when another write came first. The view of this
-//! master serves first; an answer that a stale view could have caused (a refusal, "nothing to change") is judged again on
-//! a linearizable one.
+//! A write is planned by a pure function of a [`WriteContext`] (decode, default, mutate, prepare, validate, stamp, and
+//! build the transaction). It is then proposed, and planned again on a fresh view after a conflict. The first attempt
+//! uses this master's local view; a result that a stale view could have caused (a rejection or a no-op) is checked
+//! again on a linearizable one.
 //!
-//! ```text
-//! let api = Api::new(store, ApiConfig::default());
-//! let caller = Caller::duty("system:serviceaccount:kube-system:replicaset-controller", "kube-controller-manager", term);
-//! let pod = api.create(&caller, &Target::new(pods, "default", ""), json, &WriteOptions::default()).await?;
-//! api.modify(&caller, &target.part(Subresource::Status), |pod| Some(with_phase(pod))).await?;
-//! api.bind(&caller, "default", "web-1", &Binding::to("n1")).await?;
-//! api.delete(&caller, &target, &DeleteOptions::default()).await?;
-//! ```
+//! The entry points are [`Api::create`], [`Api::modify`], [`Api::bind`], [`Api::delete`] and their siblings. Each takes
+//! a [`Caller`], and most take a [`Target`].
 
 mod api;
 mod apply;
+mod batcher;
 mod bind;
 mod caller;
 mod collection;
 mod connect;
+mod context;
 mod convert;
 mod create;
 mod decode;
@@ -28,7 +24,7 @@ mod deletion;
 mod encode;
 mod errors;
 mod evict;
-mod known;
+mod key_locks;
 mod managers;
 mod options;
 mod patch;
@@ -38,27 +34,27 @@ mod reserve;
 mod scale;
 mod stored_target;
 mod target;
-mod together;
-mod turns;
 mod update;
 
 pub use api::Api;
 pub use bind::Binding;
 pub use caller::Caller;
 pub use collection::Selection;
-pub(crate) use convert::converted;
-pub(crate) use decode::shown;
+pub use context::WriteContext;
+pub(crate) use convert::convert;
+pub(crate) use decode::served_json;
 pub use delete::Deleted;
 pub(crate) use errors::store_error;
-pub use known::Known;
-pub(crate) use managers::{check_name, is_printable};
+pub(crate) use managers::{is_printable, validate_manager_name};
 pub use options::{DeleteOptions, FieldValidation, Preconditions, Propagation, Warnings, WriteOptions};
 pub use patch::PatchKind;
 pub use plan::Effects;
-pub(crate) use reserve::{reservation, restated};
+pub(crate) use reserve::{reservation, status_update};
 pub(crate) use scale::scale_of;
 pub use target::Target;
 
+#[cfg(test)]
+mod allocator_tests;
 #[cfg(test)]
 mod apply_tests;
 #[cfg(test)]
@@ -69,7 +65,5 @@ mod limits_tests;
 mod quota_tests;
 #[cfg(test)]
 mod served_form_tests;
-#[cfg(test)]
-mod unique_tests;
 #[cfg(test)]
 mod write_tests;

@@ -1,4 +1,4 @@
-//! What a request may say about how it is carried out.
+//! Options of write and delete requests.
 
 use parking_lot::Mutex;
 pub use raftsman_api::propagation::Propagation;
@@ -8,20 +8,17 @@ use std::sync::Arc;
 /// `fieldValidation`: what happens to unknown and duplicate fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FieldValidation {
-    /// Dropped in silence.
+    /// Dropped silently.
     Ignore,
     /// Dropped, with a warning.
     #[default]
     Warn,
-    /// Refused.
+    /// The request is rejected.
     Strict,
 }
 
 impl FieldValidation {
-    /// From the query parameter.
-    ///
-    /// # Errors
-    /// Another word.
+    /// Parses the query parameter. Fails for an unsupported value.
     pub fn parse(text: &str) -> Result<Self, Cause> {
         match text {
             "" | "Warn" => Ok(Self::Warn),
@@ -40,7 +37,8 @@ const MAX_WARNING_CHARS: usize = 4096;
 pub struct Warnings(Arc<Mutex<Vec<String>>>);
 
 impl Warnings {
-    /// Adds one, once. They become response headers, so those beyond [`MAX_WARNINGS`] are dropped and long ones are cut.
+    /// Adds a warning, ignoring duplicates. Warnings become response headers, so those beyond [`MAX_WARNINGS`] are
+    /// dropped and long ones are truncated.
     pub fn add(&self, mut text: String) {
         if let Some((end, _)) = text.char_indices().nth(MAX_WARNING_CHARS) {
             text.truncate(end);
@@ -51,7 +49,6 @@ impl Warnings {
         }
     }
 
-    /// What was collected.
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock())
     }
@@ -60,55 +57,51 @@ impl Warnings {
 /// Options of create, update, patch and bind.
 #[derive(Debug, Clone, Default)]
 pub struct WriteOptions {
-    /// Everything but the transaction.
+    /// Runs every step except the transaction.
     pub dry_run: bool,
-    /// Unknown and duplicate fields.
+    /// How unknown and duplicate fields are handled.
     pub validation: FieldValidation,
     /// `fieldManager`, if the request gave one.
     pub manager: Option<String>,
-    /// Server-side apply takes fields from other managers.
+    /// Whether server-side apply takes conflicting fields from other managers.
     pub force: bool,
-    /// What was wrong with the text before it became JSON values (`duplicate field "spec.x"`), judged as unknown fields
-    /// are.
+    /// Problems found while parsing the body (`duplicate field "spec.x"`), handled like unknown fields.
     pub duplicates: Vec<String>,
-    /// The refusal of who may change the object and not create it: for replacements and applied configurations.
-    pub may_not_create: Option<Status>,
-    /// Where warnings go.
+    /// The authorization error if the user may update the object but not create it. Used when a PUT or an apply would
+    /// create it.
+    pub create_denied: Option<Status>,
     pub warnings: Warnings,
 }
 
 impl WriteOptions {
-    /// Whether the object may be created, if it is not there.
-    pub(super) fn may_create(&self) -> Result<(), Status> {
-        self.may_not_create.clone().map_or(Ok(()), Err)
+    /// Fails if the user may not create a missing object.
+    pub(super) fn check_create_allowed(&self) -> Result<(), Status> {
+        self.create_denied.clone().map_or(Ok(()), Err)
     }
 }
 
-/// What must be true of the object (`meta/v1 Preconditions`).
+/// Conditions that the object must meet (`meta/v1 Preconditions`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Preconditions {
-    /// Its uid.
     pub uid: Option<String>,
-    /// Its resourceVersion.
     pub resource_version: Option<String>,
 }
 
 /// Options of delete (`meta/v1 DeleteOptions`).
 #[derive(Debug, Clone, Default)]
 pub struct DeleteOptions {
-    /// Everything but the transaction.
+    /// Runs every step except the transaction.
     pub dry_run: bool,
-    /// `gracePeriodSeconds`; 0 removes at once.
+    /// `gracePeriodSeconds`; 0 deletes immediately.
     pub grace: Option<i64>,
-    /// `propagationPolicy`; the kind's own (mostly background) when absent.
+    /// `propagationPolicy`; `None` for the kind's default, usually background.
     pub propagation: Option<Propagation>,
-    /// What must be true.
     pub preconditions: Preconditions,
 }
 
 impl DeleteOptions {
-    /// Removes at once an object that is known to have this uid: what a node says when a pod's containers are gone.
-    pub fn now(uid: &str) -> Self {
+    /// Deletes the object with this UID without a grace period, as a node does once a pod's containers are gone.
+    pub fn immediate(uid: &str) -> Self {
         Self {
             grace: Some(0),
             preconditions: Preconditions { uid: Some(uid.to_owned()), resource_version: None },

@@ -1,9 +1,9 @@
-//! Patches: computed on what the object is, anew whenever another write came first.
+//! The patch verb. A patch is applied to the current object, and applied again after a conflict.
 
-use super::convert::present;
-use super::create::addressed;
-use super::decode::{decode_patched, named};
-use super::known::Known;
+use super::context::WriteContext;
+use super::convert::to_request_version;
+use super::create::with_path_identity;
+use super::decode::{decode_patched, require_name};
 use super::managers::Ownership;
 use super::{Api, Caller, Target, WriteOptions, scale};
 use raftsman_api::kind::{Schema, Subresource};
@@ -13,7 +13,7 @@ use raftsman_state::Object;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// How a patch is to be read, by its content type.
+/// The type of a patch, given by its content type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PatchKind {
     /// `application/json-patch+json` (RFC 6902).
@@ -25,10 +25,11 @@ pub enum PatchKind {
 }
 
 impl PatchKind {
-    /// From a content type without its parameters.
+    /// Parses a content type without its parameters.
     ///
     /// # Errors
-    /// 415 for others, with the ones that are read.
+    ///
+    /// 415 for other types, listing the supported ones.
     pub fn from_content_type(text: &str) -> Result<Self, Status> {
         match text {
             "application/json-patch+json" => Ok(Self::Json),
@@ -39,7 +40,7 @@ impl PatchKind {
     }
 }
 
-/// 415 with what is read instead; `more` are types that only built-in kinds take.
+/// Returns a 415 that lists the supported types. `more` holds those that only built-in kinds support.
 fn unsupported(found: &str, more: &str) -> Status {
     let message = format!(
         "the body of the request was in an unknown format ({found}) - accepted media types include: application/json-patch+json, application/merge-patch+json, {more}application/apply-patch+yaml, application/apply-patch+cbor"
@@ -48,11 +49,11 @@ fn unsupported(found: &str, more: &str) -> Status {
 }
 
 impl Api {
-    /// Patches an object or a part of it.
+    /// Patches an object or a subresource.
     ///
     /// # Errors
-    /// 400, 403, 404, 409 (the patch names a resourceVersion or uid that is not the present one), 415, 422, and what the
-    /// store refuses.
+    ///
+    /// 400, 403, 404, 409 (the patch sets a stale `resourceVersion` or another UID), 415, 422, and store errors.
     pub async fn patch(
         &self,
         caller: &Caller,
@@ -61,35 +62,35 @@ impl Api {
         body: &Value,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, Status> {
-        let plan = |known: &Known<'_>| {
-            let current = self.current(known.view, target)?;
-            let old = present(known, target, &current)?;
-            let new = if target.part == Some(Subresource::Scale) {
-                scale::patched(target, &old, options, |scale| patched(target, kind, scale, body))?
+        let plan = |ctx: &WriteContext<'_>| {
+            let current = self.current(ctx.view, target)?;
+            let old = to_request_version(ctx, target, &current)?;
+            let new = if target.subresource == Some(Subresource::Scale) {
+                scale::patched(target, &old, options, |scale| apply_patch(target, kind, scale, body))?
             } else {
-                let new = patched(target, kind, &old, body)?;
-                addressed(target, named(target, decode_patched(target, new, body, options)?)?)?
+                let new = apply_patch(target, kind, &old, body)?;
+                with_path_identity(target, require_name(target, decode_patched(target, new, body, options)?)?)?
             };
-            self.plan_update(known, caller, target, &current, &old, new, options, Ownership::Changes)
+            self.plan_update(ctx, caller, target, &current, &old, new, options, Ownership::Changes)
         };
-        Ok(self.carry_out(caller, options.dry_run, plan).await?.object)
+        Ok(self.execute(caller, options.dry_run, plan).await?.object)
     }
 }
 
-fn patched(target: &Target, kind: PatchKind, old: &Value, body: &Value) -> Result<Value, Status> {
+fn apply_patch(target: &Target, kind: PatchKind, old: &Value, body: &Value) -> Result<Value, Status> {
     let result = match kind {
         PatchKind::Json => patch::json(old, body),
         PatchKind::Merge => patch::merge(old, body),
         PatchKind::Strategic => {
             let definitions = registry::definitions();
-            let shape = match (target.part, target.kind.schema()) {
+            let shape = match (target.subresource, target.kind.schema()) {
                 (Some(Subresource::Scale), _) => scale::shape(),
                 (_, Schema::BuiltIn(shape)) => Some(shape),
                 (_, Schema::Custom(_)) => None,
             };
             match shape {
                 Some(shape) => patch::strategic(definitions, shape, old, body),
-                // Nobody says how the lists of a custom kind merge.
+                // Custom resources have no merge strategies for their lists.
                 None => return Err(unsupported("application/strategic-merge-patch+json", "")),
             }
         }

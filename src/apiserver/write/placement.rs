@@ -1,4 +1,5 @@
-//! A pod on its node. Thousands of bindings a second change little of each pod: the rest of its spec stays the text that it is.
+//! The fast path of binding a pod. There can be thousands of bindings per second and each changes little, so the rest
+//! of the spec stays raw JSON.
 
 use super::bind::Binding;
 use super::encode::body;
@@ -13,9 +14,9 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A stored pod, its spec in parts.
+/// A stored pod whose spec fields are left unparsed.
 #[derive(Deserialize)]
-struct Stored<'a> {
+struct RawPod<'a> {
     metadata: Value,
     #[serde(borrow, default)]
     spec: BTreeMap<String, &'a RawValue>,
@@ -23,33 +24,36 @@ struct Stored<'a> {
     status: Value,
 }
 
-/// The parts of a spec that a binding looks at.
-const READ: [&str; 2] = ["nodeName", "schedulingGates"];
+/// The spec fields that a binding reads.
+const PARSED_SPEC_FIELDS: [&str; 2] = ["nodeName", "schedulingGates"];
 
-/// The pod as it is with its node.
+/// Returns the pod with the binding applied.
 ///
 /// # Errors
-/// 409 when it cannot have one, 500 when the store holds what is no pod.
+///
+/// 409 if it cannot be bound, 500 if the stored object is not a valid pod.
 pub(super) fn draft(pod: &Object, binding: &Binding, now: &str) -> Result<Draft, Status> {
     let name = pod.key.name();
-    let broken = |error: serde_json::Error| Status::internal(format!("the stored {} cannot be read: {error}", pod.key));
-    let node = to_raw_value(&binding.node).map_err(broken)?;
-    let Stored { metadata, mut spec, status } = serde_json::from_slice(&pod.json).map_err(broken)?;
-    let read = READ.iter().filter_map(|part| Some((*part, spec.get(*part)?)));
-    let read: Map<String, Value> = read
-        .map(|(part, text)| Ok((part.to_owned(), serde_json::from_str(text.get())?)))
+    let decode_error =
+        |error: serde_json::Error| Status::internal(format!("the stored {} cannot be read: {error}", pod.key));
+    let node = to_raw_value(&binding.node).map_err(decode_error)?;
+    let RawPod { metadata, mut spec, status } = serde_json::from_slice(&pod.json).map_err(decode_error)?;
+    let parsed = PARSED_SPEC_FIELDS.iter().filter_map(|field| Some((*field, spec.get(*field)?)));
+    let parsed: Map<String, Value> = parsed
+        .map(|(field, text)| Ok((field.to_owned(), serde_json::from_str(text.get())?)))
         .collect::<Result<_, serde_json::Error>>()
-        .map_err(broken)?;
-    let mut placed = json!({ "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": read, "status": status });
-    place(&mut placed, binding, now).map_err(|why| Status::conflict("", "pods/binding", name, &why))?;
-    remove(&mut placed, "spec");
-    let meta = placed_meta(&pod.meta, &placed, binding);
+        .map_err(decode_error)?;
+    let mut bound =
+        json!({ "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": parsed, "status": status });
+    assign_node(&mut bound, binding, now).map_err(|message| Status::conflict("", "pods/binding", name, &message))?;
+    remove(&mut bound, "spec");
+    let meta = bound_meta(&pod.meta, &bound, binding);
     spec.insert("nodeName".to_owned(), &node);
-    Ok(Draft { key: pod.key.clone(), meta: Arc::new(meta), body: with_spec(&placed, &spec).map_err(broken)? })
+    Ok(Draft { key: pod.key.clone(), meta: Arc::new(meta), body: with_spec(&bound, &spec).map_err(decode_error)? })
 }
 
-/// The pod on its node, or why it cannot be.
-fn place(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), String> {
+/// Checks that the pod can be bound, and updates its metadata and status.
+fn assign_node(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), String> {
     let name = meta::name(pod);
     if meta::is_deleting(pod) {
         return Err(format!("pod {name} is being deleted, cannot be assigned to a host"));
@@ -68,15 +72,16 @@ fn place(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), String> {
             map.extend(added.clone());
         }
     }
-    let placed = json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now });
-    let conditions = raftsman_api::conditions::with(pod, [placed]);
+    let scheduled =
+        json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now });
+    let conditions = raftsman_api::conditions::with(pod, [scheduled]);
     set(pod, "status.conditions", conditions);
     remove(pod, "status.nominatedNodeName");
     Ok(())
 }
 
-/// What is known of the pod without decoding it: all that a binding changes of that.
-fn placed_meta(before: &Meta, placed: &Value, binding: &Binding) -> Meta {
+/// Updates the pod's extracted metadata with everything that a binding changes.
+fn bound_meta(before: &Meta, bound: &Value, binding: &Binding) -> Meta {
     let node: Arc<str> = binding.node.as_str().into();
     let mut meta = before.clone();
     for (path, value) in &mut meta.fields {
@@ -88,12 +93,12 @@ fn placed_meta(before: &Meta, placed: &Value, binding: &Binding) -> Meta {
     }
     meta.index.insert(0, ("pod-node".into(), node));
     if !binding.labels.is_empty() {
-        meta.labels = meta::labels(placed).into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        meta.labels = meta::labels(bound).into_iter().map(|(key, value)| (key.into(), value.into())).collect();
     }
     meta
 }
 
-/// The JSON of an object whose spec is there in parts.
+/// Serializes an object with a spec made of raw fields.
 fn with_spec(object: &Value, spec: &BTreeMap<String, &RawValue>) -> Result<Body, serde_json::Error> {
     let Body { json, at } = body(object)?;
     let mut out = Vec::with_capacity(json.len() + 4096);
@@ -107,17 +112,17 @@ fn with_spec(object: &Value, spec: &BTreeMap<String, &RawValue>) -> Result<Body,
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::super::encode::extract;
+    use super::super::encode::extract_meta;
     use super::super::fixture::target;
     use super::*;
     use serde_json::from_slice;
 
     fn stored(pod: &Value) -> Object {
         let pods = target("pods", "p");
-        Object::new(pods.key(), Arc::new(extract(&*pods.kind, pod)), &body(pod).unwrap(), 7)
+        Object::new(pods.key(), Arc::new(extract_meta(&*pods.kind, pod)), &body(pod).unwrap(), 7)
     }
 
-    fn free() -> Value {
+    fn pending_pod() -> Value {
         json!({
             "kind": "Pod", "apiVersion": "v1",
             "metadata": { "name": "p", "namespace": "default", "uid": "u", "generation": 1, "labels": { "a": "b" } },
@@ -136,10 +141,10 @@ mod tests {
     fn a_binding_changes_where_the_pod_runs_and_nothing_else() {
         let labels = json!({ "zone": "z" }).as_object().unwrap().clone();
         for binding in [Binding::to("n1"), Binding { annotations: labels.clone(), labels, ..Binding::to("n1") }] {
-            let draft = draft(&stored(&free()), &binding, "2026-01-01T00:00:00Z").unwrap();
+            let draft = draft(&stored(&pending_pod()), &binding, "2026-01-01T00:00:00Z").unwrap();
             let object = Object::new(draft.key.clone(), draft.meta.clone(), &draft.body, 8);
             let pod: Value = from_slice(&object.json).unwrap();
-            let mut expected = free();
+            let mut expected = pending_pod();
             set(&mut expected, "metadata.resourceVersion", "8");
             set(&mut expected, "spec.nodeName", "n1");
             set(&mut expected, "status.conditions", pod.at("status.conditions").clone());
@@ -149,24 +154,29 @@ mod tests {
                 set(&mut expected, "metadata.annotations", json!({ "zone": "z" }));
             }
             assert_eq!(pod, expected);
-            let told: Vec<&str> = pod.list("status.conditions").iter().map(|one| one.text("status")).collect();
-            assert_eq!(told, ["True", "True"]);
+            let statuses: Vec<&str> =
+                pod.list("status.conditions").iter().map(|condition| condition.text("status")).collect();
+            assert_eq!(statuses, ["True", "True"]);
             assert!(meta::condition_is_true(&pod, "PodScheduled"));
-            assert_eq!(*object.meta, extract(&*target("pods", "p").kind, &pod), "as if it were read anew");
+            assert_eq!(
+                *object.meta,
+                extract_meta(&*target("pods", "p").kind, &pod),
+                "metadata must match a fresh extraction"
+            );
         }
     }
 
     #[test]
-    fn only_a_free_living_ungated_pod_gets_a_node() {
-        for (path, value, why) in [
+    fn rejects_bound_terminating_and_gated_pods() {
+        for (path, value, message) in [
             ("spec.nodeName", json!("n2"), "already assigned to node \"n2\""),
             ("metadata.deletionTimestamp", json!("2026-01-01T00:00:00Z"), "is being deleted"),
             ("spec.schedulingGates", json!([{ "name": "g" }]), "non-empty .spec.schedulingGates"),
         ] {
-            let mut pod = free();
+            let mut pod = pending_pod();
             set(&mut pod, path, value);
-            let refusal = draft(&stored(&pod), &Binding::to("n1"), "").unwrap_err();
-            assert!(refusal.code == 409 && refusal.message.contains(why), "{}", refusal.message);
+            let error = draft(&stored(&pod), &Binding::to("n1"), "").unwrap_err();
+            assert!(error.code == 409 && error.message.contains(message), "{}", error.message);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a write comes to, before it is proposed.
+//! The result of planning a write, before it is proposed.
 
 use bytes::Bytes;
 use raftsman_state::{Body, Compare, Key, Meta, Object, Op, Txn};
@@ -22,12 +22,11 @@ impl Draft {
     }
 }
 
-/// What a write must hold and do besides its own object.
+/// Preconditions and operations of a write in addition to those on its own object.
 #[derive(Debug, Clone, Default)]
 pub struct Effects {
-    /// What must hold.
     pub compares: Vec<Compare>,
-    /// What is done in the same transaction.
+    /// Operations in the same transaction.
     pub ops: Vec<Op>,
 }
 
@@ -45,19 +44,19 @@ impl Effects {
     }
 }
 
-/// A transaction, and the object that the caller gets for it.
+/// A planned transaction, and the object that the caller receives for it.
 #[derive(Debug, Clone)]
 pub(super) struct Change {
-    /// What must hold; the leadership's term is added by whoever proposes.
+    /// The preconditions. The leader's term is added when proposing.
     pub compares: Vec<Compare>,
     /// The first operation is the object's own.
     pub ops: Vec<Op>,
-    /// The object after it; for a removal the last content.
+    /// The object after the write; for a removal, its last state.
     pub draft: Draft,
-    /// The object is removed.
+    /// Whether the object is removed.
     pub removes: bool,
-    /// The revision before, 0 for a new object: what a dry run shows.
-    pub before: u64,
+    /// The object's revision before the write, 0 if it is new. A dry run reports it.
+    pub previous_revision: u64,
 }
 
 impl Change {
@@ -68,10 +67,10 @@ impl Change {
         Txn { compares, ops: self.ops.clone(), origin: None }
     }
 
-    /// The object of a dry run: as it would be, without a revision of its own.
-    pub(super) fn dry(&self) -> Arc<Object> {
-        if self.before > 0 {
-            return self.draft.at(self.before);
+    /// The result of a dry run: the object as it would be, without a new revision.
+    pub(super) fn dry_run_object(&self) -> Arc<Object> {
+        if self.previous_revision > 0 {
+            return self.draft.at(self.previous_revision);
         }
         let draft = &self.draft;
         let body = Body::plain(without_revision(&draft.body));
@@ -79,17 +78,17 @@ impl Change {
     }
 }
 
-/// The JSON without the member that a revision would go into.
+/// Returns the JSON without the `resourceVersion` placeholder.
 fn without_revision(body: &Body) -> Bytes {
-    const MEMBER: &str = "\"resourceVersion\":\"";
-    let place = body.at.and_then(|at| {
+    const FIELD: &str = "\"resourceVersion\":\"";
+    let split = body.at.and_then(|at| {
         let (before, after) = body.json.split_at_checked(at as usize)?;
-        Some((before.strip_suffix(MEMBER.as_bytes())?, after.strip_prefix(b"\"")?))
+        Some((before.strip_suffix(FIELD.as_bytes())?, after.strip_prefix(b"\"")?))
     });
-    let Some((before, after)) = place else {
+    let Some((before, after)) = split else {
         return body.json.clone();
     };
-    // One comma goes with it.
+    // Remove one adjacent comma too.
     let (before, after) = match (before.strip_suffix(b","), after.strip_prefix(b",")) {
         (_, Some(after)) => (before, after),
         (Some(before), None) => (before, after),
@@ -101,18 +100,16 @@ fn without_revision(body: &Body) -> Bytes {
 /// The outcome of planning.
 #[derive(Debug, Clone)]
 pub(super) enum Plan {
-    /// Nothing is to be written: the object is already so.
-    Settled(Arc<Object>),
-    /// This is to be written.
+    /// The object is already in the desired state.
+    Unchanged(Arc<Object>),
     Write(Box<Change>),
 }
 
-/// What was done.
 #[derive(Debug, Clone)]
-pub(super) struct Done {
-    /// The object after it; for a removal the last content, at the removal's revision.
+pub(super) struct WriteResult {
+    /// The object after the write; for a removal, its last state at the removal's revision.
     pub object: Arc<Object>,
-    /// The object is gone.
+    /// Whether the object was removed.
     pub removed: bool,
 }
 
@@ -122,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_revision_shows_none() {
+    fn without_revision_removes_the_placeholder() {
         for (text, wanted) in [
             (r#"{"metadata":{"name":"a","resourceVersion":"","uid":"u"}}"#, r#"{"metadata":{"name":"a","uid":"u"}}"#),
             (r#"{"metadata":{"name":"a","resourceVersion":""}}"#, r#"{"metadata":{"name":"a"}}"#),

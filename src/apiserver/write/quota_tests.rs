@@ -1,4 +1,4 @@
-//! Quotas are exact, whoever writes.
+//! Tests that ResourceQuotas are enforced exactly, for all writers.
 #![allow(clippy::unwrap_used)]
 
 use super::fixture::{Fixture, fixture, pod, service, target, value};
@@ -6,12 +6,12 @@ use super::managers::Ownership;
 use super::plan::Plan;
 use super::*;
 use crate::config::ApiConfig;
-use crate::outside::Answers;
+use crate::webhook_client::WebhookResponses;
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
 use raftsman_api::value::{At, set};
 use raftsman_state::{Compare, Key, Object, Outcome};
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ impl Fixture {
     }
 }
 
-/// Nobody counted before them, and they write through two masters.
+/// The quota has no usage recorded yet, and the clients write through two masters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn fifty_clients_get_ten_pods_of_a_quota_of_ten() {
     let f = fixture().await;
@@ -48,42 +48,48 @@ async fn fifty_clients_get_ten_pods_of_a_quota_of_ten() {
         let json = pod(&format!("p{n}"));
         tokio::spawn(async move { api.create(&caller, &target("pods", ""), json, &WriteOptions::default()).await })
     });
-    let mut made = 0;
+    let mut created = 0;
     for result in futures::future::join_all(clients).await {
         match result.unwrap() {
-            Ok(_) => made += 1,
-            Err(refused) => {
-                assert_eq!(refused.code, 403);
-                let why = "is forbidden: exceeded quota: q, requested: pods=1, used: pods=10, limited: pods=10";
-                assert!(refused.message.ends_with(why), "{refused}");
+            Ok(_) => created += 1,
+            Err(error) => {
+                assert_eq!(error.code, 403);
+                let expected = "is forbidden: exceeded quota: q, requested: pods=1, used: pods=10, limited: pods=10";
+                assert!(error.message.ends_with(expected), "{error}");
             }
         }
     }
-    let there = f.store.view().list(&"pods".into(), Some("default")).count();
-    assert_eq!((made, there), (9, 10));
+    let stored = f.store.view().list(&"pods".into(), Some("default")).count();
+    assert_eq!((created, stored), (9, 10));
     assert_eq!(f.used("q"), json!({ "pods": "10", "count/pods": "10" }));
 }
 
 #[tokio::test]
-async fn what_was_planned_without_knowing_of_a_quota_does_not_happen() {
+async fn write_planned_before_a_quota_existed_conflicts() {
     let f = fixture().await;
     let before = f.store.view();
     f.create("resourcequotas", quota("q", json!({ "hard": { "configmaps": "0" } }))).await.unwrap();
-    let (kinds, moment, answers) = (f.api.kinds(&before), Api::moment(), Answers::default());
-    let known = Known { view: &before, kinds: &kinds, moment: &moment, request: "r", answers: &answers };
+    let (kinds, request_time, responses) = (f.api.kinds(&before), Api::request_time(), WebhookResponses::default());
+    let ctx = WriteContext {
+        view: &before,
+        kinds: &kinds,
+        request_time: &request_time,
+        request_uid: "r",
+        webhook_responses: &responses,
+    };
     let (options, map) = (WriteOptions::default(), json!({ "metadata": { "name": "c", "namespace": "default" } }));
-    let how = Ownership::Changes;
-    let plan = f.api.plan_create(&known, &f.caller, &target("configmaps", ""), &map, "u", &options, how).unwrap();
+    let ownership = Ownership::Changes;
+    let plan = f.api.plan_create(&ctx, &f.caller, &target("configmaps", ""), &map, "u", &options, ownership).unwrap();
     let Plan::Write(change) = plan else { unreachable!("nothing to write") };
     let outcome = f.store.propose(change.txn(None)).await.unwrap();
     let Outcome::Failed { compare, .. } = outcome else { unreachable!("{outcome:?}") };
     assert!(matches!(&change.compares[compare], Compare::Absent(key) if key.resource.as_str() == "raftsman/quotas"));
-    let refused = f.create("configmaps", map).await.unwrap_err();
-    assert!(refused.message.contains("exceeded quota: q, requested: configmaps=1, used: configmaps=0"), "{refused}");
+    let error = f.create("configmaps", map).await.unwrap_err();
+    assert!(error.message.contains("exceeded quota: q, requested: configmaps=1, used: configmaps=0"), "{error}");
 }
 
 #[tokio::test]
-async fn changes_pay_for_what_they_add() {
+async fn updates_are_charged_for_their_increase() {
     let f = fixture().await;
     let hard = json!({ "services": "5", "services.nodeports": "2", "requests.storage": "3Gi" });
     f.create("resourcequotas", quota("q", json!({ "hard": hard }))).await.unwrap();
@@ -91,20 +97,20 @@ async fn changes_pay_for_what_they_add() {
     let s = target("services", "s");
     f.change(&s, "spec.type", json!("NodePort")).await.unwrap();
     let used = |services: &str, ports: &str, storage: &str| json!({ "services": services, "services.nodeports": ports, "requests.storage": storage });
-    // The Service of the API itself is there from the beginning.
+    // The `kubernetes` Service exists from the start.
     assert_eq!(f.used("q"), used("2", "1", "0"));
     let ports = json!([{ "name": "a", "port": 1 }, { "name": "b", "port": 2 }, { "name": "c", "port": 3 }]);
-    let refused = f.change(&s, "spec.ports", ports).await.unwrap_err();
-    let why = "services \"s\" is forbidden: exceeded quota: q, requested: services.nodeports=2, used: services.nodeports=1, limited: services.nodeports=2";
-    assert_eq!(refused.message, why);
+    let error = f.change(&s, "spec.ports", ports).await.unwrap_err();
+    let expected = "services \"s\" is forbidden: exceeded quota: q, requested: services.nodeports=2, used: services.nodeports=1, limited: services.nodeports=2";
+    assert_eq!(error.message, expected);
     let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "2Gi" } } });
     f.create("persistentvolumeclaims", json!({ "metadata": { "name": "c" }, "spec": spec })).await.unwrap();
-    // What became larger than was asked for is there: it counts, and is no reason to refuse.
+    // A volume that grew beyond its request is counted, but not rejected.
     let claim = target("persistentvolumeclaims", "c");
-    let report = claim.part(Subresource::Status);
-    f.change(&report, "status.allocatedResources", json!({ "storage": "4Gi" })).await.unwrap();
+    let claim_status = claim.with_subresource(Subresource::Status);
+    f.change(&claim_status, "status.allocatedResources", json!({ "storage": "4Gi" })).await.unwrap();
     assert_eq!(f.used("q"), used("2", "1", "4Gi"));
-    // A dry run is judged and counts nothing.
+    // A dry run is checked but not charged.
     let dry = WriteOptions { dry_run: true, ..WriteOptions::default() };
     let service = service("dry", json!({}));
     f.api.create(&f.caller, &target("services", ""), service, &dry).await.unwrap();
@@ -113,7 +119,7 @@ async fn changes_pay_for_what_they_add() {
 }
 
 #[tokio::test]
-async fn what_remembers_a_namespaces_quotas_goes_with_it() {
+async fn quota_marker_is_deleted_with_its_namespace() {
     let f = fixture().await;
     f.create("namespaces", json!({ "metadata": { "name": "x" } })).await.unwrap();
     let quotas = Target::named("", "v1", "resourcequotas", "x", "").unwrap();
@@ -121,16 +127,16 @@ async fn what_remembers_a_namespaces_quotas_goes_with_it() {
     f.api.create(&f.caller, &quotas, json, &WriteOptions::default()).await.unwrap();
     let revision = || f.store.view().get(&Key::new(&"raftsman/quotas".into(), "", "x")).map(|key| key.revision);
     let first = revision().unwrap();
-    // It changes with what a quota says, not with what is used.
-    let q = quotas.named_as("q");
-    f.change(&q.part(Subresource::Status), "status.used", json!({ "pods": "1" })).await.unwrap();
+    // The marker changes with a quota's spec, not with its usage.
+    let q = quotas.with_name("q");
+    f.change(&q.with_subresource(Subresource::Status), "status.used", json!({ "pods": "1" })).await.unwrap();
     assert_eq!(revision(), Some(first));
     f.change(&q, "spec.hard.pods", json!("2")).await.unwrap();
     assert!(revision() > Some(first));
     f.api.delete(&f.caller, &q, &DeleteOptions::default()).await.unwrap();
     let ns = target("namespaces", "x");
     f.api.delete(&f.caller, &ns, &DeleteOptions::default()).await.unwrap();
-    f.change(&ns.part(Subresource::Finalize), "spec.finalizers", json!([])).await.unwrap();
+    f.change(&ns.with_subresource(Subresource::Finalize), "spec.finalizers", json!([])).await.unwrap();
     assert_eq!((f.store.view().get(&ns.key()).is_none(), revision()), (true, None));
     assert!(value(&f.create("namespaces", json!({ "metadata": { "name": "x" } })).await.unwrap()).has("status"));
 }

@@ -1,7 +1,7 @@
-//! The part `scale` of workloads (`autoscaling/v1 Scale`).
+//! The `scale` subresource of workloads (`autoscaling/v1 Scale`).
 
-use super::create::addressed;
-use super::decode::accept;
+use super::create::with_path_identity;
+use super::decode::apply_field_validation;
 use super::{Target, WriteOptions};
 use raftsman_api::kind::Strategy;
 use raftsman_api::registry;
@@ -13,25 +13,25 @@ use serde_json::{Value, json};
 
 /// The scale of a workload.
 pub(crate) fn scale_of(kind: &dyn Strategy, object: &Value) -> Value {
-    let [wanted, there, selects] = kind.scale_paths();
+    let [spec_path, status_path, selector_path] = kind.scale_paths();
     let mut scale = json!({
         "kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {},
-        "spec": { "replicas": object.int(wanted).unwrap_or(0) },
-        "status": { "replicas": object.int(there).unwrap_or(0) },
+        "spec": { "replicas": object.int(spec_path).unwrap_or(0) },
+        "status": { "replicas": object.int(status_path).unwrap_or(0) },
     });
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
         copy(&mut scale, object, &format!("metadata.{field}"));
     }
-    let selector = selector(object.at(selects));
+    let selector = selector_string(object.at(selector_path));
     if !selector.is_empty() {
         set(&mut scale, "status.selector", selector);
     }
     scale
 }
 
-/// A selector as text: `a=b,c in (d,e)`. Replication controllers have a plain map. Empty if there is none.
-fn selector(selector: &Value) -> String {
-    // Custom kinds have it as text.
+/// Formats a selector as `a=b,c in (d,e)`; empty if there is none. A ReplicationController's is a plain map.
+fn selector_string(selector: &Value) -> String {
+    // Custom resources store it as a string.
     if selector.is_null() || selector.is_string() {
         return selector.as_str().unwrap_or_default().to_owned();
     }
@@ -52,24 +52,24 @@ pub(super) fn decode(target: &Target, scale: Value, options: &WriteOptions) -> R
         return Err(Status::bad_request(format!("the body must be a Scale, not a {}", scale.text("kind"))));
     }
     let shape = shape().ok_or_else(|| Status::internal("the type Scale is not known"))?;
-    let scale = accept(schema::decode(registry::definitions(), shape, scale), options)
-        .map_err(|why| Status::bad_request(format!("the body cannot be handled as a Scale: {why}")))?;
+    let scale = apply_field_validation(schema::decode(registry::definitions(), shape, scale), options)
+        .map_err(|message| Status::bad_request(format!("the body cannot be handled as a Scale: {message}")))?;
     if let Some(count) = scale.int("spec.replicas").filter(|count| *count < 0) {
         let cause = Cause::invalid("spec.replicas", count, "must be greater than or equal to 0");
         return Err(Status::invalid("autoscaling", "Scale", scale.text("metadata.name"), vec![cause]));
     }
-    addressed(target, scale)
+    with_path_identity(target, scale)
 }
 
 /// The workload with the replicas of a decoded Scale.
-pub(super) fn applied(kind: &dyn Strategy, object: &Value, scale: &Value) -> Value {
+pub(super) fn with_replicas(kind: &dyn Strategy, object: &Value, scale: &Value) -> Value {
     let mut scaled = object.clone();
     set(&mut scaled, kind.scale_paths()[0], scale.int("spec.replicas").unwrap_or(0));
     copy_preconditions(&mut scaled, scale);
     scaled
 }
 
-/// What the Scale says of these is compared with the workload; what it leaves out is not.
+/// The Scale's `resourceVersion` and UID become preconditions on the workload, if set.
 fn copy_preconditions(object: &mut Value, scale: &Value) {
     for field in ["metadata.resourceVersion", "metadata.uid"].into_iter().filter(|field| scale.has(field)) {
         copy(object, scale, field);
@@ -97,14 +97,15 @@ pub(super) fn patched(
     }
     // Clients such as Ansible put the workload's kind into the patch.
     remove(&mut scale, "kind");
-    Ok(applied(&*target.kind, object, &decode(target, scale, options)?))
+    Ok(with_replicas(&*target.kind, object, &decode(target, scale, options)?))
 }
 
-/// The apply configuration of the workload that says what an apply configuration of its Scale says.
+/// Translates an apply configuration of a Scale into one of its workload.
 ///
 /// # Errors
+///
 /// Those of [`decode`].
-pub(super) fn configuration(target: &Target, config: &Value, options: &WriteOptions) -> Result<Value, Status> {
+pub(super) fn apply_configuration(target: &Target, config: &Value, options: &WriteOptions) -> Result<Value, Status> {
     let (info, scale) = (target.info(), decode(target, config.clone(), options)?);
     let mut translated =
         json!({ "apiVersion": info.api_version(), "kind": info.kind, "metadata": { "name": target.name } });
@@ -120,11 +121,11 @@ mod tests {
 
     #[test]
     fn selectors_become_text() {
-        assert_eq!(selector(&json!({ "app": "x" })), "app=x");
+        assert_eq!(selector_string(&json!({ "app": "x" })), "app=x");
         let structured = json!({ "matchLabels": { "app": "x" }, "matchExpressions": [
             { "key": "tier", "operator": "In", "values": ["b", "a"] }, { "key": "old", "operator": "DoesNotExist" },
         ]});
-        assert_eq!(selector(&structured), "app=x,tier in (a,b),!old");
-        assert_eq!(selector(&Value::Null), "");
+        assert_eq!(selector_string(&structured), "app=x,tier in (a,b),!old");
+        assert_eq!(selector_string(&Value::Null), "");
     }
 }

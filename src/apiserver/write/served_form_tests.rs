@@ -1,13 +1,13 @@
 //! Objects are stored with the keys that kube-apiserver always writes, and these keys never count as a change.
 #![allow(clippy::unwrap_used)]
 
-use super::encode::{body, extract};
+use super::encode::{body, extract_meta};
 use super::fixture::{Fixture, fixture, pod, target, value};
 use super::{FieldValidation, PatchKind, WriteOptions};
 use raftsman_api::kind::Subresource;
 use raftsman_api::value::{At, remove, set};
 use raftsman_state::{Op, Txn};
-use raftsman_store::border::Store as _;
+use raftsman_store::interface::Store as _;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -15,15 +15,15 @@ async fn with_deployment() -> (Fixture, Value) {
     let f = fixture().await;
     let template = json!({ "metadata": { "labels": { "a": "b" } }, "spec": pod("p")["spec"] });
     let spec = json!({ "selector": { "matchLabels": { "a": "b" } }, "template": template });
-    let made = f.create("deployments", json!({ "metadata": { "name": "d" }, "spec": spec })).await.unwrap();
-    (f, value(&made))
+    let created = f.create("deployments", json!({ "metadata": { "name": "d" }, "spec": spec })).await.unwrap();
+    (f, value(&created))
 }
 
 #[tokio::test]
 async fn a_status_gets_its_unset_keys_and_repeating_it_writes_nothing() {
     let f = fixture().await;
     f.create("pods", pod("p")).await.unwrap();
-    let status = target("pods", "p").part(Subresource::Status);
+    let status = target("pods", "p").with_subresource(Subresource::Status);
     let report = |pod: &Value| {
         let mut pod = pod.clone();
         set(&mut pod, "status.conditions", json!([{ "type": "Ready", "status": "True" }]));
@@ -44,7 +44,7 @@ async fn an_object_stored_without_the_keys_is_not_changed_by_getting_them() {
     let (f, mut stored) = with_deployment().await;
     let deployment = target("deployments", "d");
     assert_eq!(remove(&mut stored, "status"), Some(json!({})));
-    let meta = Arc::new(extract(&*deployment.kind, &stored));
+    let meta = Arc::new(extract_meta(&*deployment.kind, &stored));
     let put = Op::Put { key: deployment.key(), meta, body: body(&stored).unwrap() };
     f.store.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
     let before = f.store.view().revision();
@@ -61,7 +61,7 @@ async fn an_object_stored_without_the_keys_is_not_changed_by_getting_them() {
 #[tokio::test]
 async fn a_scale_is_patched_with_the_workloads_kind_and_applied() {
     let (f, _) = with_deployment().await;
-    let (scale, options) = (target("deployments", "d").part(Subresource::Scale), WriteOptions::default());
+    let (scale, options) = (target("deployments", "d").with_subresource(Subresource::Scale), WriteOptions::default());
     for (kind, replicas) in [(PatchKind::Strategic, 3), (PatchKind::Merge, 4)] {
         let patch = json!({ "kind": "Deployment", "metadata": { "name": "d" }, "spec": { "replicas": replicas } });
         let scaled = f.api.patch(&f.caller, &scale, kind, &patch, &options).await.unwrap();
@@ -80,7 +80,7 @@ async fn a_scale_is_patched_with_the_workloads_kind_and_applied() {
 #[tokio::test]
 async fn a_malformed_scale_does_not_scale_to_zero() {
     let (f, _) = with_deployment().await;
-    let scale = target("deployments", "d").part(Subresource::Scale);
+    let scale = target("deployments", "d").with_subresource(Subresource::Scale);
     let strict = WriteOptions { validation: FieldValidation::Strict, ..WriteOptions::default() };
     for body in [
         json!([]),

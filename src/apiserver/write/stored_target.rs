@@ -1,8 +1,8 @@
 //! The target through which controllers write an object that they found in the store.
 
-use super::decode::stored;
+use super::decode::stored_json;
 use super::{Api, Target};
-use raftsman_api::custom::kinds_of;
+use raftsman_api::crd::served_kinds;
 use raftsman_api::kind::Strategy;
 use raftsman_api::status::Status;
 use raftsman_api::value::At;
@@ -19,7 +19,7 @@ impl Api {
     pub fn stored_target(&self, key: &Key) -> Result<Target, Status> {
         let view = self.store.view();
         let kinds = self.kinds(&view);
-        if let Some(target) = Target::at(&kinds, key) {
+        if let Some(target) = Target::from_key(&kinds, key) {
             return Ok(target);
         }
         let (group, plural) = (key.resource.group(), key.resource.plural());
@@ -37,7 +37,7 @@ impl Api {
 
 /// A custom kind that accepts `object` as it is stored.
 fn schemaless(object: &Object) -> Option<Arc<dyn Strategy>> {
-    let json = stored(object).ok()?;
+    let json = stored_json(object).ok()?;
     let (group, version) = json.text("apiVersion").split_once('/')?;
     let schema = json!({ "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } });
     let definition = json!({
@@ -51,7 +51,7 @@ fn schemaless(object: &Object) -> Option<Arc<dyn Strategy>> {
             "conditions": [{ "type": "Established", "status": "True" }],
         },
     });
-    kinds_of(&definition, 0).pop()
+    served_kinds(&definition, 0).pop()
 }
 
 #[cfg(test)]
@@ -79,10 +79,13 @@ mod tests {
         let spec = json!({"group": "example.com", "scope": "Namespaced", "names": names, "versions": versions(true)});
         let crd = json!({"metadata": {"name": "things.example.com"}, "spec": spec});
         f.api.create(&f.caller, &crds, crd, &options).await.unwrap();
-        let crd = crds.named_as("things.example.com");
+        let crd = crds.with_name("things.example.com");
         let established = json!([{"type": "Established", "status": "True"}]);
         let status = json!({"status": {"acceptedNames": names, "conditions": established}});
-        f.api.patch(&f.caller, &crd.part(Subresource::Status), PatchKind::Merge, &status, &options).await.unwrap();
+        f.api
+            .patch(&f.caller, &crd.with_subresource(Subresource::Status), PatchKind::Merge, &status, &options)
+            .await
+            .unwrap();
 
         let key = |name: &str| Key::new(&Resource::from("example.com/things"), "default", name);
         let things = f.api.stored_target(&key("")).unwrap();
@@ -98,7 +101,7 @@ mod tests {
             let patch = json!({"metadata": {"finalizers": null}});
             let patched = value(&f.api.patch(&f.caller, &target, PatchKind::Merge, &patch, &options).await.unwrap());
             assert_eq!((patched.text("apiVersion"), patched.int("size")), ("example.com/v1", Some(3)));
-            assert!(f.api.delete(&f.caller, &target, &DeleteOptions::default()).await.unwrap().gone, "{name}");
+            assert!(f.api.delete(&f.caller, &target, &DeleteOptions::default()).await.unwrap().removed, "{name}");
         }
         assert_eq!(f.api.stored_target(&key("b")).unwrap_err().code, 404);
     }

@@ -1,4 +1,4 @@
-//! What a request is about.
+//! The target of a request: kind, namespace, name and subresource.
 
 use raftsman_api::kind::{KindInfo, Strategy, Subresource};
 use raftsman_api::registry::{self, Kinds};
@@ -6,23 +6,21 @@ use raftsman_state::{Key, Resource};
 use std::fmt;
 use std::sync::Arc;
 
-/// A kind, and an object of it or a part of one. An empty name stands for the collection (create).
+/// A kind and one of its objects or subresources. An empty name means the collection (create).
 #[derive(Clone)]
 pub struct Target {
-    /// The kind's rules.
     pub kind: Arc<dyn Strategy>,
     /// Namespace; empty for cluster-scoped kinds.
     pub namespace: String,
     /// Name; empty when creating.
     pub name: String,
-    /// A part with a path of its own.
-    pub part: Option<Subresource>,
+    pub subresource: Option<Subresource>,
 }
 
 impl Target {
     /// The main resource of an object.
     pub fn new(kind: Arc<dyn Strategy>, namespace: impl Into<String>, name: impl Into<String>) -> Self {
-        Self { kind, namespace: namespace.into(), name: name.into(), part: None }
+        Self { kind, namespace: namespace.into(), name: name.into(), subresource: None }
     }
 
     /// The target of a built-in kind by group (empty for core), version and plural; `None` if there is none.
@@ -30,19 +28,19 @@ impl Target {
         Some(Self::new(registry::by_resource(group, version, plural)?.clone(), namespace, name))
     }
 
-    /// The target at a key of the store; `None` for reservations, and for kinds that are not served.
-    pub fn at(kinds: &Kinds, key: &Key) -> Option<Self> {
+    /// The target at a store key; `None` for reservations and for kinds that are not served.
+    pub fn from_key(kinds: &Kinds, key: &Key) -> Option<Self> {
         let kind = kinds.stored(key.resource.group(), key.resource.plural())?;
         Some(Self::new(kind.clone(), key.namespace(), key.name()))
     }
 
-    /// The same object, another part.
-    pub fn part(&self, part: Subresource) -> Self {
-        Self { part: Some(part), ..self.clone() }
+    /// Returns a subresource of the same object.
+    pub fn with_subresource(&self, subresource: Subresource) -> Self {
+        Self { subresource: Some(subresource), ..self.clone() }
     }
 
-    /// The same collection, an object of this name.
-    pub fn named_as(&self, name: &str) -> Self {
+    /// Returns another object in the same collection.
+    pub fn with_name(&self, name: &str) -> Self {
         Self { name: name.to_owned(), ..self.clone() }
     }
 
@@ -62,7 +60,7 @@ impl Target {
         Key::new(&self.resource(), &self.namespace, &self.name)
     }
 
-    /// It is a kind of the core group with this plural.
+    /// Whether the kind is in the core group and has this plural.
     pub fn is_core(&self, plural: &str) -> bool {
         self.info().group.is_empty() && self.info().plural == plural
     }
@@ -70,7 +68,7 @@ impl Target {
 
 impl fmt::Debug for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}/{}", self.info().qualified(), self.namespace, self.name)?;
-        self.part.map_or(Ok(()), |part| write!(f, "/{}", part.path()))
+        write!(f, "{} {}/{}", self.info().qualified_resource(), self.namespace, self.name)?;
+        self.subresource.map_or(Ok(()), |subresource| write!(f, "/{}", subresource.path()))
     }
 }

@@ -1,35 +1,36 @@
-//! Changing an object that exists: replace, and recompute-and-retry.
+//! The update verb: replacing an object, and read-modify-write with retries.
 
-use super::convert::{for_store, present};
-use super::create::addressed;
+use super::context::WriteContext;
+use super::convert::{to_request_version, to_storage_version};
+use super::create::with_path_identity;
 use super::decode::decode;
 use super::encode::draft;
-use super::known::Known;
 use super::managers::{self, Ownership};
 use super::plan::{Change, Effects, Plan};
 use super::{Api, Caller, Preconditions, Target, WriteOptions, deletion, scale};
-use crate::admission::{Asking, Operation};
-use crate::outside::Halt;
-use crate::unique;
+use crate::admission::{Operation, Requester};
+use crate::allocator;
+use crate::webhook_client::PlanError;
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::value::{At, set};
-use raftsman_api::{managed_fields, metadata, schema};
+use raftsman_api::{managed_fields, meta_validation, schema};
 use raftsman_state::{Compare, Object, View};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Upstream's words for a lost race.
-pub(super) const MODIFIED: &str =
+/// Upstream's message for a `resourceVersion` conflict.
+pub(super) const OPTIMISTIC_LOCK_ERROR: &str =
     "the object has been modified; please apply your changes to the latest version and try again";
 
 impl Api {
-    /// Replaces an object or a part of it. With a `metadata.resourceVersion` it must be the present one; without, the last
-    /// writer wins.
+    /// Replaces an object or a subresource. If `metadata.resourceVersion` is set, it must be current; otherwise the
+    /// last writer wins.
     ///
     /// # Errors
-    /// 400, 403, 404, 409 `Conflict`, 422, and what the store refuses.
+    ///
+    /// 400, 403, 404, 409 `Conflict`, 422, and store errors.
     pub async fn update(
         &self,
         caller: &Caller,
@@ -40,11 +41,12 @@ impl Api {
         self.replace(caller, target, json, options).await.map(|(object, _)| object)
     }
 
-    /// As [`Api::update`]; an object that is not there is created if its kind allows that. Gives the object, and whether
-    /// it is new.
+    /// Like [`Api::update`], but creates a missing object if its kind allows that. Returns the object and whether it
+    /// was created.
     ///
     /// # Errors
-    /// 400, 403, 404, 409 `Conflict`, 422, and what the store refuses.
+    ///
+    /// 400, 403, 404, 409 `Conflict`, 422, and store errors.
     pub async fn replace(
         &self,
         caller: &Caller,
@@ -52,47 +54,48 @@ impl Api {
         json: Value,
         options: &WriteOptions,
     ) -> Result<(Arc<Object>, bool), Status> {
-        let creates = target.part.is_none() && target.kind.creates_on_update();
+        let creates = target.subresource.is_none() && target.kind.creates_on_update();
         let new_uid = uuid::Uuid::new_v4().to_string();
         let mut created = false;
-        let (scale, sent) = if target.part == Some(Subresource::Scale) {
+        let (scale, sent) = if target.subresource == Some(Subresource::Scale) {
             (scale::decode(target, json, options)?, None)
         } else {
-            (Value::Null, Some(addressed(target, decode(target, json, options)?)?))
+            (Value::Null, Some(with_path_identity(target, decode(target, json, options)?)?))
         };
-        let plan = |known: &Known<'_>| {
-            let found = self.current(known.view, target);
+        let plan = |ctx: &WriteContext<'_>| {
+            let found = self.current(ctx.view, target);
             created = creates && found.is_err();
             if let (true, Some(object)) = (created, &sent) {
-                options.may_create()?;
+                options.check_create_allowed()?;
                 let uid = object.text("metadata.uid");
                 if !uid.is_empty() {
-                    // What is replaced is gone: its writer does not want another one in its place.
+                    // The UID refers to a deleted object, so do not create a new one in its place.
                     let info = target.info();
-                    let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: ");
-                    return Err(Status::conflict(info.group, info.plural, &target.name, &why).into());
+                    let message = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: ");
+                    return Err(Status::conflict(info.group, info.plural, &target.name, &message).into());
                 }
-                let how = Ownership::Changes;
-                return self.plan_create(known, caller, target, object, &new_uid, options, how);
+                let ownership = Ownership::Changes;
+                return self.plan_create(ctx, caller, target, object, &new_uid, options, ownership);
             }
             let current = found?;
-            let old = present(known, target, &current)?;
+            let old = to_request_version(ctx, target, &current)?;
             let new = match &sent {
                 Some(object) => object.clone(),
-                None => scale::applied(&*target.kind, &old, &scale),
+                None => scale::with_replicas(&*target.kind, &old, &scale),
             };
-            self.plan_update(known, caller, target, &current, &old, new, options, Ownership::Changes)
+            self.plan_update(ctx, caller, target, &current, &old, new, options, Ownership::Changes)
         };
-        let done = self.carry_out(caller, options.dry_run, plan).await?;
+        let done = self.execute(caller, options.dry_run, plan).await?;
         Ok((done.object, created))
     }
 
-    /// Changes an object by a function of what it is, computed anew whenever another write came first. The function gets
-    /// the whole object whatever the part, and gives the object as it should be, or `None` to leave it. The
-    /// `resourceVersion` in what it gives is not compared.
+    /// Read-modify-write: applies `change` to the current object, and again after each conflict. `change` receives the
+    /// whole object, even for a subresource, and returns the desired object or `None` for no change. The
+    /// `resourceVersion` that it returns is ignored.
     ///
     /// # Errors
-    /// 403, 404, 422, and what the store refuses.
+    ///
+    /// 403, 404, 422, and store errors.
     pub async fn modify(
         &self,
         caller: &Caller,
@@ -100,20 +103,20 @@ impl Api {
         mut change: impl FnMut(&Value) -> Option<Value>,
     ) -> Result<Arc<Object>, Status> {
         let options = WriteOptions::default();
-        let plan = |known: &Known<'_>| {
-            let current = self.current(known.view, target)?;
-            let old = present(known, target, &current)?;
+        let plan = |ctx: &WriteContext<'_>| {
+            let current = self.current(ctx.view, target)?;
+            let old = to_request_version(ctx, target, &current)?;
             let Some(mut new) = change(&old) else {
-                return Ok(Plan::Settled(current));
+                return Ok(Plan::Unchanged(current));
             };
             set(&mut new, "metadata.resourceVersion", current.revision.to_string());
-            let new = addressed(target, decode(target, new, &options)?)?;
-            self.plan_update(known, caller, target, &current, &old, new, &options, Ownership::Changes)
+            let new = with_path_identity(target, decode(target, new, &options)?)?;
+            self.plan_update(ctx, caller, target, &current, &old, new, &options, Ownership::Changes)
         };
-        Ok(self.carry_out(caller, false, plan).await?.object)
+        Ok(self.execute(caller, false, plan).await?.object)
     }
 
-    /// The object as the view has it.
+    /// Returns the target object from the view, or a 404.
     pub(super) fn current(&self, view: &View, target: &Target) -> Result<Arc<Object>, Status> {
         let info = target.info();
         view.get(&target.key()).cloned().ok_or_else(|| Status::not_found(info.group, info.plural, &target.name))
@@ -122,7 +125,7 @@ impl Api {
     #[allow(clippy::too_many_arguments, reason = "one plan for all changes: what they differ in is passed in")]
     pub(super) fn plan_update(
         &self,
-        known: &Known<'_>,
+        ctx: &WriteContext<'_>,
         caller: &Caller,
         target: &Target,
         current: &Arc<Object>,
@@ -130,80 +133,82 @@ impl Api {
         mut object: Value,
         options: &WriteOptions,
         ownership: Ownership,
-    ) -> Result<Plan, Halt> {
-        let (view, moment, info) = (known.view, known.moment, target.info());
-        let asking = Asking { caller, dry_run: options.dry_run, warnings: &options.warnings };
+    ) -> Result<Plan, PlanError> {
+        let (view, request_time, info) = (ctx.view, ctx.request_time, target.info());
+        let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
         let uid = Some(object.text("metadata.uid")).filter(|uid| !uid.is_empty()).map(str::to_owned);
-        let resource_version = seen_revision(&object)?;
+        let resource_version = expected_revision(&object)?;
         if resource_version.is_none() && !target.kind.unconditional_update() {
             let cause = Cause::invalid("metadata.resourceVersion", 0, "must be specified for an update");
             return Err(Status::invalid(info.group, info.plural, &target.name, vec![cause]).into());
         }
-        check(&Preconditions { uid, resource_version }, current, target)?;
+        check_preconditions(&Preconditions { uid, resource_version }, current, target)?;
         set(&mut object, "metadata.resourceVersion", current.revision.to_string());
-        if target.part.is_none() {
-            unique::carry_over(target, old, &mut object);
+        if target.subresource.is_none() {
+            allocator::carry_over(target, old, &mut object);
         }
         target.kind.default(&mut object);
-        // `old` has them too: leaving them out is no change.
+        // `old` has the zero values too, so omitting them is not a change.
         schema::add_zero_values(target.kind.schema(), &mut object);
         if ownership == Ownership::Changes {
-            managers::record(&mut object, Some(old), target, managers::manager(caller, options), &moment.now);
+            managers::record(&mut object, Some(old), target, managers::manager(caller, options), &request_time.now);
         }
-        self.mutate(known, asking, Operation::Update, target, &mut object, Some(old))?;
-        // Again, for what a webhook has replaced.
+        self.mutate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
+        // Again, because a webhook may have replaced parts of the object.
         schema::add_zero_values(target.kind.schema(), &mut object);
-        // A scale is a change of the main resource's spec.
-        let part = target.part.filter(|part| *part != Subresource::Scale);
-        target.kind.prepare_update(&mut object, old, part);
-        let main = Target { part: None, ..target.clone() };
-        let reserved = unique::allocate(view, &self.config, &main, Some(old), &mut object, moment)?;
-        let (own, mut changed) = target.kind.validate_change(&object, old, part);
-        let mut causes = metadata::validate(&object, info);
-        causes.extend(own);
+        // Scaling changes the main resource's spec.
+        let subresource = target.subresource.filter(|subresource| *subresource != Subresource::Scale);
+        target.kind.prepare_update(&mut object, old, subresource);
+        let main = Target { subresource: None, ..target.clone() };
+        let reserved = allocator::allocate(view, &self.config, &main, Some(old), &mut object, request_time)?;
+        let (object_errors, mut update_errors) = target.kind.validate_change(&object, old, subresource);
+        let mut causes = meta_validation::validate(&object, info);
+        causes.extend(object_errors);
         if !causes.is_empty() {
-            // Rules become stricter: what was taken before them must still report its status, and end.
-            let mut before = metadata::validate(old, info);
-            before.extend(target.kind.tolerated(old));
-            let before: HashSet<_> = before.iter().map(|cause| (&cause.field, &cause.message)).collect();
-            causes.retain(|cause| !before.contains(&(&cause.field, &cause.message)));
+            // Ratcheting: an object stored before a rule became stricter must still be able to update its status and be
+            // deleted.
+            let mut existing = meta_validation::validate(old, info);
+            existing.extend(target.kind.tolerated_causes(old));
+            let existing: HashSet<_> = existing.iter().map(|cause| (&cause.field, &cause.message)).collect();
+            causes.retain(|cause| !existing.contains(&(&cause.field, &cause.message)));
         }
-        if !changed.is_empty() {
-            // A default that is younger than the object is no change of it.
+        if !update_errors.is_empty() {
+            // A default introduced after the object was stored does not count as a change.
             let mut old = old.clone();
             target.kind.default(&mut old);
-            changed = target.kind.validate_update(&object, &old, part);
+            update_errors = target.kind.validate_update(&object, &old, subresource);
         }
-        causes.extend(changed);
+        causes.extend(update_errors);
         if !causes.is_empty() {
             return Err(Status::invalid(info.group, info.kind, &target.name, causes).into());
         }
         let unchanged = managed_fields::is_unchanged(&object, old);
-        // Admission refuses also what would change nothing: who tries a write learns whether it is allowed.
-        let mut effects = self.validate(known, asking, Operation::Update, target, &mut object, Some(old))?;
+        // Admission also runs for no-op updates, so that the client learns whether the write is allowed.
+        let mut effects = self.validate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
         if unchanged {
-            return Ok(Plan::Settled(current.clone()));
+            return Ok(Plan::Unchanged(current.clone()));
         }
         if !deletion::is_finished(target, &object) {
             effects.extend(reserved);
         }
-        if target.part.is_none() {
+        if target.subresource.is_none() {
             let mut warnings = target.kind.warnings(&object);
-            // All of them again to who writes the spec; to others, who may not know of it, what is new.
+            // A spec change gets all warnings. Other writers, who may not know the spec, get only new ones.
             if !warnings.is_empty() && object.at("spec") == old.at("spec") {
-                let told: HashSet<String> = target.kind.warnings(old).into_iter().collect();
-                warnings.retain(|warning| !told.contains(warning));
+                let old_warnings: HashSet<String> = target.kind.warnings(old).into_iter().collect();
+                warnings.retain(|warning| !old_warnings.contains(warning));
             }
             warnings.into_iter().for_each(|warning| options.warnings.add(warning));
         }
-        let object = for_store(known, target, object)?;
-        Ok(self.plan_put(known, target, current, old, object, effects)?)
+        let object = to_storage_version(ctx, target, object)?;
+        Ok(self.plan_put(ctx, target, current, old, object, effects)?)
     }
 
-    /// The transaction that puts a changed object; a deleting one that nothing holds any more is removed instead.
+    /// Plans the transaction that stores a changed object. A terminating object without finalizers or a grace period is
+    /// removed instead.
     pub(super) fn plan_put(
         &self,
-        known: &Known<'_>,
+        ctx: &WriteContext<'_>,
         target: &Target,
         current: &Arc<Object>,
         old: &Value,
@@ -214,37 +219,43 @@ impl Api {
         let draft = draft(target, object)?;
         let mut compares = vec![Compare::Revision(draft.key.clone(), current.revision)];
         compares.extend(effects.compares);
-        let mut ops = if removes { deletion::removal(known.view, target, old) } else { vec![draft.put()] };
+        let mut ops = if removes { deletion::removal_ops(ctx.view, target, old) } else { vec![draft.put()] };
         ops.extend(effects.ops);
-        Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes, before: current.revision })))
+        Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes, previous_revision: current.revision })))
     }
 }
 
-/// The revision that the writer of an object has seen; `None`, also for `"0"`: whatever is there is replaced.
+/// The revision that the writer expects. `None`, also for `"0"`, means an unconditional update.
 ///
 /// # Errors
-/// 400 for what is no revision.
-pub(super) fn seen_revision(object: &Value) -> Result<Option<String>, Status> {
+///
+/// 400 if it is not a number.
+pub(super) fn expected_revision(object: &Value) -> Result<Option<String>, Status> {
     match object.text("metadata.resourceVersion") {
         "" => Ok(None),
         text => match text.parse::<u64>() {
             Ok(0) => Ok(None),
             Ok(revision) => Ok(Some(revision.to_string())),
             Err(_) => Err(Status::bad_request(format!(
-                "metadata.resourceVersion: {text:?} is no revision: it must be a number"
+                "metadata.resourceVersion: {text:?} is not a valid revision: it must be a number"
             ))),
         },
     }
 }
 
-/// The request's expectations of the object.
+/// Checks a request's preconditions against the object.
 ///
 /// # Errors
-/// 409 in upstream's words.
-pub(super) fn check(asked: &Preconditions, current: &Object, target: &Target) -> Result<(), Status> {
+///
+/// 409, with upstream's message.
+pub(super) fn check_preconditions(
+    preconditions: &Preconditions,
+    current: &Object,
+    target: &Target,
+) -> Result<(), Status> {
     let info = target.info();
-    let conflict = |why: &str| Err(Status::conflict(info.group, info.plural, &target.name, why));
-    if let Some(uid) = &asked.uid
+    let conflict = |message: &str| Err(Status::conflict(info.group, info.plural, &target.name, message));
+    if let Some(uid) = &preconditions.uid
         && **uid != *current.meta.uid
     {
         return conflict(&format!(
@@ -252,8 +263,8 @@ pub(super) fn check(asked: &Preconditions, current: &Object, target: &Target) ->
             current.meta.uid
         ));
     }
-    match &asked.resource_version {
-        Some(version) if *version != current.revision.to_string() => conflict(MODIFIED),
+    match &preconditions.resource_version {
+        Some(version) if *version != current.revision.to_string() => conflict(OPTIMISTIC_LOCK_ERROR),
         _ => Ok(()),
     }
 }

@@ -5,17 +5,17 @@ use super::*;
 use raftsman_api::kind::Subresource;
 use raftsman_api::value::{At, set};
 use raftsman_state::Txn;
-use raftsman_store::border::{Leadership, Store};
+use raftsman_store::interface::{Leadership, Store};
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn what_is_created_is_defaulted_admitted_stamped_and_stored() {
+async fn create_defaults_admits_stamps_and_stores() {
     let f = fixture().await;
-    let made = f.create("pods", pod("p")).await.unwrap();
-    let read = value(&made);
-    assert_eq!(read["metadata"]["resourceVersion"], made.revision.to_string());
+    let created = f.create("pods", pod("p")).await.unwrap();
+    let read = value(&created);
+    assert_eq!(read["metadata"]["resourceVersion"], created.revision.to_string());
     assert_eq!(read["metadata"]["namespace"], "default");
-    assert_eq!(read["metadata"]["uid"], &*made.meta.uid);
+    assert_eq!(read["metadata"]["uid"], &*created.meta.uid);
     assert!(raftsman_api::time::parse(read.text("metadata.creationTimestamp")).is_some());
     assert_eq!(read["spec"]["restartPolicy"], "Always");
     assert_eq!(read["spec"]["serviceAccountName"], "default");
@@ -23,11 +23,15 @@ async fn what_is_created_is_defaulted_admitted_stamped_and_stored() {
     assert_eq!(read.list("spec.tolerations").len(), 2);
     assert_eq!(read["status"]["phase"], "Pending");
     assert_eq!(read["metadata"]["managedFields"][0]["manager"], "test");
-    assert_eq!(**f.store.view().get(&target("pods", "p").key()).unwrap(), *made);
+    assert_eq!(**f.store.view().get(&target("pods", "p").key()).unwrap(), *created);
     assert_eq!(f.create("pods", pod("p")).await.unwrap_err().reason, "AlreadyExists");
-    let mut wrong = pod("p");
-    wrong["spec"]["restartPolicy"] = "Sometimes".into();
-    assert_eq!(f.create("pods", wrong).await.unwrap_err().reason, "Invalid", "what is wrong is said first");
+    let mut invalid = pod("p");
+    invalid["spec"]["restartPolicy"] = "Sometimes".into();
+    assert_eq!(
+        f.create("pods", invalid).await.unwrap_err().reason,
+        "Invalid",
+        "validation errors take precedence over AlreadyExists"
+    );
 }
 
 #[tokio::test]
@@ -40,24 +44,24 @@ async fn names_are_generated() {
 }
 
 #[tokio::test]
-async fn nothing_is_created_in_a_namespace_that_is_missing_or_ends() {
+async fn create_fails_in_a_missing_or_terminating_namespace() {
     let f = fixture().await;
     let nowhere = Target::named("", "v1", "pods", "nowhere", "").unwrap();
-    let refused = f.api.create(&f.caller, &nowhere, pod("p"), &WriteOptions::default()).await.unwrap_err();
-    assert_eq!((refused.code, refused.message.as_str()), (404, "namespaces \"nowhere\" not found"));
+    let error = f.api.create(&f.caller, &nowhere, pod("p"), &WriteOptions::default()).await.unwrap_err();
+    assert_eq!((error.code, error.message.as_str()), (404, "namespaces \"nowhere\" not found"));
 
     f.create("namespaces", json!({ "metadata": { "name": "x" } })).await.unwrap();
     let ns = target("namespaces", "x");
     let deleted = f.api.delete(&f.caller, &ns, &DeleteOptions::default()).await.unwrap();
-    assert!(!deleted.gone);
+    assert!(!deleted.removed);
     assert_eq!(value(&deleted.object)["status"]["phase"], "Terminating");
     let pods = Target::named("", "v1", "pods", "x", "").unwrap();
-    let refused = f.api.create(&f.caller, &pods, pod("p"), &WriteOptions::default()).await.unwrap_err();
-    assert_eq!(refused.code, 403);
-    assert!(refused.message.contains("because it is being terminated"), "{refused}");
+    let error = f.api.create(&f.caller, &pods, pod("p"), &WriteOptions::default()).await.unwrap_err();
+    assert_eq!(error.code, 403);
+    assert!(error.message.contains("because it is being terminated"), "{error}");
 
-    // The namespace controller takes its finalizer away: gone in the same write.
-    let finalize = ns.part(Subresource::Finalize);
+    // Removing the finalizer, as the namespace controller does, deletes the namespace in the same write.
+    let finalize = ns.with_subresource(Subresource::Finalize);
     let emptied = |old: &Value| {
         let mut new = old.clone();
         set(&mut new, "spec.finalizers", Value::Array(Vec::new()));
@@ -70,21 +74,21 @@ async fn nothing_is_created_in_a_namespace_that_is_missing_or_ends() {
 }
 
 #[tokio::test]
-async fn updates_compare_the_revision_that_they_name() {
+async fn update_checks_the_resource_version() {
     let f = fixture().await;
-    let made = f.create("configmaps", json!({ "metadata": { "name": "c" }, "data": { "a": "1" } })).await.unwrap();
+    let created = f.create("configmaps", json!({ "metadata": { "name": "c" }, "data": { "a": "1" } })).await.unwrap();
     let c = target("configmaps", "c");
-    let mut json = value(&made);
+    let mut json = value(&created);
     json["data"]["a"] = "2".into();
     let changed = f.api.update(&f.caller, &c, json.clone(), &WriteOptions::default()).await.unwrap();
-    assert!(changed.revision > made.revision);
+    assert!(changed.revision > created.revision);
     json["data"]["a"] = "3".into();
-    let refused = f.api.update(&f.caller, &c, json.clone(), &WriteOptions::default()).await.unwrap_err();
+    let error = f.api.update(&f.caller, &c, json.clone(), &WriteOptions::default()).await.unwrap_err();
     assert_eq!(
-        refused.message,
+        error.message,
         "Operation cannot be fulfilled on configmaps \"c\": the object has been modified; please apply your changes to the latest version and try again"
     );
-    // Without one, the last writer wins; a write that changes nothing takes no revision.
+    // Without a resourceVersion the last writer wins. A no-op update does not create a revision.
     raftsman_api::value::remove(&mut json, "metadata.resourceVersion");
     let last = f.api.update(&f.caller, &c, json.clone(), &WriteOptions::default()).await.unwrap();
     let again = f.api.update(&f.caller, &c, json, &WriteOptions::default()).await.unwrap();
@@ -93,7 +97,7 @@ async fn updates_compare_the_revision_that_they_name() {
 }
 
 #[tokio::test]
-async fn modify_is_computed_anew_when_another_write_comes_first() {
+async fn modify_retries_on_conflict() {
     let f = fixture().await;
     f.create("configmaps", json!({ "metadata": { "name": "c" }, "data": { "n": "0" } })).await.unwrap();
     let c = target("configmaps", "c");
@@ -119,16 +123,16 @@ async fn modify_is_computed_anew_when_another_write_comes_first() {
 #[tokio::test]
 async fn a_deposed_leader_writes_nothing() {
     let f = fixture().await;
-    let duty = Caller::duty("system:kube-scheduler", "scheduler", 1);
-    f.api.create(&duty, &target("pods", ""), pod("a"), &WriteOptions::default()).await.unwrap();
+    let leader_task = Caller::leader_task("system:kube-scheduler", "scheduler", 1);
+    f.api.create(&leader_task, &target("pods", ""), pod("a"), &WriteOptions::default()).await.unwrap();
     f.store.set_leadership(Leadership { term: 2, leader: Some(1), leading: Some(2) });
-    let refused = f.api.create(&duty, &target("pods", ""), pod("b"), &WriteOptions::default()).await.unwrap_err();
-    assert_eq!(refused.code, 503);
+    let error = f.api.create(&leader_task, &target("pods", ""), pod("b"), &WriteOptions::default()).await.unwrap_err();
+    assert_eq!(error.code, 503);
     assert!(f.store.view().get(&target("pods", "b").key()).is_none());
 }
 
 #[tokio::test]
-async fn status_and_spec_are_written_apart() {
+async fn status_and_spec_are_written_separately() {
     let f = fixture().await;
     f.create("pods", pod("p")).await.unwrap();
     let p = target("pods", "p");
@@ -138,7 +142,7 @@ async fn status_and_spec_are_written_apart() {
         set(&mut new, "spec.activeDeadlineSeconds", 5);
         Some(new)
     };
-    let after = value(&f.api.modify(&f.caller, &p.part(Subresource::Status), both).await.unwrap());
+    let after = value(&f.api.modify(&f.caller, &p.with_subresource(Subresource::Status), both).await.unwrap());
     assert_eq!((after.text("status.phase"), after.int("spec.activeDeadlineSeconds")), ("Running", None));
     assert_eq!(after.int("metadata.generation"), Some(1));
     let after = value(&f.api.modify(&f.caller, &p, both).await.unwrap());
@@ -147,40 +151,40 @@ async fn status_and_spec_are_written_apart() {
 }
 
 #[tokio::test]
-async fn pods_go_at_once_until_a_node_has_them() {
+async fn only_bound_pods_are_deleted_gracefully() {
     let f = fixture().await;
     let p = target("pods", "p");
     f.create("pods", pod("p")).await.unwrap();
-    assert!(f.api.delete(&f.caller, &p, &DeleteOptions::default()).await.unwrap().gone);
+    assert!(f.api.delete(&f.caller, &p, &DeleteOptions::default()).await.unwrap().removed);
 
     let uid = f.create("pods", pod("p")).await.unwrap().meta.uid.clone();
     f.api.bind(&f.caller, "default", "p", &Binding::to("n1"), &WriteOptions::default()).await.unwrap();
     let twice = f.api.bind(&f.caller, "default", "p", &Binding::to("n2"), &WriteOptions::default()).await;
     assert!(twice.unwrap_err().message.contains("already assigned to node \"n1\""));
     let marked = f.api.delete(&f.caller, &p, &DeleteOptions::default()).await.unwrap();
-    assert!(!marked.gone && marked.object.meta.deleting);
+    assert!(!marked.removed && marked.object.meta.deleting);
     assert_eq!(value(&marked.object).int("metadata.deletionGracePeriodSeconds"), Some(30));
-    // A second delete without a period of its own changes nothing; a shorter one shortens.
+    // A second delete without a grace period changes nothing; one with a shorter period shortens it.
     let again = f.api.delete(&f.caller, &p, &DeleteOptions::default()).await.unwrap();
     assert_eq!(again.object.revision, marked.object.revision);
     let shorter = DeleteOptions { grace: Some(5), ..DeleteOptions::default() };
     let shorter = f.api.delete(&f.caller, &p, &shorter).await.unwrap();
     assert_eq!(value(&shorter.object).int("metadata.deletionGracePeriodSeconds"), Some(5));
-    let stranger = f.api.delete(&f.caller, &p, &DeleteOptions::now("other")).await.unwrap_err();
-    assert_eq!(stranger.code, 409);
-    assert!(f.api.delete(&f.caller, &p, &DeleteOptions::now(&uid)).await.unwrap().gone);
+    let wrong_uid = f.api.delete(&f.caller, &p, &DeleteOptions::immediate("other")).await.unwrap_err();
+    assert_eq!(wrong_uid.code, 409);
+    assert!(f.api.delete(&f.caller, &p, &DeleteOptions::immediate(&uid)).await.unwrap().removed);
     assert!(f.store.view().get(&p.key()).is_none());
 }
 
 #[tokio::test]
-async fn finalizers_hold_and_the_last_one_lets_go_in_the_same_write() {
+async fn removing_the_last_finalizer_deletes_in_the_same_write() {
     let f = fixture().await;
     let json = json!({ "metadata": { "name": "c", "finalizers": ["example.com/a"] } });
     f.create("configmaps", json).await.unwrap();
     let c = target("configmaps", "c");
     let foreground = DeleteOptions { propagation: Some(Propagation::Foreground), ..DeleteOptions::default() };
     let marked = f.api.delete(&f.caller, &c, &foreground).await.unwrap();
-    assert!(!marked.gone);
+    assert!(!marked.removed);
     assert_eq!(value(&marked.object)["metadata"]["finalizers"], json!(["example.com/a", "foregroundDeletion"]));
     let drop_first = |old: &Value| {
         let mut new = old.clone();
@@ -201,16 +205,16 @@ async fn strict_and_warning_validation_of_fields() {
     let mut json = pod("p");
     json["spec"]["foo"] = 1.into();
     let strict = WriteOptions { validation: FieldValidation::Strict, ..WriteOptions::default() };
-    let refused = f.api.create(&f.caller, &target("pods", ""), json.clone(), &strict).await.unwrap_err();
-    assert_eq!(refused.code, 400);
-    assert!(refused.message.ends_with("strict decoding error: unknown field \"spec.foo\""), "{refused}");
+    let error = f.api.create(&f.caller, &target("pods", ""), json.clone(), &strict).await.unwrap_err();
+    assert_eq!(error.code, 400);
+    assert!(error.message.ends_with("strict decoding error: unknown field \"spec.foo\""), "{error}");
     let warn = WriteOptions::default();
     f.api.create(&f.caller, &target("pods", ""), json, &warn).await.unwrap();
     assert_eq!(warn.warnings.take(), ["unknown field \"spec.foo\""]);
-    let mut wrong = pod("q");
-    wrong["spec"]["containers"][0]["image"] = 7.into();
-    let refused = f.create("pods", wrong).await.unwrap_err();
-    assert!(refused.message.contains("spec.containers[0].image") && refused.code == 400, "{refused}");
+    let mut invalid = pod("q");
+    invalid["spec"]["containers"][0]["image"] = 7.into();
+    let error = f.create("pods", invalid).await.unwrap_err();
+    assert!(error.message.contains("spec.containers[0].image") && error.code == 400, "{error}");
 }
 
 #[tokio::test]
@@ -247,18 +251,18 @@ async fn patches_of_all_kinds() {
     let after =
         patch(PatchKind::Json, json!([{ "op": "replace", "path": "/spec/replicas", "value": 3 }])).await.unwrap();
     assert_eq!(after.int("spec.replicas"), Some(3));
-    let refused = patch(PatchKind::Json, json!([{ "op": "test", "path": "/spec/replicas", "value": 9 }])).await;
-    assert_eq!(refused.unwrap_err().code, 422);
+    let error = patch(PatchKind::Json, json!([{ "op": "test", "path": "/spec/replicas", "value": 9 }])).await;
+    assert_eq!(error.unwrap_err().code, 422);
     let stale = json!({ "metadata": { "resourceVersion": "1" }, "spec": { "replicas": 9 } });
     assert_eq!(patch(PatchKind::Merge, stale).await.unwrap_err().code, 409);
-    let scale = d.part(Subresource::Scale);
+    let scale = d.with_subresource(Subresource::Scale);
     let body = json!({ "spec": { "replicas": 5 } });
     let scaled = f.api.patch(&f.caller, &scale, PatchKind::Merge, &body, &WriteOptions::default()).await.unwrap();
     assert_eq!(value(&scaled).int("spec.replicas"), Some(5));
 }
 
 #[tokio::test]
-async fn what_was_stored_before_a_rule_still_reports_and_excuses_nothing_new() {
+async fn validation_ratchets_for_already_stored_errors() {
     let f = fixture().await;
     let p = target("pods", "p");
     let mut stored = value(&f.create("pods", pod("p")).await.unwrap());
@@ -272,33 +276,34 @@ async fn what_was_stored_before_a_rule_still_reports_and_excuses_nothing_new() {
             Some(new)
         }
     };
-    let status = p.clone().part(Subresource::Status);
+    let status = p.clone().with_subresource(Subresource::Status);
     let reported = f.api.modify(&f.caller, &status, with("status.phase", "Running")).await.unwrap();
     assert_eq!(value(&reported).text("status.phase"), "Running");
-    let refused = f.api.modify(&f.caller, &p, with("spec.dnsPolicy", "Odd")).await.unwrap_err();
-    assert!(refused.code == 422 && !refused.message.contains("restartPolicy"), "{refused}");
+    let error = f.api.modify(&f.caller, &p, with("spec.dnsPolicy", "Odd")).await.unwrap_err();
+    assert!(error.code == 422 && !error.message.contains("restartPolicy"), "{error}");
 }
 
 #[tokio::test]
 async fn apply_creates_owns_and_conflicts() {
     let f = fixture().await;
     let c = target("configmaps", "c");
-    let by = |name: &str, force| WriteOptions { manager: Some(name.to_owned()), force, ..WriteOptions::default() };
+    let as_manager =
+        |name: &str, force| WriteOptions { manager: Some(name.to_owned()), force, ..WriteOptions::default() };
     let config =
         |data: Value| json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "c" }, "data": data });
-    let (made, created) =
-        f.api.apply(&f.caller, &c, &config(json!({ "a": "1", "b": "1" })), &by("one", false)).await.unwrap();
+    let (original, created) =
+        f.api.apply(&f.caller, &c, &config(json!({ "a": "1", "b": "1" })), &as_manager("one", false)).await.unwrap();
     assert!(created);
     let (same, created) =
-        f.api.apply(&f.caller, &c, &config(json!({ "a": "1", "b": "1" })), &by("one", false)).await.unwrap();
-    assert!(!created && same.revision == made.revision);
-    let refused = f.api.apply(&f.caller, &c, &config(json!({ "a": "2" })), &by("two", false)).await.unwrap_err();
-    assert_eq!(refused.message, "Apply failed with 1 conflict: conflict with \"one\": .data.a");
-    f.api.apply(&f.caller, &c, &config(json!({ "a": "2" })), &by("two", true)).await.unwrap();
-    let (after, _) = f.api.apply(&f.caller, &c, &config(json!({})), &by("one", false)).await.unwrap();
+        f.api.apply(&f.caller, &c, &config(json!({ "a": "1", "b": "1" })), &as_manager("one", false)).await.unwrap();
+    assert!(!created && same.revision == original.revision);
+    let error = f.api.apply(&f.caller, &c, &config(json!({ "a": "2" })), &as_manager("two", false)).await.unwrap_err();
+    assert_eq!(error.message, "Apply failed with 1 conflict: conflict with \"one\": .data.a");
+    f.api.apply(&f.caller, &c, &config(json!({ "a": "2" })), &as_manager("two", true)).await.unwrap();
+    let (after, _) = f.api.apply(&f.caller, &c, &config(json!({})), &as_manager("one", false)).await.unwrap();
     assert_eq!(value(&after)["data"], json!({ "a": "2" }));
-    let nobody = f.api.apply(&f.caller, &c, &config(json!({})), &WriteOptions::default()).await.unwrap_err();
-    assert_eq!(nobody.code, 422);
+    let no_manager = f.api.apply(&f.caller, &c, &config(json!({})), &WriteOptions::default()).await.unwrap_err();
+    assert_eq!(no_manager.code, 422);
 }
 
 #[tokio::test]
@@ -317,59 +322,59 @@ async fn collections_are_deleted_by_selection() {
 }
 
 #[tokio::test]
-async fn a_replacement_of_nothing_creates_what_its_kind_allows() {
+async fn update_creates_a_missing_object_if_its_kind_allows() {
     let f = fixture().await;
     let options = WriteOptions::default();
     let lease = Target::named("coordination.k8s.io", "v1", "leases", "default", "l").unwrap();
     let json = json!({ "metadata": { "name": "l" }, "spec": { "holderIdentity": "a" } });
-    let (made, created) = f.api.replace(&f.caller, &lease, json.clone(), &options).await.unwrap();
-    assert!(created && value(&made).has("metadata.uid"));
-    let (same, created) = f.api.replace(&f.caller, &lease, value(&made), &options).await.unwrap();
-    assert!(!created && same.revision == made.revision);
-    // Who replaces a certain one does not want another in its place.
+    let (original, created) = f.api.replace(&f.caller, &lease, json.clone(), &options).await.unwrap();
+    assert!(created && value(&original).has("metadata.uid"));
+    let (same, created) = f.api.replace(&f.caller, &lease, value(&original), &options).await.unwrap();
+    assert!(!created && same.revision == original.revision);
+    // An update with a UID must not recreate the object.
     f.api.delete(&f.caller, &lease, &DeleteOptions::default()).await.unwrap();
-    let refused = f.api.replace(&f.caller, &lease, value(&made), &options).await.unwrap_err();
-    assert_eq!((refused.code, refused.reason), (409, "Conflict"));
+    let error = f.api.replace(&f.caller, &lease, value(&original), &options).await.unwrap_err();
+    assert_eq!((error.code, error.reason), (409, "Conflict"));
     let plain = json!({ "metadata": { "name": "c" } });
-    let refused = f.api.replace(&f.caller, &target("configmaps", "c"), plain, &options).await.unwrap_err();
-    assert_eq!(refused.code, 404);
+    let error = f.api.replace(&f.caller, &target("configmaps", "c"), plain, &options).await.unwrap_err();
+    assert_eq!(error.code, 404);
 }
 
 #[tokio::test]
-async fn dependents_of_old_kinds_are_orphaned_unless_a_delete_says_otherwise() {
+async fn legacy_kinds_orphan_dependents_by_default() {
     let f = fixture().await;
     let spec = json!({
         "selector": { "a": "b" },
         "template": { "metadata": { "labels": { "a": "b" } }, "spec": { "containers": [{ "name": "c", "image": "i" }] } },
     });
-    for (propagation, own, expected) in [
+    for (propagation, finalizers, expected) in [
         (None, json!([]), Some(json!(["orphan"]))),
         (None, json!(["foregroundDeletion"]), Some(json!(["foregroundDeletion"]))),
         (Some(Propagation::Foreground), json!([]), Some(json!(["foregroundDeletion"]))),
         (Some(Propagation::Background), json!([]), None),
     ] {
-        let json = json!({ "metadata": { "name": "rc", "finalizers": own }, "spec": spec });
+        let json = json!({ "metadata": { "name": "rc", "finalizers": finalizers }, "spec": spec });
         f.create("replicationcontrollers", json).await.unwrap();
         let rc = target("replicationcontrollers", "rc");
         let options = DeleteOptions { propagation, ..DeleteOptions::default() };
         let deleted = f.api.delete(&f.caller, &rc, &options).await.unwrap();
-        let held = (!deleted.gone).then(|| value(&deleted.object)["metadata"]["finalizers"].clone());
-        assert_eq!(held, expected, "{propagation:?}");
-        if held.is_some() {
-            let free = |old: &Value| {
+        let remaining = (!deleted.removed).then(|| value(&deleted.object)["metadata"]["finalizers"].clone());
+        assert_eq!(remaining, expected, "{propagation:?}");
+        if remaining.is_some() {
+            let clear_finalizers = |old: &Value| {
                 let mut new = old.clone();
                 raftsman_api::value::remove(&mut new, "metadata.finalizers");
                 Some(new)
             };
-            f.api.modify(&f.caller, &rc, free).await.unwrap();
+            f.api.modify(&f.caller, &rc, clear_finalizers).await.unwrap();
         }
     }
     f.create("configmaps", json!({ "metadata": { "name": "c" } })).await.unwrap();
-    assert!(f.api.delete(&f.caller, &target("configmaps", "c"), &DeleteOptions::default()).await.unwrap().gone);
+    assert!(f.api.delete(&f.caller, &target("configmaps", "c"), &DeleteOptions::default()).await.unwrap().removed);
 }
 
 #[tokio::test]
-async fn what_nothing_carries_out_is_warned_of_when_it_is_written() {
+async fn unsupported_fields_warn_when_the_spec_is_written() {
     let f = fixture().await;
     let template = |image: &str| {
         json!({
@@ -381,7 +386,7 @@ async fn what_nothing_carries_out_is_warned_of_when_it_is_written() {
         let spec = json!({ "selector": { "matchLabels": { "a": "b" } }, "template": template(image) });
         json!({ "metadata": { "name": "d" }, "spec": spec })
     };
-    let warned = ["spec.template.spec.os.name: accepted but not carried out: all nodes run Linux"];
+    let warned = ["spec.template.spec.os.name: accepted but not implemented: all nodes run Linux"];
     let options = WriteOptions::default();
     f.api.create(&f.caller, &target("deployments", ""), deployment("i:1"), &options).await.unwrap();
     assert_eq!(options.warnings.take(), warned);
@@ -389,55 +394,55 @@ async fn what_nothing_carries_out_is_warned_of_when_it_is_written() {
     assert_eq!(options.warnings.take(), warned);
     let label = json!({ "metadata": { "labels": { "l": "1" } } });
     f.api.patch(&f.caller, &target("deployments", "d"), PatchKind::Merge, &label, &options).await.unwrap();
-    assert_eq!(options.warnings.take(), [""; 0], "said once is enough");
+    assert_eq!(options.warnings.take(), [""; 0], "a metadata change must not repeat the warning");
 }
 
 #[tokio::test]
 async fn a_change_of_managed_fields_alone_is_a_change() {
     let f = fixture().await;
-    let made = f.create("configmaps", json!({ "metadata": { "name": "c" }, "data": { "a": "1" } })).await.unwrap();
+    let created = f.create("configmaps", json!({ "metadata": { "name": "c" }, "data": { "a": "1" } })).await.unwrap();
     let c = target("configmaps", "c");
     let patch = async |kind, body: Value| {
         f.api.patch(&f.caller, &c, kind, &body, &WriteOptions::default()).await.map(|object| value(&object))
     };
-    // kubectl's own, on the way to server-side apply.
-    let mut entries = value(&made)["metadata"]["managedFields"].clone();
+    // The patch with which kubectl migrates to server-side apply.
+    let mut entries = value(&created)["metadata"]["managedFields"].clone();
     entries[0]["manager"] = "kubectl".into();
     entries[0]["operation"] = "Apply".into();
     let upgrade = json!([
         { "op": "replace", "path": "/metadata/managedFields", "value": entries },
-        { "op": "replace", "path": "/metadata/resourceVersion", "value": made.revision.to_string() },
+        { "op": "replace", "path": "/metadata/resourceVersion", "value": created.revision.to_string() },
     ]);
     let after = patch(PatchKind::Json, upgrade).await.unwrap();
     assert_eq!(after["metadata"]["managedFields"], entries);
-    let by = WriteOptions { manager: Some("kubectl".to_owned()), ..WriteOptions::default() };
+    let as_manager = WriteOptions { manager: Some("kubectl".to_owned()), ..WriteOptions::default() };
     let config = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "c" }, "data": { "a": "2" } });
-    let (applied, _) = f.api.apply(&f.caller, &c, &config, &by).await.unwrap();
+    let (applied, _) = f.api.apply(&f.caller, &c, &config, &as_manager).await.unwrap();
     assert_eq!(value(&applied)["data"], json!({ "a": "2" }));
     let wiped = patch(PatchKind::Merge, json!({ "metadata": { "managedFields": [{}] } })).await.unwrap();
     assert!(!wiped.has("metadata.managedFields"));
-    // Who knows nothing of them changes nothing.
+    // A client that omits `managedFields` leaves them unchanged.
     let bare = patch(PatchKind::Merge, json!({ "metadata": { "managedFields": null } })).await.unwrap();
     assert_eq!(bare, wiped);
 }
 
 #[tokio::test]
-async fn zeros_that_mean_nothing_come_and_go_without_a_change() {
+async fn zero_values_do_not_count_as_a_change() {
     let f = fixture().await;
     let mut json = pod("p");
     json["spec"]["hostNetwork"] = false.into();
     json["spec"]["containers"][0]["tty"] = false.into();
-    let made = f.create("pods", json.clone()).await.unwrap();
-    assert!(!value(&made).has("spec.hostNetwork"));
-    // As a version before this one stored it.
+    let created = f.create("pods", json.clone()).await.unwrap();
+    assert!(!value(&created).has("spec.hostNetwork"));
+    // Store it as an earlier version did.
     let p = target("pods", "p");
-    let mut older = value(&made);
+    let mut older = value(&created);
     older["spec"]["hostNetwork"] = false.into();
     let body = raftsman_state::Body::plain(older.to_string());
-    let put = raftsman_state::Op::Put { key: p.key(), meta: made.meta.clone(), body };
+    let put = raftsman_state::Op::Put { key: p.key(), meta: created.meta.clone(), body };
     f.store.propose(raftsman_state::Txn { ops: vec![put], ..Default::default() }).await.unwrap();
     let stored = f.store.view().revision();
-    let mut typed = value(&made);
+    let mut typed = value(&created);
     raftsman_api::value::remove(&mut typed, "metadata.resourceVersion");
     let same = f.api.update(&f.caller, &p, typed.clone(), &WriteOptions::default()).await.unwrap();
     assert_eq!((same.revision, f.store.view().revision()), (stored, stored));
@@ -446,8 +451,8 @@ async fn zeros_that_mean_nothing_come_and_go_without_a_change() {
 }
 
 #[tokio::test]
-async fn the_namespace_of_what_has_none_is_dropped() {
+async fn namespace_of_a_cluster_scoped_object_is_dropped() {
     let f = fixture().await;
-    let made = f.create("nodes", json!({ "metadata": { "name": "n", "namespace": "default" } })).await.unwrap();
-    assert!(!value(&made).has("metadata.namespace"));
+    let created = f.create("nodes", json!({ "metadata": { "name": "n", "namespace": "default" } })).await.unwrap();
+    assert!(!value(&created).has("metadata.namespace"));
 }

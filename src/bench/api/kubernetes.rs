@@ -1,30 +1,30 @@
-//! Kubernetes' API server before three members of etcd, with their defaults.
+//! Starts kube-apiserver with a three-member etcd, both with their defaults.
 
 use super::servers::Started;
-use crate::cluster::{Process, etcd_members, host};
-use raftsman_pki::{Authority, write_private, write_public};
+use crate::cluster::{Process, etcd_members, host_profile};
+use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-/// Writes keys and starts them.
-pub(super) fn start(programs: &Path, directory: &Path) -> anyhow::Result<Started> {
-    let members = etcd_members(&programs.join("etcd"), directory, 3)?;
+/// Generates keys and starts the processes.
+pub(super) fn start(binaries: &Path, directory: &Path) -> anyhow::Result<Started> {
+    let members = etcd_members(&binaries.join("etcd"), directory, 3)?;
     let stores: Vec<String> = members.iter().map(|member| format!("http://{}", member.clients)).collect();
-    let authority = Authority::generate("bench")?;
+    let ca = CertificateAuthority::generate("bench")?;
     let pki = directory.join("api");
-    authority.write_host(&pki, &host("api"))?;
-    let keys = authority.issue_client("tokens", &[])?;
+    ca.write_host(&pki, &host_profile("api"))?;
+    let keys = ca.issue_client("tokens", &[])?;
     write_private(&pki.join("tokens.key"), &keys.key)?;
     write_public(&pki.join("tokens.crt"), &keys.certificate)?;
     let file = |name: &str| pki.join(name).display().to_string();
-    let door = free()?;
+    let address = free_address()?;
     let flags = [
         ("etcd-servers", stores.join(",")),
-        ("bind-address", door.ip().to_string()),
-        ("secure-port", door.port().to_string()),
+        ("bind-address", address.ip().to_string()),
+        ("secure-port", address.port().to_string()),
         ("service-cluster-ip-range", "10.96.0.0/16".into()),
         ("authorization-mode", "Node,RBAC".into()),
-        // No controller makes service accounts here.
+        // No controller creates service accounts here.
         ("disable-admission-plugins", "ServiceAccount".into()),
         ("client-ca-file", file("ca.crt")),
         ("tls-cert-file", file("host.crt")),
@@ -34,18 +34,18 @@ pub(super) fn start(programs: &Path, directory: &Path) -> anyhow::Result<Started
         ("service-account-signing-key-file", file("tokens.key")),
     ];
     let flags: Vec<String> = flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
-    // The stores first: the server waits for them, but not for long.
-    let stores = members.iter().map(|member| Process::spawn(&member.program, &member.args, &member.log));
+    // Start etcd first: the API server waits for it only briefly.
+    let stores = members.iter().map(|member| Process::spawn(&member.binary, &member.args, &member.log));
     let stores = stores.collect::<anyhow::Result<Vec<_>>>()?;
-    let server = Process::spawn(&programs.join("kube-apiserver"), &flags, &directory.join("api.log"))?;
+    let server = Process::spawn(&binaries.join("kube-apiserver"), &flags, &directory.join("api.log"))?;
     Ok(Started {
-        doors: vec![door],
+        addresses: vec![address],
         processes: std::iter::once(server).chain(stores).collect(),
-        admin: authority.issue_client("bench", &["system:masters"])?,
-        authority: authority.certificate().to_owned(),
+        admin: ca.issue_client("bench", &["system:masters"])?,
+        ca: ca.certificate().to_owned(),
     })
 }
 
-fn free() -> anyhow::Result<SocketAddr> {
+fn free_address() -> anyhow::Result<SocketAddr> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }

@@ -1,45 +1,50 @@
-//! Three masters, each a process of this program with the configuration that people give it.
+//! Starts three masters, each a process of this binary with a production configuration.
 
 use super::servers::Started;
 use crate::cluster::Process;
 use anyhow::Context;
 use raftsman_api::config::{HostConfig, MasterAddress, NetworkConfig, Ports, Role};
-use raftsman_pki::{Authority, HostProfile, write_private};
+use raftsman_pki::{CertificateAuthority, HostProfile, write_private};
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 
-/// Loopback addresses: ports are the same on all hosts of a cluster.
+/// One loopback address per master, because all hosts of a cluster use the same ports.
 const ADDRESSES: [Ipv4Addr; 3] =
     [Ipv4Addr::new(127, 0, 9, 1), Ipv4Addr::new(127, 0, 9, 2), Ipv4Addr::new(127, 0, 9, 3)];
 
-/// Writes keys and configurations, and starts them.
+/// Generates keys and configurations, and starts the processes.
 pub(super) fn start(directory: &Path) -> anyhow::Result<Started> {
-    let authority = Authority::generate("bench")?;
+    let ca = CertificateAuthority::generate("bench")?;
     let masters: Vec<MasterAddress> = (1..)
         .zip(ADDRESSES)
         .map(|(id, address)| MasterAddress { name: format!("m{id}"), id, address: address.into() })
         .collect();
-    let ports = ports()?;
-    let program = std::env::current_exe()?;
+    let ports = free_ports()?;
+    let binary = std::env::current_exe()?;
     let processes = masters.iter().map(|master| {
-        let config = host(directory, &masters, master, ports)?;
-        authority.write_host(&config.pki.dir, &profile(master, &config.network))?;
+        let config = host_config(directory, &masters, master, ports)?;
+        ca.write_host(&config.pki.dir, &profile(master, &config.network))?;
         let file = directory.join(format!("{}.yaml", master.name));
         write_private(&file, &serde_json::to_string(&config)?)?;
         let arguments = ["serve".to_owned(), "--config".to_owned(), file.display().to_string()];
-        Process::spawn(&program, &arguments, &directory.join(format!("{}.log", master.name)))
+        Process::spawn(&binary, &arguments, &directory.join(format!("{}.log", master.name)))
     });
     Ok(Started {
         processes: processes.collect::<anyhow::Result<_>>()?,
-        doors: ADDRESSES.map(|address| SocketAddr::new(address.into(), ports.api)).to_vec(),
-        admin: authority.issue_client("bench", &["system:masters"])?,
-        authority: authority.certificate().to_owned(),
+        addresses: ADDRESSES.map(|address| SocketAddr::new(address.into(), ports.api)).to_vec(),
+        admin: ca.issue_client("bench", &["system:masters"])?,
+        ca: ca.certificate().to_owned(),
     })
 }
 
-/// As a file that says only what it must.
-fn host(directory: &Path, masters: &[MasterAddress], own: &MasterAddress, ports: Ports) -> anyhow::Result<HostConfig> {
+/// A host configuration with only the required fields.
+fn host_config(
+    directory: &Path,
+    masters: &[MasterAddress],
+    own: &MasterAddress,
+    ports: Ports,
+) -> anyhow::Result<HostConfig> {
     Ok(serde_json::from_value(json!({
         "cluster": "bench",
         "clusterId": "bench",
@@ -50,7 +55,7 @@ fn host(directory: &Path, masters: &[MasterAddress], own: &MasterAddress, ports:
         "pki": { "dir": directory.join(format!("{}-pki", own.name)) },
         "masters": masters,
         "ports": ports,
-        // Nodes are objects here that nobody reports for.
+        // No agent sends heartbeats for the Nodes here.
         "timing": { "nodeGraceSeconds": 86_400 },
     }))?)
 }
@@ -60,14 +65,14 @@ fn profile(master: &MasterAddress, network: &NetworkConfig) -> HostProfile {
         name: master.name.clone(),
         roles: vec![Role::Master],
         addresses: vec![master.address],
-        kubernetes: network.kubernetes_ip(),
+        kubernetes_service_ip: network.kubernetes_ip(),
         domain: network.domain.clone(),
-        extra: Vec::new(),
+        extra_sans: Vec::new(),
     }
 }
 
-/// Ports that are free on all addresses: held at the same time, and let go.
-fn ports() -> anyhow::Result<Ports> {
+/// Finds ports that are free on all addresses, by binding them at the same time and releasing them.
+fn free_ports() -> anyhow::Result<Ports> {
     let mut held = Vec::new();
     let mut free = Vec::new();
     while free.len() < 2 {

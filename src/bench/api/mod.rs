@@ -1,4 +1,4 @@
-//! The Kubernetes API under load: masters as people run them, real clients over HTTPS.
+//! Load on the Kubernetes API: masters in their production configuration, and real clients over HTTPS.
 
 mod client;
 mod kubernetes;
@@ -12,5 +12,5 @@ mod watchers;
 pub(crate) use client::ApiClient;
 pub(crate) use load::{Verb, Workers};
 pub(crate) use population::{Population, node, pod};
-pub(crate) use servers::{Peer, Servers};
+pub(crate) use servers::{ApiSystem, Servers};
 pub(crate) use watchers::watchers;

@@ -4,10 +4,10 @@ use crate::load::value;
 use bytes::{Bytes, BytesMut};
 use serde_json::json;
 
-/// Stands where a pod's name comes.
-const NAME: &str = "NAME-OF-THE-POD";
+/// Placeholder for the pod's name.
+const NAME_PLACEHOLDER: &str = "NAME-OF-THE-POD";
 
-/// A pod's JSON around its name.
+/// A pod's JSON, split at its name.
 #[derive(Clone)]
 pub(crate) struct PodTemplate {
     before: Bytes,
@@ -15,15 +15,15 @@ pub(crate) struct PodTemplate {
 }
 
 impl PodTemplate {
-    /// Of about so many bytes: what people's pods have, filled up by an annotation. Nobody schedules it, so that the API alone
-    /// is measured.
+    /// A typical pod, padded to about `size` bytes with an annotation. No scheduler handles it, so only the API is
+    /// measured.
     pub(crate) fn new(size: usize) -> Self {
         let pod = |fill: &str| {
             let pod = json!({
                 "apiVersion": "v1",
                 "kind": "Pod",
                 "metadata": {
-                    "name": NAME,
+                    "name": NAME_PLACEHOLDER,
                     "labels": { "app": "bench", "tier": "web", "pod-template-hash": "7d9c5b6f4" },
                     "annotations": { "bench.example/fill": fill },
                 },
@@ -51,13 +51,13 @@ impl PodTemplate {
             pod.to_string()
         };
         let fill = value(size.saturating_sub(pod("").len()), 0);
-        let whole = pod(&String::from_utf8_lossy(&fill));
-        let (before, after) = whole.split_once(NAME).unwrap_or((&whole, ""));
+        let json = pod(&String::from_utf8_lossy(&fill));
+        let (before, after) = json.split_once(NAME_PLACEHOLDER).unwrap_or((&json, ""));
         Self { before: Bytes::copy_from_slice(before.as_bytes()), after: Bytes::copy_from_slice(after.as_bytes()) }
     }
 
-    /// The one of this name.
-    pub(crate) fn named(&self, name: &str) -> Bytes {
+    /// The JSON of the pod with this name.
+    pub(crate) fn render(&self, name: &str) -> Bytes {
         let mut pod = BytesMut::with_capacity(self.before.len() + name.len() + self.after.len());
         for part in [&self.before[..], name.as_bytes(), &self.after[..]] {
             pod.extend_from_slice(part);
@@ -72,11 +72,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_has_its_name_and_its_size() {
-        let pod = PodTemplate::new(2048).named("c1-7");
+    fn rendered_pod_has_name_and_size() {
+        let pod = PodTemplate::new(2048).render("c1-7");
         assert!((2000..=2048).contains(&pod.len()), "{}", pod.len());
-        let read: serde_json::Value = serde_json::from_slice(&pod).unwrap();
-        assert_eq!(read["metadata"]["name"], "c1-7");
-        assert!(PodTemplate::new(0).named("x").len() > 500);
+        let parsed: serde_json::Value = serde_json::from_slice(&pod).unwrap();
+        assert_eq!(parsed["metadata"]["name"], "c1-7");
+        assert!(PodTemplate::new(0).render("x").len() > 500);
     }
 }

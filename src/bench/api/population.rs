@@ -1,9 +1,9 @@
-//! Nodes that no machine stands behind, and pods for them.
+//! Simulated nodes and pods for the scheduler benchmark.
 
 use super::client::ApiClient;
 use super::load::PODS;
 use super::servers::Servers;
-use crate::scenario::Asking;
+use crate::scenario::PodProfile;
 use anyhow::Context;
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -12,22 +12,22 @@ use raftsman_api::simulation;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Connections that make objects.
+/// Number of connections that create objects.
 const CLIENTS: u32 = 64;
-/// Pods that keep away from each other.
-const ALIKE: u32 = 50;
+/// Size of each group of pods with mutual anti-affinity.
+const GROUP_SIZE: u32 = 50;
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 
-/// Who makes them.
+/// Clients that create the nodes and pods.
 pub(crate) struct Population(Vec<ApiClient>);
 
 impl Population {
-    /// Clients of all servers.
+    /// Connects clients to all servers.
     pub(crate) async fn connect(servers: &Servers) -> anyhow::Result<Self> {
         Ok(Self(try_join_all((0..CLIENTS as usize).map(|number| servers.connect(number))).await?))
     }
 
-    fn one(&self) -> anyhow::Result<&ApiClient> {
+    fn first_client(&self) -> anyhow::Result<&ApiClient> {
         self.0.first().context("no client")
     }
 
@@ -43,21 +43,22 @@ impl Population {
         try_join_all(clients).await.map(drop)
     }
 
-    /// So many nodes in three zones.
-    pub(crate) async fn nodes(&self, count: u32) -> anyhow::Result<()> {
+    /// Creates `count` nodes in three zones.
+    pub(crate) async fn create_nodes(&self, count: u32) -> anyhow::Result<()> {
         self.create("/api/v1/nodes", count, node).await
     }
 
-    /// So many pods that wait for a claim that is not there yet, until the scheduler has said so of all.
-    pub(crate) async fn pods(&self, asking: Asking, count: u32) -> anyhow::Result<()> {
-        let claim = claim(asking);
-        let pod = |number| pod(asking, number);
+    /// Creates `count` pods that depend on a missing claim, and waits until the scheduler has marked them all
+    /// unschedulable.
+    pub(crate) async fn create_pods(&self, profile: PodProfile, count: u32) -> anyhow::Result<()> {
+        let claim = claim_name(profile);
+        let pod = |number| pod(profile, number);
         self.create(PODS, count, pod).await?;
-        // The last ones are told last.
+        // The last pods created are the last to be marked.
         for number in count.saturating_sub(CLIENTS)..count {
             let path = format!("{PODS}/{claim}-{number}");
             loop {
-                let pod: Value = serde_json::from_slice(&self.one()?.get(&path).await?)?;
+                let pod: Value = serde_json::from_slice(&self.first_client()?.get(&path).await?)?;
                 if pod["status"]["conditions"].as_array().is_some_and(|conditions| !conditions.is_empty()) {
                     break;
                 }
@@ -67,9 +68,9 @@ impl Population {
         Ok(())
     }
 
-    /// Makes the claim, so that the pods may have nodes.
-    pub(crate) async fn release(&self, asking: Asking) -> anyhow::Result<()> {
-        let name = claim(asking);
+    /// Creates the claim and its volume, which makes the pods schedulable.
+    pub(crate) async fn release(&self, profile: PodProfile) -> anyhow::Result<()> {
+        let name = claim_name(profile);
         let (modes, size) = (json!(["ReadWriteMany"]), json!({ "storage": "1Gi" }));
         let claim = json!({
             "apiVersion": "v1",
@@ -89,29 +90,28 @@ impl Population {
             },
         });
         for (path, object) in [("/api/v1/persistentvolumes", volume), (CLAIMS, claim)] {
-            self.one()?.call(Method::POST, path, "application/json", Bytes::from(object.to_string())).await?;
+            self.first_client()?.call(Method::POST, path, "application/json", Bytes::from(object.to_string())).await?;
         }
         Ok(())
     }
 
-    /// One of the pods that have no node, by name.
-    pub(crate) async fn waiting(&self) -> anyhow::Result<Option<String>> {
-        let list = self.one()?.get(&format!("{PODS}?fieldSelector=spec.nodeName%3D&limit=1")).await?;
+    /// The name of any pod that has no node yet.
+    pub(crate) async fn unscheduled_pod(&self) -> anyhow::Result<Option<String>> {
+        let list = self.first_client()?.get(&format!("{PODS}?fieldSelector=spec.nodeName%3D&limit=1")).await?;
         let list: Value = serde_json::from_slice(&list)?;
         Ok(list["items"][0]["metadata"]["name"].as_str().map(str::to_owned))
     }
 }
 
-/// One of the nodes, which stand in three zones. Their pods stay pending: what is measured is how they come there.
+/// A simulated node in one of three zones. Its pods stay Pending, as only scheduling is measured.
 pub(crate) fn node(number: u32) -> Value {
     simulation::node(&format!("node-{number}"), number, simulation::IDLE, false)
 }
 
-/// One of the pods.
-pub(crate) fn pod(asking: Asking, number: u32) -> Value {
-    let claim = claim(asking);
-    let app = format!("{claim}-{}", number / ALIKE);
-    let alike = json!({ "matchLabels": { "app": app } });
+pub(crate) fn pod(profile: PodProfile, number: u32) -> Value {
+    let claim = claim_name(profile);
+    let app = format!("{claim}-{}", number / GROUP_SIZE);
+    let selector = json!({ "matchLabels": { "app": app } });
     let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -126,22 +126,22 @@ pub(crate) fn pod(asking: Asking, number: u32) -> Value {
             "volumes": [{ "name": "data", "persistentVolumeClaim": { "claimName": claim } }],
         },
     });
-    if asking == Asking::Apart {
-        let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": alike });
+    if profile == PodProfile::Apart {
+        let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": selector });
         pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] = json!([term]);
         pod["spec"]["topologySpreadConstraints"] = json!([{
             "maxSkew": 1,
             "topologyKey": "topology.kubernetes.io/zone",
             "whenUnsatisfiable": "DoNotSchedule",
-            "labelSelector": alike,
+            "labelSelector": selector,
         }]);
     }
     pod
 }
 
-fn claim(asking: Asking) -> &'static str {
-    match asking {
-        Asking::Plain => "plain",
-        Asking::Apart => "apart",
+fn claim_name(profile: PodProfile) -> &'static str {
+    match profile {
+        PodProfile::Plain => "plain",
+        PodProfile::Apart => "apart",
     }
 }

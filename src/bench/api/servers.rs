@@ -1,4 +1,4 @@
-//! API servers under measurement, and whatever keeps their objects.
+//! The API servers under test, with their stores.
 
 use super::client::ApiClient;
 use super::{kubernetes, masters};
@@ -14,98 +14,98 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// How long they may take to serve.
-const PATIENCE: Duration = Duration::from_secs(120);
-const ASK: Duration = Duration::from_millis(50);
+/// How long the servers may take to become ready.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What is measured.
+/// The system under test.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Peer {
+pub(crate) enum ApiSystem {
     /// Three masters.
     Raftsman,
-    /// Kubernetes' own API server before three members of etcd, from a directory with both programs.
+    /// kube-apiserver with three etcd members, from a directory with both binaries.
     Kubernetes(PathBuf),
 }
 
-/// What a system starts, and how it is reached.
+/// The processes of a started system, and how to connect to it.
 pub(super) struct Started {
     /// The API servers' addresses.
-    pub(super) doors: Vec<SocketAddr>,
-    /// All processes; those that serve the API first, in the doors' order.
+    pub(super) addresses: Vec<SocketAddr>,
+    /// All processes; the API servers first, in the order of `addresses`.
     pub(super) processes: Vec<Process>,
-    /// Who signed the servers' certificates, PEM.
-    pub(super) authority: String,
-    /// An administrator's.
+    /// The CA certificate of the servers, in PEM.
+    pub(super) ca: String,
+    /// An administrator's credentials.
     pub(super) admin: Credentials,
 }
 
-/// They end when it is dropped.
+/// Running servers, which are killed on drop.
 pub(crate) struct Servers {
     /// The name in reports.
     pub(crate) name: &'static str,
-    doors: Vec<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     processes: Vec<Process>,
     tls: Arc<ClientConfig>,
-    // Last: removed after the processes have ended.
+    // Declared last, so that it is removed after the processes have exited.
     _directory: TempDir,
 }
 
 impl Servers {
-    /// Starts them in a new directory under `root`, and waits until all are ready.
-    pub(crate) async fn start(peer: &Peer, root: &Path) -> anyhow::Result<Self> {
+    /// Starts the servers in a new directory under `root`, and waits until all are ready.
+    pub(crate) async fn start(system: &ApiSystem, root: &Path) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix("raftsman-bench-")
             .tempdir_in(root)
-            .with_context(|| format!("cannot make a directory in {}", root.display()))?;
-        let (name, started) = match peer {
-            Peer::Raftsman => ("raftsman", masters::start(directory.path())?),
-            Peer::Kubernetes(programs) => ("kubernetes", kubernetes::start(programs, directory.path())?),
+            .with_context(|| format!("cannot create a directory in {}", root.display()))?;
+        let (name, started) = match system {
+            ApiSystem::Raftsman => ("raftsman", masters::start(directory.path())?),
+            ApiSystem::Kubernetes(binaries) => ("kubernetes", kubernetes::start(binaries, directory.path())?),
         };
         let tls = Arc::new(client_tls(&started)?);
-        let Started { doors, processes, .. } = started;
-        let mut servers = Self { name, doors, processes, tls, _directory: directory };
-        for door in 0..servers.doors.len() {
-            servers.ready(door).await?;
+        let Started { addresses, processes, .. } = started;
+        let mut servers = Self { name, addresses, processes, tls, _directory: directory };
+        for index in 0..servers.addresses.len() {
+            servers.wait_until_ready(index).await?;
         }
         Ok(servers)
     }
 
-    /// A connection of its own; clients are spread over all servers.
+    /// Opens a new connection; `number` spreads clients over all servers.
     pub(crate) async fn connect(&self, number: usize) -> anyhow::Result<ApiClient> {
-        ApiClient::connect(self.doors[number % self.doors.len()], self.tls.clone()).await
+        ApiClient::connect(self.addresses[number % self.addresses.len()], self.tls.clone()).await
     }
 
-    /// What all processes have used so far.
+    /// The total CPU usage of all processes so far.
     pub(crate) fn usage(&self) -> Usage {
         self.processes.iter().map(Process::usage).fold(Usage::default(), Usage::plus)
     }
 
-    /// Bytes of memory that each process holds, etcd's members among them.
-    pub(crate) fn resident(&self) -> Vec<u64> {
-        self.processes.iter().map(Process::resident).collect()
+    /// The resident memory of each process, including etcd members.
+    pub(crate) fn resident_bytes(&self) -> Vec<u64> {
+        self.processes.iter().map(Process::resident_bytes).collect()
     }
 
-    async fn ready(&mut self, door: usize) -> anyhow::Result<()> {
-        let until = Instant::now() + PATIENCE;
+    async fn wait_until_ready(&mut self, index: usize) -> anyhow::Result<()> {
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
         loop {
             for process in &mut self.processes {
-                process.check()?;
+                process.check_running()?;
             }
-            let answer = match self.connect(door).await {
+            let response = match self.connect(index).await {
                 Ok(client) => client.get("/readyz").await,
                 Err(error) => Err(error),
             };
-            let Err(error) = answer else { return Ok(()) };
+            let Err(error) = response else { return Ok(()) };
             let name = self.name;
-            anyhow::ensure!(Instant::now() < until, "{name}: {} is not ready: {error:#}", self.doors[door]);
-            tokio::time::sleep(ASK).await;
+            anyhow::ensure!(Instant::now() < deadline, "{name}: {} is not ready: {error:#}", self.addresses[index]);
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 fn client_tls(started: &Started) -> anyhow::Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(started.authority.as_bytes())?)?;
+    roots.add(CertificateDer::from_pem_slice(started.ca.as_bytes())?)?;
     let certificate = CertificateDer::from_pem_slice(started.admin.certificate.as_bytes())?;
     let key = PrivateKeyDer::from_pem_slice(started.admin.key.as_bytes())?;
     let config = ClientConfig::builder().with_root_certificates(roots);

@@ -1,6 +1,6 @@
-//! The client of etcd's members.
+//! The benchmark client for etcd.
 
-use super::{Client, Found, Seen, Status};
+use super::{Client, GetResult, Status, WatchEvent};
 use crate::proto::etcd::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::proto::etcd::kv_client::KvClient;
 use crate::proto::etcd::maintenance_client::MaintenanceClient;
@@ -49,56 +49,59 @@ fn revision(header: Option<ResponseHeader>) -> u64 {
 #[async_trait::async_trait]
 impl Client for EtcdClient {
     async fn put(&self, name: &str, value: Bytes) -> Result<u64, tonic::Status> {
-        let answer = self.kv.clone().put(PutRequest { key: key(name), value }).await?;
-        Ok(revision(answer.into_inner().header))
+        let response = self.kv.clone().put(PutRequest { key: key(name), value }).await?;
+        Ok(revision(response.into_inner().header))
     }
 
-    async fn put_at(&self, name: &str, value: Bytes, at: u64) -> Result<Option<u64>, tonic::Status> {
-        let at = i64::try_from(at).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
+    async fn put_if_revision(&self, name: &str, value: Bytes, expected: u64) -> Result<Option<u64>, tonic::Status> {
+        let expected = i64::try_from(expected).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
         let compare = Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),
             key: key(name),
-            target_union: Some(TargetUnion::ModRevision(at)),
+            target_union: Some(TargetUnion::ModRevision(expected)),
         };
         let put = RequestOp { request: Some(Request::RequestPut(PutRequest { key: key(name), value })) };
         let request = TxnRequest { compare: vec![compare], success: vec![put] };
-        let answer = self.kv.clone().txn(request).await?.into_inner();
-        Ok(answer.succeeded.then(|| revision(answer.header)))
+        let response = self.kv.clone().txn(request).await?.into_inner();
+        Ok(response.succeeded.then(|| revision(response.header)))
     }
 
-    async fn get(&self, name: &str) -> Result<Found, tonic::Status> {
-        let answer = self.kv.clone().range(RangeRequest { key: key(name) }).await?.into_inner();
-        Ok(answer.kvs.into_iter().next().map(|found| (found.value, unsigned(found.mod_revision))))
+    async fn get(&self, name: &str) -> Result<GetResult, tonic::Status> {
+        let response = self.kv.clone().range(RangeRequest { key: key(name) }).await?.into_inner();
+        Ok(response.kvs.into_iter().next().map(|found| (found.value, unsigned(found.mod_revision))))
     }
 
-    async fn watch(&self, after: u64) -> Result<BoxStream<'static, Result<Vec<Seen>, tonic::Status>>, tonic::Status> {
+    async fn watch(
+        &self,
+        after: u64,
+    ) -> Result<BoxStream<'static, Result<Vec<WatchEvent>, tonic::Status>>, tonic::Status> {
         let start = i64::try_from(after + 1).map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
-        // From the first key to the end of all.
+        // The range of all keys.
         let all = Bytes::from_static(b"\0");
         let create = WatchCreateRequest { key: all.clone(), range_end: all, start_revision: start };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        // Open for as long as the watch lives: the end of requests would end it.
+        // Keep the request stream open: closing it would end the watch.
         let requests = futures::stream::once(std::future::ready(request)).chain(futures::stream::pending());
         let messages = self.watch.clone().watch(requests).await?.into_inner();
-        let seen = messages.map(|message| {
+        let events = messages.map(|message| {
             let message = message?;
             if message.canceled {
                 return Err(tonic::Status::cancelled(message.cancel_reason));
             }
             let found = message.events.into_iter().filter_map(|event| event.kv);
-            Ok(found.map(|kv| Seen { value: kv.value, revision: unsigned(kv.mod_revision) }).collect())
+            Ok(found.map(|kv| WatchEvent { value: kv.value, revision: unsigned(kv.mod_revision) }).collect())
         });
-        Ok(seen.boxed())
+        Ok(events.boxed())
     }
 
     async fn status(&self) -> Result<Status, tonic::Status> {
         let status = self.maintenance.clone().status(StatusRequest {}).await?.into_inner();
-        let own = status.header.map_or(0, |header| header.member_id);
+        let member_id = status.header.map_or(0, |header| header.member_id);
         Ok(Status {
             term: status.raft_term,
-            leads: status.leader != 0 && status.leader == own,
-            serves: status.leader != 0,
+            is_leader: status.leader != 0 && status.leader == member_id,
+            is_serving: status.leader != 0,
             metrics: String::new(),
         })
     }

@@ -1,4 +1,4 @@
-//! One client for both systems: what it does, and a connection's way to do it.
+//! A key-value client interface for both the raftsman store and etcd.
 
 mod etcd;
 mod raftsman;
@@ -12,84 +12,84 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 
-/// A connection attempt.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a member says of itself.
+/// A member's status.
 #[derive(Clone, Default)]
 pub(crate) struct Status {
-    /// The newest term it has seen.
+    /// The latest term that the member has seen.
     pub(crate) term: u64,
-    /// It leads.
-    pub(crate) leads: bool,
-    /// It knows a leader and answers.
-    pub(crate) serves: bool,
-    /// The store's own metrics in Prometheus' text form; empty for etcd, whose status has none.
+    pub(crate) is_leader: bool,
+    /// Whether the member knows a leader and serves requests.
+    pub(crate) is_serving: bool,
+    /// The store's metrics in Prometheus text format; empty for etcd, whose status has none.
     pub(crate) metrics: String,
 }
 
-/// Without the metrics, which are pages.
+/// Omits the metrics, which are very long.
 impl fmt::Debug for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { term, leads, serves, .. } = self;
+        let Self { term, is_leader, is_serving, .. } = self;
         write!(
             f,
             "term {term}, {}, {}",
-            if *leads { "leads" } else { "follows" },
-            if *serves { "serves" } else { "waits" }
+            if *is_leader { "leader" } else { "follower" },
+            if *is_serving { "serving" } else { "not serving" }
         )
     }
 }
 
 impl Status {
-    /// Snapshots that it has made, and how long one took on average, in seconds; not known of etcd.
+    /// The number of snapshots taken and their mean duration in seconds; `None` for etcd.
     pub(crate) fn snapshots(&self) -> Option<(f64, f64)> {
-        let figure = |what: &str| self.metric(&format!("raftsman_store_snapshot_duration_seconds_{what}"));
-        figure("count").zip(figure("sum")).map(|(count, sum)| (count, sum / count.max(1.0)))
+        let metric = |suffix: &str| self.metric(&format!("raftsman_store_snapshot_duration_seconds_{suffix}"));
+        metric("count").zip(metric("sum")).map(|(count, sum)| (count, sum / count.max(1.0)))
     }
 
-    /// One metric without labels; nothing if it is not there.
+    /// The value of a metric without labels, if present.
     pub(crate) fn metric(&self, name: &str) -> Option<f64> {
         let mut lines = self.metrics.lines().filter_map(|line| line.split_once(' '));
         lines.find(|(found, _)| *found == name).and_then(|(_, value)| value.parse().ok())
     }
 }
 
-/// One change that a watch delivers.
+/// A change delivered by a watch.
 #[derive(Debug, Clone)]
-pub(crate) struct Seen {
-    /// The value after it.
+pub(crate) struct WatchEvent {
+    /// The new value.
     pub(crate) value: Bytes,
-    /// Its revision.
     pub(crate) revision: u64,
 }
 
 /// A key's value and its revision.
-pub(crate) type Found = Option<(Bytes, u64)>;
+pub(crate) type GetResult = Option<(Bytes, u64)>;
 
-/// The operations under load. Errors are for people: the load counts them.
+/// The operations under load. Errors are only counted and logged.
 #[async_trait::async_trait]
 pub(crate) trait Client: Send + Sync {
-    /// Writes; gives the revision.
+    /// Writes a value and returns the revision.
     async fn put(&self, key: &str, value: Bytes) -> Result<u64, tonic::Status>;
 
-    /// Writes if the key is at this revision (0: holds nothing); gives the new revision, or `None` if it is not.
-    async fn put_at(&self, key: &str, value: Bytes, revision: u64) -> Result<Option<u64>, tonic::Status>;
+    /// Compare-and-swap: writes if the key is at `revision` (0: absent). Returns the new revision, or `None` on a
+    /// mismatch.
+    async fn put_if_revision(&self, key: &str, value: Bytes, revision: u64) -> Result<Option<u64>, tonic::Status>;
 
     /// Reads linearizably.
-    async fn get(&self, key: &str) -> Result<Found, tonic::Status>;
+    async fn get(&self, key: &str) -> Result<GetResult, tonic::Status>;
 
-    /// Every change of every key after a revision.
-    async fn watch(&self, after: u64) -> Result<BoxStream<'static, Result<Vec<Seen>, tonic::Status>>, tonic::Status>;
+    /// Watches all keys for changes after a revision.
+    async fn watch(
+        &self,
+        after: u64,
+    ) -> Result<BoxStream<'static, Result<Vec<WatchEvent>, tonic::Status>>, tonic::Status>;
 
-    /// What the member says of itself.
     async fn status(&self) -> Result<Status, tonic::Status>;
 }
 
 /// Connects to a member.
 pub(crate) async fn connect(system: &System, address: SocketAddr) -> anyhow::Result<Arc<dyn Client>> {
     let channel: Channel = Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(CONNECT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)

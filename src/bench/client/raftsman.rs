@@ -1,6 +1,6 @@
-//! The client of this store's members.
+//! The benchmark client for the raftsman store.
 
-use super::{Client, Found, Seen, Status};
+use super::{Client, GetResult, Status, WatchEvent};
 use crate::proto::bench::kv_client::KvClient;
 use crate::proto::bench::{GetRequest, PutRequest, StatusRequest, WatchRequest};
 use bytes::Bytes;
@@ -24,32 +24,35 @@ impl Client for RaftsmanClient {
         Ok(self.0.clone().put(request).await?.into_inner().revision)
     }
 
-    async fn put_at(&self, key: &str, value: Bytes, revision: u64) -> Result<Option<u64>, tonic::Status> {
+    async fn put_if_revision(&self, key: &str, value: Bytes, revision: u64) -> Result<Option<u64>, tonic::Status> {
         let request = PutRequest { key: key.to_owned(), value, at: Some(revision) };
-        let answer = self.0.clone().put(request).await?.into_inner();
-        Ok(answer.written.then_some(answer.revision))
+        let response = self.0.clone().put(request).await?.into_inner();
+        Ok(response.written.then_some(response.revision))
     }
 
-    async fn get(&self, key: &str) -> Result<Found, tonic::Status> {
-        let answer = self.0.clone().get(GetRequest { key: key.to_owned() }).await?.into_inner();
-        Ok((answer.revision > 0).then_some((answer.value, answer.revision)))
+    async fn get(&self, key: &str) -> Result<GetResult, tonic::Status> {
+        let response = self.0.clone().get(GetRequest { key: key.to_owned() }).await?.into_inner();
+        Ok((response.revision > 0).then_some((response.value, response.revision)))
     }
 
-    async fn watch(&self, after: u64) -> Result<BoxStream<'static, Result<Vec<Seen>, tonic::Status>>, tonic::Status> {
+    async fn watch(
+        &self,
+        after: u64,
+    ) -> Result<BoxStream<'static, Result<Vec<WatchEvent>, tonic::Status>>, tonic::Status> {
         let messages = self.0.clone().watch(WatchRequest { after }).await?.into_inner();
-        let seen = messages.map(|message| {
+        let stream = messages.map(|message| {
             let events = message?.events;
-            Ok(events.into_iter().map(|event| Seen { value: event.value, revision: event.revision }).collect())
+            Ok(events.into_iter().map(|event| WatchEvent { value: event.value, revision: event.revision }).collect())
         });
-        Ok(seen.boxed())
+        Ok(stream.boxed())
     }
 
     async fn status(&self) -> Result<Status, tonic::Status> {
         let status = self.0.clone().status(StatusRequest {}).await?.into_inner();
         Ok(Status {
             term: status.term,
-            leads: status.leading,
-            serves: status.leader != 0 && status.ready,
+            is_leader: status.leading,
+            is_serving: status.leader != 0 && status.ready,
             metrics: status.metrics,
         })
     }

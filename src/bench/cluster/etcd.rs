@@ -1,26 +1,26 @@
-//! Members of etcd, with its defaults but for certificates between peers, as ours have them, and room for the data.
+//! etcd members with default settings, except for peer TLS (to match raftsman) and a larger quota.
 
-use super::launch::{Member, ports};
-use super::raftsman::host;
-use raftsman_pki::{Authority, write_private, write_public};
+use super::launch::{Member, free_ports};
+use super::raftsman::host_profile;
+use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::path::Path;
 
-/// Bytes that etcd's database may take: its default of 2 GiB is reached within minutes of load.
+/// etcd's database quota in bytes. The default of 2 GiB is reached within minutes under load.
 const QUOTA: u64 = 8 << 30;
 
-/// Makes directories and certificates.
-pub(crate) fn members(program: &Path, directory: &Path, size: u64) -> anyhow::Result<Vec<Member>> {
-    let authority = Authority::generate("bench")?;
-    let (peer_ports, client_ports) = ports(size)?;
+/// Generates the members' certificates and command lines.
+pub(crate) fn members(binary: &Path, directory: &Path, size: u64) -> anyhow::Result<Vec<Member>> {
+    let ca = CertificateAuthority::generate("bench")?;
+    let (peer_ports, client_ports) = free_ports(size)?;
     let file = |name: String| directory.join(name).display().to_string();
-    write_public(&directory.join("ca.crt"), authority.certificate())?;
+    write_public(&directory.join("ca.crt"), ca.certificate())?;
     let cluster: Vec<String> =
-        peer_ports.iter().enumerate().map(|(at, peer)| format!("m{}=https://{peer}", at + 1)).collect();
+        peer_ports.iter().enumerate().map(|(index, peer)| format!("m{}=https://{peer}", index + 1)).collect();
     let cluster = cluster.join(",");
     let mut members = Vec::new();
-    for (at, (peer, clients)) in peer_ports.iter().zip(client_ports).enumerate() {
-        let name = format!("m{}", at + 1);
-        let credentials = authority.issue_host(&host(&name))?;
+    for (index, (peer, clients)) in peer_ports.iter().zip(client_ports).enumerate() {
+        let name = format!("m{}", index + 1);
+        let credentials = ca.issue_host(&host_profile(&name))?;
         write_public(&directory.join(format!("{name}.crt")), &credentials.certificate)?;
         write_private(&directory.join(format!("{name}.key")), &credentials.key)?;
         let data = directory.join(&name);
@@ -42,7 +42,7 @@ pub(crate) fn members(program: &Path, directory: &Path, size: u64) -> anyhow::Re
             ("log-level", "error".into()),
         ];
         members.push(Member {
-            program: program.to_owned(),
+            binary: binary.to_owned(),
             args: flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect(),
             data,
             log: directory.join(format!("{name}.log")),

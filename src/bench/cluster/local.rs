@@ -9,49 +9,49 @@ use std::time::Duration;
 
 const NAME: &str = "bench";
 
-/// The image that its nodes have: it waits, and ends when it is told to.
-pub(crate) const PAUSE: &str = "raftsman.local/pause:1";
+/// The image loaded on the nodes; it sleeps until it is signalled.
+pub(crate) const PAUSE_IMAGE: &str = "raftsman.local/pause:1";
 
-/// What a local cluster is made of.
+/// Options for the local cluster.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalOptions {
-    /// The archive pause.tar that scripts/images.sh makes
+    /// Path of pause.tar, as built by scripts/images.sh
     #[arg(long, value_name = "FILE")]
     image: PathBuf,
-    /// The raftsman that is measured, such as another release [default: this one]
+    /// The raftsman binary to measure, such as another release [default: this one]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
 }
 
 impl LocalOptions {
-    /// The archive of [`PAUSE`].
+    /// The archive of [`PAUSE_IMAGE`].
     pub(crate) fn image(&self) -> anyhow::Result<PathBuf> {
         self.image.canonicalize().with_context(|| format!("--image {}", self.image.display()))
     }
 }
 
-/// Three masters and three nodes, which go when this is dropped.
+/// Three masters and three nodes, removed on drop.
 pub(crate) struct LocalHosts {
     program: PathBuf,
     dir: PathBuf,
 }
 
 impl LocalHosts {
-    /// Starts them with their state in this directory and the archive of [`PAUSE`] loaded.
+    /// Starts the hosts with their state in `dir`, and loads [`PAUSE_IMAGE`].
     pub(crate) async fn up(dir: &Path, options: &LocalOptions) -> anyhow::Result<(Self, Cluster)> {
-        ensure!(rustix::process::geteuid().is_root(), "this measurement runs containers: run it as root");
-        // Its `down` would end somebody else's.
-        ensure!(!Path::new(&format!("/run/netns/{NAME}-m1")).exists(), "a local cluster is named {NAME} already");
-        let (image, program) = (options.image()?, options.program.clone().map_or_else(std::env::current_exe, Ok)?);
-        let hosts = Self { program, dir: dir.to_owned() };
+        ensure!(rustix::process::geteuid().is_root(), "this benchmark runs containers: run it as root");
+        // Otherwise `down` would remove the user's cluster of that name.
+        ensure!(!Path::new(&format!("/run/netns/{NAME}-m1")).exists(), "a local cluster named {NAME} already exists");
+        let (image, binary) = (options.image()?, options.program.clone().map_or_else(std::env::current_exe, Ok)?);
+        let hosts = Self { program: binary, dir: dir.to_owned() };
         let up = hosts.command("up").args(["--no-sample", "--image"]).arg(image).output()?;
         ensure!(up.status.success(), "raftsman up: {}", String::from_utf8_lossy(&up.stderr).trim());
         let target = Target { kubeconfig: Some(dir.join("admin.kubeconfig")), ..Target::default() };
         Ok((hosts, Cluster::open(&target).await?))
     }
 
-    /// The processor time that a host's process has used.
-    pub(crate) fn cpu(&self, host: &str) -> anyhow::Result<Duration> {
+    /// The CPU time that a host's process has used.
+    pub(crate) fn cpu_time(&self, host: &str) -> anyhow::Result<Duration> {
         let pid =
             std::fs::read_to_string(self.dir.join(host).join("pid")).with_context(|| format!("the pid of {host}"))?;
         Ok(usage(&Path::new("/proc").join(pid.trim())).cpu)
@@ -67,7 +67,7 @@ impl LocalHosts {
 impl Drop for LocalHosts {
     fn drop(&mut self) {
         if !self.command("down").output().is_ok_and(|output| output.status.success()) {
-            eprintln!("something may be left: raftsman down --name {NAME} --dir {}", self.dir.display());
+            eprintln!("cleanup failed; run: raftsman down --name {NAME} --dir {}", self.dir.display());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Clusters to measure: three members of this store or of etcd on loopback, or a local cluster with nodes.
+//! Clusters under test: three raftsman or etcd members on loopback, or a local cluster with nodes.
 
 mod etcd;
 mod launch;
@@ -7,7 +7,7 @@ mod process;
 mod raftsman;
 
 pub(crate) use etcd::members as etcd_members;
-pub(crate) use launch::{Cluster, Disk, System};
-pub(crate) use local::{LocalHosts, LocalOptions, PAUSE};
+pub(crate) use launch::{Cluster, DiskUsage, System};
+pub(crate) use local::{LocalHosts, LocalOptions, PAUSE_IMAGE};
 pub(crate) use process::{Process, Usage, own_usage};
-pub(crate) use raftsman::host;
+pub(crate) use raftsman::host_profile;

@@ -1,4 +1,4 @@
-//! A child process that ends with this one, and what it uses.
+//! A child process that dies with its parent, and its resource usage.
 
 use anyhow::Context;
 use std::collections::BTreeMap;
@@ -13,17 +13,17 @@ pub(crate) struct Process {
     log: PathBuf,
 }
 
-/// CPU time, user's and system's.
+/// User plus system CPU time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Usage {
-    /// Of the whole process.
+    /// The total of the process.
     pub(crate) cpu: Duration,
-    /// By thread name, of threads that still live.
+    /// By thread name, for live threads only.
     pub(crate) threads: BTreeMap<String, Duration>,
 }
 
 impl Usage {
-    /// Both together.
+    /// The sum of both.
     pub(crate) fn plus(mut self, other: Self) -> Self {
         self.cpu += other.cpu;
         for (name, cpu) in other.threads {
@@ -34,15 +34,15 @@ impl Usage {
 }
 
 impl Process {
-    /// Starts a program; what it prints goes to `log`. To be called on a thread that lives as long as the child shall:
-    /// the child is killed when that thread ends, however it ends.
-    pub(crate) fn spawn(program: &Path, args: &[String], log: &Path) -> anyhow::Result<Self> {
+    /// Starts a process with its output appended to `log`. The child is killed when the calling thread ends for any
+    /// reason, so call this on a thread that lives long enough.
+    pub(crate) fn spawn(binary: &Path, args: &[String], log: &Path) -> anyhow::Result<Self> {
         let output = File::options().create(true).append(true).open(log)?;
         let errors = output.try_clone()?;
-        // prctl(2) PR_SET_PDEATHSIG by util-linux's setpriv, which then becomes the program.
+        // util-linux's setpriv sets PR_SET_PDEATHSIG (prctl(2)) and then execs the binary.
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
-            .arg(program)
+            .arg(binary)
             .args(args)
             .stdin(Stdio::null())
             .stdout(output)
@@ -52,17 +52,17 @@ impl Process {
         Ok(Self { child, log: log.to_owned() })
     }
 
-    /// Why it is not running any more, with the end of its log.
-    pub(crate) fn check(&mut self) -> anyhow::Result<()> {
+    /// Fails with the end of the log if the process has exited.
+    pub(crate) fn check_running(&mut self) -> anyhow::Result<()> {
         let Some(status) = self.child.try_wait()? else { return Ok(()) };
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         let tail = lines[lines.len().saturating_sub(5)..].join("\n");
-        anyhow::bail!("a member ended ({status}):\n{tail}")
+        anyhow::bail!("a member exited ({status}):\n{tail}")
     }
 
-    /// Bytes of memory that it holds now; 0 if it has ended.
-    pub(crate) fn resident(&self) -> u64 {
+    /// Current resident memory; 0 if the process has exited.
+    pub(crate) fn resident_bytes(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kibibytes =
@@ -70,7 +70,7 @@ impl Process {
         kibibytes.unwrap_or(0) * 1024
     }
 
-    /// What it has used so far.
+    /// CPU usage so far.
     pub(crate) fn usage(&self) -> Usage {
         usage(Path::new(&format!("/proc/{}", self.child.id())))
     }
@@ -83,7 +83,7 @@ impl Drop for Process {
     }
 }
 
-/// What this process has used so far.
+/// The CPU usage of the current process so far.
 pub(crate) fn own_usage() -> Usage {
     usage(Path::new("/proc/self"))
 }
@@ -106,7 +106,7 @@ fn stat(directory: &Path) -> Option<(String, Duration)> {
 }
 
 fn parse(text: &str, ticks_per_second: u64) -> Option<(String, Duration)> {
-    // The name stands in parentheses and may hold any character.
+    // The name is in parentheses and may contain any character.
     let (head, rest) = text.rsplit_once(')')?;
     let name = head.split_once('(')?.1;
     let mut fields = rest.split_ascii_whitespace().skip(11);
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_may_be_named_like_a_field() {
+    fn parses_name_with_spaces_and_parentheses() {
         let line = "12 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20";
         assert_eq!(parse(line, 100), Some(("a) b (c".into(), Duration::from_secs(2))));
         assert_eq!(parse("12 (x) S 1", 100), None);

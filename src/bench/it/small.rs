@@ -1,21 +1,21 @@
-//! Small runs of the measurements: three members or masters as processes, every kind of load, nothing fails, nothing stays.
+//! Smoke tests of the benchmarks: every workload runs briefly on three real processes, without failures or leftovers.
 
 #![allow(clippy::unwrap_used)]
 
 use serde_json::Value;
 use std::process::Command;
 
-/// The report of a run with five operations of each client.
-fn measured(what: &str, name: &str, only: &[&str]) -> Value {
+/// Runs a benchmark with five operations per client and returns its report.
+fn run_bench(benchmark: &str, name: &str, extra_args: &[&str]) -> Value {
     let directory = std::env::temp_dir().join(format!("bench-{name}-{}", std::process::id()));
     std::fs::create_dir(&directory).unwrap();
     let json = directory.join("figures.json");
     let output = Command::new(env!("CARGO_BIN_EXE_raftsman"))
-        .args(["bench", what, "--rounds", "1", "--operations", "5", "--dir"])
+        .args(["bench", benchmark, "--rounds", "1", "--operations", "5", "--dir"])
         .arg(&directory)
         .arg("--json")
         .arg(&json)
-        .args(only)
+        .args(extra_args)
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -35,28 +35,28 @@ fn rows(report: &Value) -> usize {
 }
 
 #[test]
-fn every_work_is_measured_and_nothing_is_left() {
-    assert_eq!(rows(&measured("store", "small", &[])), 10);
+fn store_runs_every_workload_and_cleans_up() {
+    assert_eq!(rows(&run_bench("store", "small", &[])), 10);
 }
 
-/// A read of what is not there fails.
+/// Reading a missing key would count as a failure.
 #[test]
-fn what_is_read_is_written_before() {
-    assert_eq!(rows(&measured("store", "reads", &["--only", "read-64-leader"])), 1);
+fn read_workload_writes_its_keys_first() {
+    assert_eq!(rows(&run_bench("store", "reads", &["--only", "read-64-leader"])), 1);
 }
 
 #[test]
-fn masters_are_measured_by_clients_of_their_api() {
-    let report = measured("api", "api", &["--pods", "400"]);
+fn api_reports_workloads_and_memory() {
+    let report = run_bench("api", "api", &["--pods", "400"]);
     assert_eq!(rows(&report), 5);
     let memory = &report["memory"][0];
-    // 64 clients made five pods each, and then as many more as it takes.
+    // 64 clients created five pods each, then more until the target was reached.
     assert_eq!(memory["pods"], 448);
     assert!(memory["resident"].as_array().unwrap().iter().all(|bytes| bytes.as_u64().unwrap() > 1 << 20), "{memory}");
 }
 
 #[test]
-fn pods_are_bound_to_nodes_that_are_only_objects() {
+fn scheduler_binds_pods_to_simulated_nodes() {
     let directory = std::env::temp_dir().join(format!("bench-scheduler-{}", std::process::id()));
     std::fs::create_dir(&directory).unwrap();
     let json = directory.join("figures.json");
@@ -77,7 +77,7 @@ fn pods_are_bound_to_nodes_that_are_only_objects() {
 }
 
 #[test]
-fn an_unknown_work_is_named_with_those_that_exist() {
+fn unknown_workload_error_lists_valid_ones() {
     let output = Command::new(env!("CARGO_BIN_EXE_raftsman")).args(["bench", "store", "--only", "write-7"]).output();
     let output = output.unwrap();
     let text = String::from_utf8_lossy(&output.stderr).into_owned();

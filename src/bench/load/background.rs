@@ -1,6 +1,6 @@
-//! Writers that go on while something else is done to the cluster.
+//! Background writers that keep running while a scenario acts on the cluster.
 
-use super::{Measured, key, value};
+use super::{Measurement, key, value};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use futures::future::try_join_all;
@@ -10,68 +10,74 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// After a failure a writer waits so long.
-const PAUSE: Duration = Duration::from_millis(10);
+/// How long a writer waits after a failure.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// Latencies in microseconds and failures since somebody looked, and since when.
-struct Seen {
+/// Latencies in microseconds and failures, collected since `since`.
+struct Samples {
     since: Instant,
     latencies: Vec<u32>,
     failures: u64,
 }
 
-impl Seen {
-    fn now() -> Self {
+impl Samples {
+    fn new() -> Self {
         Self { since: Instant::now(), latencies: Vec::new(), failures: 0 }
     }
 }
 
-/// They end when it is dropped.
-pub(crate) struct Background {
-    seen: Arc<Mutex<Seen>>,
+/// The writers are aborted on drop.
+pub(crate) struct BackgroundWriters {
+    samples: Arc<Mutex<Samples>>,
     stop: Arc<AtomicBool>,
     writers: JoinSet<()>,
 }
 
-impl Background {
-    /// So many writers on one member.
+impl BackgroundWriters {
+    /// Starts `count` writers on one member.
     pub(crate) async fn start(cluster: &Cluster, member: usize, count: usize, size: usize) -> anyhow::Result<Self> {
         let clients = try_join_all((0..count).map(|_| cluster.connect(member))).await?;
-        let (seen, stop) = (Arc::new(Mutex::new(Seen::now())), Arc::<AtomicBool>::default());
+        let (samples, stop) = (Arc::new(Mutex::new(Samples::new())), Arc::<AtomicBool>::default());
         let mut writers = JoinSet::new();
         for (number, client) in clients.into_iter().enumerate() {
-            writers.spawn(write(client, number, size, seen.clone(), stop.clone()));
+            writers.spawn(write(client, number, size, samples.clone(), stop.clone()));
         }
-        Ok(Self { seen, stop, writers })
+        Ok(Self { samples, stop, writers })
     }
 
-    /// What was measured since the last time.
-    pub(crate) fn take(&self) -> Measured {
-        let Seen { since, latencies, failures } = std::mem::replace(&mut *self.seen.lock(), Seen::now());
-        Measured::of(latencies, failures, since.elapsed())
+    /// Returns the measurements since the previous call, and resets them.
+    pub(crate) fn take(&self) -> Measurement {
+        let Samples { since, latencies, failures } = std::mem::replace(&mut *self.samples.lock(), Samples::new());
+        Measurement::from_latencies(latencies, failures, since.elapsed())
     }
 
-    /// Ends the writers with what they are at.
-    pub(crate) async fn end(mut self) {
+    /// Stops the writers after their current write.
+    pub(crate) async fn stop(mut self) {
         self.stop.store(true, Ordering::Relaxed);
         while self.writers.join_next().await.is_some() {}
     }
 }
 
-async fn write(client: Arc<dyn Client>, number: usize, size: usize, seen: Arc<Mutex<Seen>>, stop: Arc<AtomicBool>) {
+async fn write(
+    client: Arc<dyn Client>,
+    number: usize,
+    size: usize,
+    samples: Arc<Mutex<Samples>>,
+    stop: Arc<AtomicBool>,
+) {
     let content = value(size, number as u64);
     for n in 0u64.. {
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let begun = Instant::now();
-        let done = client.put(&key(number, n), content.clone()).await;
-        let took = u32::try_from(begun.elapsed().as_micros()).unwrap_or(u32::MAX);
-        if done.is_ok() {
-            seen.lock().latencies.push(took);
+        let start = Instant::now();
+        let result = client.put(&key(number, n), content.clone()).await;
+        let latency = u32::try_from(start.elapsed().as_micros()).unwrap_or(u32::MAX);
+        if result.is_ok() {
+            samples.lock().latencies.push(latency);
         } else {
-            seen.lock().failures += 1;
-            tokio::time::sleep(PAUSE).await;
+            samples.lock().failures += 1;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Many watchers of few writes.
+//! Watch fan-out benchmark: many watchers, few writes.
 
-use super::{Measured, key, value};
-use crate::client::{Client, Seen};
+use super::{Measurement, key, value};
+use crate::client::{Client, WatchEvent};
 use crate::cluster::{Cluster, own_usage};
 use anyhow::Context;
 use bytes::{Bytes, BytesMut};
@@ -12,90 +12,88 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Watches that share one connection.
-const PER_CONNECTION: usize = 8;
+const WATCHES_PER_CONNECTION: usize = 8;
 
-/// Deliveries are waited for so long after the last write.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for deliveries after the last write.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Digits of the time at which a value was written, at its beginning.
-const STAMP: usize = 16;
+/// Number of digits of the write timestamp at the start of each value.
+const TIMESTAMP_LEN: usize = 16;
 
-/// Watchers on one member, one writer on another.
+/// Fan-out parameters: watchers on one member, one writer on another.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FanOut {
-    /// How many watch.
     pub(crate) watchers: usize,
-    /// How many writes there are.
     pub(crate) writes: u64,
-    /// From one write to the next.
-    pub(crate) pace: Duration,
-    /// Bytes of a value.
+    /// Time between writes.
+    pub(crate) interval: Duration,
+    /// Value size in bytes.
     pub(crate) size: usize,
 }
 
-/// Writes at a steady pace and measures from the beginning of each write to its delivery to each watcher. Every delivery
-/// is an operation; one that does not come, comes twice or out of order is a failure.
+/// Writes at a fixed interval and measures the time from the start of each write to its delivery to each watcher. Every
+/// delivery counts as an operation; a missing, duplicate or out-of-order one is a failure.
 ///
 /// # Errors
-/// A member cannot be connected to, or refuses a watch or a write.
+/// Connecting to a member fails, or it rejects a watch or write.
 pub(crate) async fn fan_out(
     cluster: &Cluster,
-    watched: usize,
-    written: usize,
+    watch_member: usize,
+    write_member: usize,
     load: FanOut,
-) -> anyhow::Result<Measured> {
-    let connections = load.watchers.div_ceil(PER_CONNECTION).max(1);
-    let connections = try_join_all((0..connections).map(|_| cluster.connect(watched))).await?;
-    let writer = cluster.connect(written).await?;
+) -> anyhow::Result<Measurement> {
+    let connections = load.watchers.div_ceil(WATCHES_PER_CONNECTION).max(1);
+    let connections = try_join_all((0..connections).map(|_| cluster.connect(watch_member))).await?;
+    let writer = cluster.connect(write_member).await?;
     let epoch = Instant::now();
     let base = writer.put(&key(0, 0), value(load.size, 0)).await?;
     let mut watchers = Vec::new();
     for number in 0..load.watchers {
-        let watch = connections[number % connections.len()].watch(base).await.context("a watch was refused")?;
+        let watch = connections[number % connections.len()].watch(base).await.context("failed to start a watch")?;
         watchers.push(tokio::spawn(receive(watch, load.writes, epoch)));
     }
     let before = (cluster.usage(), own_usage());
     let started = Instant::now();
     write(&writer, load, epoch).await?;
     let (mut latencies, mut failures) = (Vec::new(), 0);
-    let until = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DELIVERY_TIMEOUT;
     for watcher in watchers {
-        let own = tokio::time::timeout_at(until, watcher).await;
-        let own = own.unwrap_or_else(|_| Ok(Vec::new()))?;
-        failures += load.writes - own.len() as u64;
-        latencies.extend(own);
+        let received = tokio::time::timeout_at(deadline, watcher).await;
+        let received = received.unwrap_or_else(|_| Ok(Vec::new()))?;
+        failures += load.writes - received.len() as u64;
+        latencies.extend(received);
     }
-    let mut measured = Measured::of(latencies, failures, started.elapsed());
+    let mut measured = Measurement::from_latencies(latencies, failures, started.elapsed());
     measured.members_cpu_us = measured.per_operation(cluster.usage().cpu.saturating_sub(before.0.cpu));
     measured.client_cpu_us = measured.per_operation(own_usage().cpu.saturating_sub(before.1.cpu));
     Ok(measured)
 }
 
 async fn write(writer: &Arc<dyn Client>, load: FanOut, epoch: Instant) -> anyhow::Result<()> {
-    let content = value(load.size.saturating_sub(STAMP), 1);
-    let mut ticks = tokio::time::interval(load.pace);
+    let content = value(load.size.saturating_sub(TIMESTAMP_LEN), 1);
+    let mut ticks = tokio::time::interval(load.interval);
     let mut writes = tokio::task::JoinSet::new();
     for n in 0..load.writes {
         ticks.tick().await;
         let (writer, content) = (writer.clone(), content.clone());
-        writes.spawn(async move { writer.put(&key(0, n), stamped(epoch, &content)).await });
+        writes.spawn(async move { writer.put(&key(0, n), with_timestamp(epoch, &content)).await });
     }
-    while let Some(done) = writes.join_next().await {
-        done??;
+    while let Some(result) = writes.join_next().await {
+        result??;
     }
     Ok(())
 }
 
-fn stamped(epoch: Instant, content: &Bytes) -> Bytes {
-    let mut out = BytesMut::with_capacity(STAMP + content.len());
-    out.extend_from_slice(format!("{:0STAMP$}", epoch.elapsed().as_micros()).as_bytes());
+fn with_timestamp(epoch: Instant, content: &Bytes) -> Bytes {
+    let mut out = BytesMut::with_capacity(TIMESTAMP_LEN + content.len());
+    out.extend_from_slice(format!("{:0TIMESTAMP_LEN$}", epoch.elapsed().as_micros()).as_bytes());
     out.extend_from_slice(content);
     out.freeze()
 }
 
-/// Latencies of the deliveries in order, until all have come or one is wrong.
+/// Collects delivery latencies in order, until all have arrived or one is invalid.
 async fn receive(
-    mut watch: futures::stream::BoxStream<'static, Result<Vec<Seen>, tonic::Status>>,
+    mut watch: futures::stream::BoxStream<'static, Result<Vec<WatchEvent>, tonic::Status>>,
     writes: u64,
     epoch: Instant,
 ) -> Vec<u32> {
@@ -104,13 +102,14 @@ async fn receive(
     while (latencies.len() as u64) < writes {
         let Some(Ok(batch)) = watch.next().await else { break };
         let now = epoch.elapsed().as_micros();
-        for seen in batch {
-            let stamp = seen.value.get(..STAMP).and_then(|text| std::str::from_utf8(text).ok());
-            let Some(begun) = stamp.and_then(|text| text.parse::<u128>().ok()).filter(|_| seen.revision > last) else {
+        for event in batch {
+            let timestamp = event.value.get(..TIMESTAMP_LEN).and_then(|text| std::str::from_utf8(text).ok());
+            let Some(start) = timestamp.and_then(|text| text.parse::<u128>().ok()).filter(|_| event.revision > last)
+            else {
                 return latencies;
             };
-            last = seen.revision;
-            latencies.push(u32::try_from(now.saturating_sub(begun)).unwrap_or(u32::MAX));
+            last = event.revision;
+            latencies.push(u32::try_from(now.saturating_sub(start)).unwrap_or(u32::MAX));
         }
     }
     latencies

@@ -1,6 +1,6 @@
-//! The load of the store's own measurement: clients that write and read keys.
+//! The key-value workload of the store benchmark.
 
-use super::{Measured, Until, Worker, closed_loop, key, value};
+use super::{Measurement, Until, Worker, closed_loop, key, value};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use bytes::Bytes;
@@ -9,38 +9,35 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Clients that share one connection.
-const PER_CONNECTION: usize = 8;
+const CLIENTS_PER_CONNECTION: usize = 8;
 
-/// What clients do.
+/// The operation that clients perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Write.
     Put,
-    /// Write what nobody else has written since this client did.
-    PutAt,
-    /// Read linearizably what was written before.
+    /// Writes only if the key is unchanged since this client's last write.
+    CompareAndPut,
+    /// Linearizable read of an existing key.
     Get,
 }
 
-/// A load.
+/// Parameters of a key-value workload.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Load {
-    /// What is done.
     pub(crate) operation: Operation,
-    /// By how many at once.
+    /// Number of concurrent clients.
     pub(crate) clients: usize,
-    /// For how long.
     pub(crate) until: Until,
-    /// Bytes of a value.
+    /// Value size in bytes.
     pub(crate) size: usize,
 }
 
-/// Puts a load on one member.
+/// Runs a workload against one member. Failed operations are only counted.
 ///
 /// # Errors
-/// The member cannot be connected to. Operations that fail are counted.
-pub(crate) async fn keys(cluster: &Cluster, member: usize, load: Load) -> anyhow::Result<Measured> {
-    let connections = load.clients.div_ceil(PER_CONNECTION).max(1);
+/// Connecting to the member fails.
+pub(crate) async fn run_key_load(cluster: &Cluster, member: usize, load: Load) -> anyhow::Result<Measurement> {
+    let connections = load.clients.div_ceil(CLIENTS_PER_CONNECTION).max(1);
     let connections = try_join_all((0..connections).map(|_| cluster.connect(member))).await?;
     let clients = (0..load.clients).map(|number| KeyClient {
         client: connections[number % connections.len()].clone(),
@@ -62,26 +59,27 @@ struct KeyClient {
 
 impl Worker for KeyClient {
     async fn operate(&mut self, n: u64) -> Result<(), String> {
-        self.one(key(self.number, n)).await.map_err(|status| status.to_string())
+        self.send_request(key(self.number, n)).await.map_err(|status| status.to_string())
     }
 }
 
 impl KeyClient {
-    async fn one(&mut self, key: String) -> Result<(), tonic::Status> {
+    async fn send_request(&mut self, key: String) -> Result<(), tonic::Status> {
         match self.operation {
             Operation::Put => self.client.put(&key, self.content.clone()).await.map(drop),
             Operation::Get => match self.client.get(&key).await? {
                 Some(_) => Ok(()),
-                None => Err(tonic::Status::not_found(format!("{key} holds nothing"))),
+                None => Err(tonic::Status::not_found(format!("{key} not found"))),
             },
-            Operation::PutAt => {
-                let known = match self.revisions.get(&key) {
+            Operation::CompareAndPut => {
+                let expected = match self.revisions.get(&key) {
                     Some(revision) => *revision,
-                    // Written by an earlier load; asked for once.
+                    // The key may come from an earlier workload; read its revision once.
                     None => self.client.get(&key).await?.map_or(0, |(_, revision)| revision),
                 };
-                let written = self.client.put_at(&key, self.content.clone(), known).await?;
-                let revision = written.ok_or_else(|| tonic::Status::aborted(format!("{key} is not at {known}")))?;
+                let written = self.client.put_if_revision(&key, self.content.clone(), expected).await?;
+                let revision =
+                    written.ok_or_else(|| tonic::Status::aborted(format!("{key} is not at revision {expected}")))?;
                 self.revisions.insert(key, revision);
                 Ok(())
             }

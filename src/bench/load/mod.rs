@@ -1,15 +1,15 @@
-//! Load on a cluster, and what it measured.
+//! Load generators and their measurements.
 
 mod background;
 mod closed;
 mod fanout;
 mod keys;
-mod measured;
+mod measurement;
 mod values;
 
-pub(crate) use background::Background;
+pub(crate) use background::BackgroundWriters;
 pub(crate) use closed::{Until, Worker, closed_loop};
 pub(crate) use fanout::{FanOut, fan_out};
-pub(crate) use keys::{Load, Operation, keys};
-pub(crate) use measured::Measured;
-pub(crate) use values::{KEYS, fill, key, value};
+pub(crate) use keys::{Load, Operation, run_key_load};
+pub(crate) use measurement::Measurement;
+pub(crate) use values::{KEYS_PER_CLIENT, fill, key, value};

@@ -1,4 +1,4 @@
-//! Keys and values that load writes.
+//! Keys and values for workloads.
 
 use crate::client::Client;
 use bytes::Bytes;
@@ -7,24 +7,25 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 
-/// Keys that one client writes, or reads, in turn.
-pub(crate) const KEYS: u64 = 100;
+/// Number of keys that each client cycles through.
+pub(crate) const KEYS_PER_CLIENT: u64 = 100;
 
-/// Writes under way while a cluster is filled.
-const FILLING: usize = 64;
+/// Number of concurrent writes while filling a cluster.
+const FILL_CONCURRENCY: usize = 64;
 
 /// The n-th key of a client.
 pub(crate) fn key(client: usize, n: u64) -> String {
-    format!("c{client}-{}", n % KEYS)
+    format!("c{client}-{}", n % KEYS_PER_CLIENT)
 }
 
-/// A value of this size: letters and digits without a pattern, the same for a seed.
+/// A pseudo-random alphanumeric value, deterministic for a seed.
 pub(crate) fn value(size: usize, seed: u64) -> Bytes {
-    let mut random = StdRng::seed_from_u64(seed);
-    (0..size).map(|_| random.sample(rand::distr::Alphanumeric)).collect()
+    let mut rng = StdRng::seed_from_u64(seed);
+    (0..size).map(|_| rng.sample(rand::distr::Alphanumeric)).collect()
 }
 
-/// Writes so many keys, each once. Values differ in their beginning: making each anew would take longer than writing it.
+/// Writes `count` keys once each. Values differ only in their prefix, because generating each would take longer than
+/// writing it.
 pub(crate) async fn fill(client: &Arc<dyn Client>, count: u64, size: usize) -> Result<(), tonic::Status> {
     let pattern = value(size, 0);
     let writes = (0..count).map(|n| {
@@ -34,5 +35,5 @@ pub(crate) async fn fill(client: &Arc<dyn Client>, count: u64, size: usize) -> R
         }
         async move { client.put(&format!("o{n}"), content.into()).await.map(drop) }
     });
-    futures::stream::iter(writes).buffer_unordered(FILLING).try_collect().await
+    futures::stream::iter(writes).buffer_unordered(FILL_CONCURRENCY).try_collect().await
 }

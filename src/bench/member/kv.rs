@@ -6,13 +6,13 @@ use crate::proto::bench::{
 };
 use futures::Stream;
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn};
-use raftsman_store::border::{Store, StoreError};
+use raftsman_store::interface::{Store, StoreError};
 use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// Events in one message at most.
-const BATCH: usize = 256;
+/// Maximum number of events in one message.
+const MAX_BATCH: usize = 256;
 
 /// The service of one member.
 pub(crate) struct KvService {
@@ -31,7 +31,7 @@ impl KvService {
     }
 }
 
-fn refused(error: &StoreError) -> Status {
+fn to_status(error: &StoreError) -> Status {
     match error {
         StoreError::Overloaded(_) => Status::resource_exhausted(error.to_string()),
         StoreError::Unknown { .. } => Status::unknown(error.to_string()),
@@ -53,19 +53,20 @@ impl Kv for KvService {
             Some(revision) => vec![Compare::Revision(key.clone(), revision)],
         };
         let ops = vec![Op::Put { key, meta: self.meta.clone(), body: Body::plain(value) }];
-        let outcome = self.store.propose(Txn { compares, ops, origin: None }).await.map_err(|error| refused(&error))?;
+        let outcome =
+            self.store.propose(Txn { compares, ops, origin: None }).await.map_err(|error| to_status(&error))?;
         let response = match outcome {
             Outcome::Committed(revisions) => {
                 PutResponse { revision: revisions.first().copied().unwrap_or(0), written: true }
             }
             Outcome::Failed { found, .. } => PutResponse { revision: found, written: false },
-            Outcome::Expired => return Err(Status::aborted("the write was taken for an old one")),
+            Outcome::Expired => return Err(Status::aborted("the write was rejected as expired")),
         };
         Ok(Response::new(response))
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let view = self.store.read().await.map_err(|error| refused(&error))?;
+        let view = self.store.read().await.map_err(|error| to_status(&error))?;
         let found = view.get(&self.key(&request.into_inner().key));
         Ok(Response::new(found.map_or_else(GetResponse::default, |object| GetResponse {
             revision: object.revision,
@@ -86,7 +87,7 @@ impl Kv for KvService {
                         Ok(changes) => changes,
                         Err(compacted) => return Some((Err(Status::out_of_range(compacted.to_string())), None)),
                     };
-                    let events: Vec<Event> = changes.take(BATCH).map(|change| event(change)).collect();
+                    let events: Vec<Event> = changes.take(MAX_BATCH).map(|change| event(change)).collect();
                     if let Some(last) = events.last() {
                         let next = Some((last.revision, revisions));
                         return Some((Ok(WatchResponse { events }), next));
@@ -100,7 +101,7 @@ impl Kv for KvService {
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let status = self.store.status();
-        // Each by itself: what is borrowed within one expression stays so to its end, and who changes it waits meanwhile.
+        // Borrow in separate statements: a borrow lives until the end of its expression and blocks writers meanwhile.
         let ready = self.store.health().borrow().ready;
         let leading = self.store.leadership().borrow().leading.is_some();
         let metrics = self.store.metrics();
@@ -127,18 +128,18 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_state::View;
-    use raftsman_store::border::{Health, Leadership, StoreStatus};
+    use raftsman_store::interface::{Health, Leadership, StoreStatus};
     use raftsman_store::memory::MemoryStore;
     use std::sync::mpsc;
     use std::time::Duration;
     use tokio::sync::watch;
 
-    /// While it is asked for its metrics, another thread changes who leads and who is well.
+    /// A store whose `metrics` changes leadership and health from another thread.
     #[derive(Default)]
-    struct Restless(Arc<MemoryStore>);
+    struct MutatingStore(Arc<MemoryStore>);
 
     #[async_trait::async_trait]
-    impl Store for Restless {
+    impl Store for MutatingStore {
         fn view(&self) -> View {
             self.0.view()
         }
@@ -151,8 +152,8 @@ mod tests {
             self.0.read().await
         }
 
-        async fn confirm(&self) -> Result<u64, StoreError> {
-            self.0.confirm().await
+        async fn confirm_leadership(&self) -> Result<u64, StoreError> {
+            self.0.confirm_leadership().await
         }
 
         async fn at_least(&self, revision: u64, wait: Duration) -> Result<View, StoreError> {
@@ -176,14 +177,14 @@ mod tests {
         }
 
         fn metrics(&self) -> String {
-            let (store, (done, changed)) = (self.0.clone(), mpsc::channel());
+            let (store, (sender, changed)) = (self.0.clone(), mpsc::channel());
             std::thread::spawn(move || {
                 store.set_leadership(Leadership::default());
                 store.set_health(Health { ready: false, reason: String::new() });
-                let _ = done.send(());
+                let _ = sender.send(());
             });
             let changed = changed.recv_timeout(Duration::from_secs(10)).is_ok();
-            changed.then(String::new).unwrap_or_else(|| "nothing could be changed".into())
+            changed.then(String::new).unwrap_or_else(|| "the update was blocked".into())
         }
 
         fn status(&self) -> StoreStatus {
@@ -192,8 +193,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_status_holds_nothing_up() {
-        let service = KvService::new(Arc::new(Restless::default()));
+    async fn status_does_not_block_writers() {
+        let service = KvService::new(Arc::new(MutatingStore::default()));
         let status = service.status(Request::new(StatusRequest {})).await.unwrap().into_inner();
         assert_eq!((status.metrics.as_str(), status.ready, status.leading), ("", true, true));
     }

@@ -1,4 +1,4 @@
-//! A member under measurement: the store, its peer port, and a service for clients.
+//! A benchmark member: the store, its peer port, and a client service.
 
 mod kv;
 mod serve;

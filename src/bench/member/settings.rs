@@ -1,35 +1,34 @@
-//! What a member process is told.
+//! The settings file of a member process.
 
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// A member's settings: a JSON file that only this user reads, for it holds a key.
+/// A member's settings. The JSON file holds a private key, so only its owner may read it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// This member's id.
     pub(crate) member: u64,
-    /// All of them.
+    /// All members, including this one.
     pub(crate) peers: Vec<Peer>,
-    /// Where it keeps its data.
+    /// The data directory.
     pub(crate) data: PathBuf,
-    /// Where it serves clients.
+    /// The client listen address.
     pub(crate) clients: SocketAddr,
-    /// PEM text of the authority.
+    /// The CA certificate, in PEM.
     pub(crate) ca: String,
-    /// PEM text of this member's certificate.
+    /// This member's certificate, in PEM.
     pub(crate) certificate: String,
-    /// PEM text of its key.
+    /// This member's private key, in PEM.
     pub(crate) key: String,
 }
 
 /// A member of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Peer {
-    /// Member id.
     pub(crate) id: u64,
     /// Name in its certificate.
     pub(crate) name: String,
-    /// Its peer port.
+    /// The peer listen address.
     pub(crate) address: SocketAddr,
 }

@@ -1,34 +1,33 @@
-//! What is to be reached, and whether it was.
+//! Performance goals relative to etcd, and their evaluation.
 
-use super::Compared;
+use super::Ratios;
 use serde::Serialize;
 use std::fmt;
 use std::str::FromStr;
 
-/// What a goal is about: ours divided by the other's.
+/// The metric of a goal, as raftsman's value divided by etcd's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-enum Figure {
-    /// Operations per second: at least so much.
+enum Metric {
+    /// Operations per second; the goal is a minimum.
     PerSecond,
-    /// The median latency: at most so much.
+    /// Median latency; the goal is a maximum.
     P50,
 }
 
-/// A ratio to be reached, on the command line `write-64-leader=3` or `write-1-leader:p50=0.6`.
+/// A target ratio, written as `write-64-leader=3` or `write-1-leader:p50=0.6`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct Goal {
-    /// The work's name.
+    /// The workload's name.
     work: String,
-    figure: Figure,
+    figure: Metric,
     ratio: f64,
 }
 
-/// The goals where none are given.
-pub(crate) const GOALS: &str = "write-64-leader=3,write-256-leader=2.5,write-64-follower=2,write-1-leader:p50=0.6,read-64-leader=3,read-64-follower=3";
+pub(crate) const DEFAULT_GOALS: &str = "write-64-leader=3,write-256-leader=2.5,write-64-follower=2,write-1-leader:p50=0.6,read-64-leader=3,read-64-follower=3";
 
 impl Goal {
-    /// Of these works.
+    /// The name of the workload that the goal applies to.
     pub(crate) fn work(&self) -> &str {
         &self.work
     }
@@ -38,57 +37,58 @@ impl FromStr for Goal {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no goal such as write-64-leader=3 or write-1-leader:p50=0.6");
-        let (name, ratio) = text.split_once('=').ok_or_else(wrong)?;
-        let ratio = ratio.parse().ok().filter(|ratio: &f64| ratio.is_finite() && *ratio > 0.0).ok_or_else(wrong)?;
+        let invalid =
+            || format!("invalid goal {text:?}: expected a form such as write-64-leader=3 or write-1-leader:p50=0.6");
+        let (name, ratio) = text.split_once('=').ok_or_else(invalid)?;
+        let ratio = ratio.parse().ok().filter(|ratio: &f64| ratio.is_finite() && *ratio > 0.0).ok_or_else(invalid)?;
         let (work, figure) = match name.split_once(':') {
-            None => (name, Figure::PerSecond),
-            Some((work, "p50")) => (work, Figure::P50),
-            Some(_) => return Err(wrong()),
+            None => (name, Metric::PerSecond),
+            Some((work, "p50")) => (work, Metric::P50),
+            Some(_) => return Err(invalid()),
         };
         Ok(Self { work: work.to_owned(), figure, ratio })
     }
 }
 
-/// A goal and what came out.
+/// A goal and its measured ratio.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Judged {
+pub(crate) struct GoalResult {
     #[serde(flatten)]
     goal: Goal,
-    /// `None`: it was not measured.
+    /// `None` if it was not measured.
     measured: Option<f64>,
 }
 
-impl Judged {
-    /// Each goal beside the ratio that it is about.
-    pub(crate) fn all(goals: &[Goal], ratios: &[Compared]) -> Vec<Self> {
-        let judge = |goal: &Goal| {
+impl GoalResult {
+    /// Pairs each goal with its measured ratio.
+    pub(crate) fn evaluate_all(goals: &[Goal], ratios: &[Ratios]) -> Vec<Self> {
+        let evaluate = |goal: &Goal| {
             let compared = ratios.iter().find(|row| row.work.name() == goal.work);
             let measured = compared.map(|row| match goal.figure {
-                Figure::PerSecond => row.per_second,
-                Figure::P50 => row.p50,
+                Metric::PerSecond => row.per_second,
+                Metric::P50 => row.p50,
             });
-            // 0 stands for what could not be divided.
+            // A ratio of 0 means that the divisor was 0.
             Self { goal: goal.clone(), measured: measured.filter(|ratio| *ratio > 0.0) }
         };
-        goals.iter().map(judge).collect()
+        goals.iter().map(evaluate).collect()
     }
 
-    /// By how much of the goal it is met; negative: missed.
+    /// The margin as a fraction of the goal; negative if the goal was missed.
     fn margin(&self) -> Option<f64> {
-        let share = self.measured? / self.goal.ratio - 1.0;
+        let excess = self.measured? / self.goal.ratio - 1.0;
         Some(match self.goal.figure {
-            Figure::PerSecond => share,
-            Figure::P50 => -share,
+            Metric::PerSecond => excess,
+            Metric::P50 => -excess,
         })
     }
 }
 
-impl fmt::Display for Judged {
+impl fmt::Display for GoalResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (figure, bound) = match self.goal.figure {
-            Figure::PerSecond => ("per second", "at least"),
-            Figure::P50 => ("p50", "at most"),
+            Metric::PerSecond => ("per second", "at least"),
+            Metric::P50 => ("p50", "at most"),
         };
         write!(f, "goal {}: {figure} {bound} {} times etcd's: ", self.goal.work, self.goal.ratio)?;
         match (self.measured, self.margin()) {
@@ -105,38 +105,39 @@ impl fmt::Display for Judged {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::report::Work;
+    use crate::report::Workload;
 
     fn goals(text: &str) -> Vec<Goal> {
         text.split(',').map(|goal| goal.parse().unwrap()).collect()
     }
 
     #[test]
-    fn goals_are_judged_by_the_ratios_that_they_name() {
-        let row = |clients: usize, per_second: f64, p50: f64| Compared {
-            work: Work { operation: "write", clients, through: "leader" },
+    fn evaluates_goals_against_named_ratios() {
+        let row = |clients: usize, per_second: f64, p50: f64| Ratios {
+            work: Workload { operation: "write", clients, through: "leader" },
             per_second,
             p50,
             p99: 1.0,
             members_cpu: 1.0,
         };
         let ratios = [row(1, 2.0, 0.48), row(64, 2.7, 0.3), row(256, 2.5, 0.4)];
-        let asked = goals(
+        let requested = goals(
             "write-64-leader=3,write-256-leader=2.5,write-1-leader:p50=0.6,write-64-leader:p50=0.2,read-64-leader=3",
         );
-        let told: Vec<String> = Judged::all(&asked, &ratios).iter().map(ToString::to_string).collect();
-        let ends =
+        let lines: Vec<String> =
+            GoalResult::evaluate_all(&requested, &ratios).iter().map(ToString::to_string).collect();
+        let suffixes =
             ["2.70, MISSED by 10 %", "2.50, met by 0 %", "0.48, met by 20 %", "0.30, MISSED by 50 %", "not measured"];
-        assert_eq!(told.len(), ends.len());
-        for (told, end) in told.iter().zip(ends) {
-            assert!(told.ends_with(end), "{told}");
+        assert_eq!(lines.len(), suffixes.len());
+        for (lines, suffix) in lines.iter().zip(suffixes) {
+            assert!(lines.ends_with(suffix), "{lines}");
         }
-        assert_eq!(told[2], "goal write-1-leader: p50 at most 0.6 times etcd's: 0.48, met by 20 %");
+        assert_eq!(lines[2], "goal write-1-leader: p50 at most 0.6 times etcd's: 0.48, met by 20 %");
     }
 
     #[test]
-    fn what_is_no_goal_is_refused() {
-        assert_eq!(goals(GOALS).len(), 6);
+    fn rejects_invalid_goals() {
+        assert_eq!(goals(DEFAULT_GOALS).len(), 6);
         for text in ["", "write-64-leader", "write-64-leader=x", "write-64-leader=-1", "write-1-leader:p99=1"] {
             assert!(text.parse::<Goal>().is_err(), "{text}");
         }

@@ -1,26 +1,25 @@
-//! On what the figures were taken.
+//! Describes the machine on which a benchmark ran.
 
 use serde::Serialize;
 use std::fmt;
 
-/// The machine and the program.
+/// The machine and the build.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Machine {
-    /// Processors that this process may use.
+    /// Number of CPUs that this process may use.
     pub(crate) processors: usize,
-    /// The model of the first.
+    /// The model of the first CPU.
     pub(crate) model: String,
     /// `uname -r`.
     pub(crate) kernel: String,
-    /// This program was compiled with optimisation for speed and without debug assertions.
+    /// Whether this is a release build, without debug assertions.
     pub(crate) optimised: bool,
-    /// Load average over one minute when the run began: others' work shows here.
+    /// One-minute load average at the start of the run; it reveals unrelated work.
     pub(crate) load: f64,
 }
 
 impl Machine {
-    /// This one, now.
-    pub(crate) fn here() -> Self {
+    pub(crate) fn current() -> Self {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let cpuinfo = read("/proc/cpuinfo");
         let model = cpuinfo.lines().find(|line| line.starts_with("model name"));
@@ -40,6 +39,6 @@ impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { processors, model, kernel, optimised, load } = self;
         let build = if *optimised { "release build" } else { "development build" };
-        write!(f, "{processors} processors ({model}), Linux {kernel}, load {load} at the start; {build}")
+        write!(f, "{processors} CPUs ({model}), Linux {kernel}, load {load} at the start; {build}")
     }
 }

@@ -1,21 +1,21 @@
-//! Figures of several rounds, their medians, and how two systems compare.
+//! Results of several rounds, their medians, and ratios between two systems.
 
-use super::{Goal, Judged, Machine};
-use crate::load::Measured;
+use super::{Goal, GoalResult, Machine};
+use crate::load::Measurement;
 use serde::Serialize;
 
-/// What was done, as rows of a report name it.
+/// Identifies a workload in a report.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(crate) struct Work {
+pub(crate) struct Workload {
     /// `write`, `compare-and-write`, `read`, `watch`; of the API also `create`, `get`, `patch`, `list`.
     pub(crate) operation: &'static str,
-    /// Clients at once.
+    /// Number of concurrent clients.
     pub(crate) clients: usize,
-    /// Through which member: `leader`, `follower` or `any`.
+    /// The member that clients connect to: `leader`, `follower` or `any`.
     pub(crate) through: &'static str,
 }
 
-impl Work {
+impl Workload {
     /// A name for the command line: `write-64-leader`.
     pub(crate) fn name(&self) -> String {
         format!("{}-{}-{}", self.operation, self.clients, self.through)
@@ -27,66 +27,61 @@ impl Work {
 pub(crate) struct Row {
     /// `raftsman`, `etcd` or `kubernetes`.
     pub(crate) system: &'static str,
-    /// What was done.
     #[serde(flatten)]
-    pub(crate) work: Work,
+    pub(crate) work: Workload,
     /// The round, from 1; 0 in medians.
     pub(crate) round: usize,
-    /// What came out.
     #[serde(flatten)]
-    pub(crate) measured: Measured,
+    pub(crate) measured: Measurement,
 }
 
-/// Ours divided by the other's: above 1 is better in rates, below 1 in times.
+/// raftsman's values divided by the other system's: above 1 is better for rates, below 1 for times.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Compared {
-    /// What was done.
+pub(crate) struct Ratios {
     #[serde(flatten)]
-    pub(crate) work: Work,
-    /// Of operations per second.
+    pub(crate) work: Workload,
+    /// Ratio of operations per second.
     pub(crate) per_second: f64,
-    /// Of median latencies.
+    /// Ratio of median latencies.
     pub(crate) p50: f64,
-    /// Of 99th percentiles.
+    /// Ratio of 99th percentiles.
     pub(crate) p99: f64,
-    /// Of the members' CPU time per operation.
+    /// Ratio of the members' CPU time per operation.
     pub(crate) members_cpu: f64,
 }
 
-/// A member that was killed and started again after a round.
+/// The restart of a member that was killed after a round.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Restart {
     /// `raftsman` or `etcd`.
     pub(crate) system: &'static str,
-    /// Until it gave a linearizable answer.
+    /// Time until the member served a linearizable read.
     pub(crate) seconds: f64,
-    /// Snapshots that the leader had made, and how long one took on average, in seconds; not known of etcd.
+    /// The leader's snapshot count and mean snapshot duration in seconds; `None` for etcd.
     pub(crate) snapshots: Option<(f64, f64)>,
 }
 
-/// A whole run.
+/// The report of a store benchmark.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Report {
-    /// Where.
     pub(crate) machine: Machine,
-    /// Bytes of a value.
+    /// Value size in bytes.
     pub(crate) value_bytes: usize,
-    /// Changes of leader or term in our cluster while it was under load.
+    /// Leader or term changes in the raftsman cluster under load.
     pub(crate) elections: u64,
     /// Every measurement.
     pub(crate) rows: Vec<Row>,
-    /// Medians over rounds, each figure by itself.
+    /// Medians over rounds, computed separately for each metric.
     pub(crate) medians: Vec<Row>,
     /// Ratios of medians; empty if one system was measured.
-    pub(crate) ratios: Vec<Compared>,
-    /// What was to be reached, and whether it was.
-    pub(crate) goals: Vec<Judged>,
-    /// After each round.
+    pub(crate) ratios: Vec<Ratios>,
+    /// The goals and their results.
+    pub(crate) goals: Vec<GoalResult>,
+    /// One restart after each round.
     pub(crate) restarts: Vec<Restart>,
 }
 
 impl Report {
-    /// From all measurements.
     pub(crate) fn new(
         machine: Machine,
         value_bytes: usize,
@@ -97,70 +92,73 @@ impl Report {
     ) -> Self {
         let medians = medians(&rows);
         let ratios = ratios(&medians);
-        let goals = Judged::all(goals, &ratios);
+        let goals = GoalResult::evaluate_all(goals, &ratios);
         Self { machine, value_bytes, elections, rows, medians, ratios, goals, restarts }
     }
 }
 
 impl Report {
-    /// Of each system: the median restart, and the snapshots of its leaders with their average.
+    /// For each system: the median restart time, and its leaders' snapshot count and mean duration.
     pub(crate) fn restarts(&self) -> Vec<Restart> {
         let mut systems: Vec<&'static str> = self.restarts.iter().map(|restart| restart.system).collect();
         systems.sort_by_key(|system| *system != "raftsman");
         systems.dedup();
-        let of = |system: &'static str| {
+        let summarize = |system: &'static str| {
             let all = || self.restarts.iter().filter(move |restart| restart.system == system);
             let count: f64 = all().filter_map(|restart| restart.snapshots).map(|(count, _)| count).sum();
             let sum: f64 = all().filter_map(|restart| restart.snapshots).map(|(count, mean)| count * mean).sum();
-            let known = all().any(|restart| restart.snapshots.is_some());
+            let has_snapshots = all().any(|restart| restart.snapshots.is_some());
             let seconds = median(all().map(|restart| restart.seconds).collect());
-            Restart { system, seconds, snapshots: known.then(|| (count, ratio(sum, count))) }
+            Restart { system, seconds, snapshots: has_snapshots.then(|| (count, ratio(sum, count))) }
         };
-        systems.into_iter().map(of).collect()
+        systems.into_iter().map(summarize).collect()
     }
 }
 
-/// Of each work and system over its rounds, in the order of the first.
+/// The medians over rounds for each workload and system, in order of first appearance.
 pub(crate) fn medians(rows: &[Row]) -> Vec<Row> {
-    let mut names: Vec<(Work, &'static str)> = Vec::new();
+    let mut names: Vec<(Workload, &'static str)> = Vec::new();
     for row in rows {
         let name = (row.work.clone(), row.system);
         if !names.contains(&name) {
             names.push(name);
         }
     }
-    let of = |work: Work, system: &'static str| {
-        let same: Vec<&Measured> =
+    let summarize = |work: Workload, system: &'static str| {
+        let measurements: Vec<&Measurement> =
             rows.iter().filter(|row| row.work == work && row.system == system).map(|row| &row.measured).collect();
-        let middle = |figure: fn(&Measured) -> f64| median(same.iter().map(|measured| figure(measured)).collect());
-        let threads = same.iter().flat_map(|measured| measured.threads_cpu_us.keys().cloned());
+        let median_of =
+            |metric: fn(&Measurement) -> f64| median(measurements.iter().map(|measured| metric(measured)).collect());
+        let threads = measurements.iter().flat_map(|measured| measured.threads_cpu_us.keys().cloned());
         let threads: std::collections::BTreeSet<String> = threads.collect();
         let thread = |name: &String| {
-            median(same.iter().map(|measured| measured.threads_cpu_us.get(name).copied().unwrap_or(0.0)).collect())
+            median(
+                measurements.iter().map(|measured| measured.threads_cpu_us.get(name).copied().unwrap_or(0.0)).collect(),
+            )
         };
-        let measured = Measured {
-            operations: same.iter().map(|measured| measured.operations).sum(),
-            failures: same.iter().map(|measured| measured.failures).sum(),
-            per_second: middle(|measured| measured.per_second),
-            p50_ms: middle(|measured| measured.p50_ms),
-            p99_ms: middle(|measured| measured.p99_ms),
-            p999_ms: middle(|measured| measured.p999_ms),
-            members_cpu_us: middle(|measured| measured.members_cpu_us),
-            client_cpu_us: middle(|measured| measured.client_cpu_us),
+        let measured = Measurement {
+            operations: measurements.iter().map(|measured| measured.operations).sum(),
+            failures: measurements.iter().map(|measured| measured.failures).sum(),
+            per_second: median_of(|measured| measured.per_second),
+            p50_ms: median_of(|measured| measured.p50_ms),
+            p99_ms: median_of(|measured| measured.p99_ms),
+            p999_ms: median_of(|measured| measured.p999_ms),
+            members_cpu_us: median_of(|measured| measured.members_cpu_us),
+            client_cpu_us: median_of(|measured| measured.client_cpu_us),
             threads_cpu_us: threads.iter().map(|name| (name.clone(), thread(name))).collect(),
         };
         Row { system, work, round: 0, measured }
     };
-    names.into_iter().map(|(work, system)| of(work, system)).collect()
+    names.into_iter().map(|(work, system)| summarize(work, system)).collect()
 }
 
-/// Ours to the other's; empty if one system was measured.
-pub(crate) fn ratios(medians: &[Row]) -> Vec<Compared> {
+/// raftsman's medians divided by the other system's; empty if only one system was measured.
+pub(crate) fn ratios(medians: &[Row]) -> Vec<Ratios> {
     let ours = medians.iter().filter(|row| row.system == "raftsman");
     ours.filter_map(|ours| {
-        let theirs = medians.iter().find(|row| row.system != "raftsman" && row.work == ours.work)?;
-        let (a, b) = (&ours.measured, &theirs.measured);
-        Some(Compared {
+        let other = medians.iter().find(|row| row.system != "raftsman" && row.work == ours.work)?;
+        let (a, b) = (&ours.measured, &other.measured);
+        Some(Ratios {
             work: ours.work.clone(),
             per_second: ratio(a.per_second, b.per_second),
             p50: ratio(a.p50_ms, b.p50_ms),
@@ -171,7 +169,7 @@ pub(crate) fn ratios(medians: &[Row]) -> Vec<Compared> {
     .collect()
 }
 
-/// 0 where there is nothing to divide by.
+/// Returns 0 if the divisor is not positive.
 fn ratio(a: f64, b: f64) -> f64 {
     if b > 0.0 { a / b } else { 0.0 }
 }
@@ -191,8 +189,8 @@ mod tests {
     use super::*;
 
     fn row(system: &'static str, round: usize, per_second: f64, p50_ms: f64) -> Row {
-        let work = Work { operation: "write", clients: 64, through: "leader" };
-        let measured = Measured { operations: 10, per_second, p50_ms, ..Measured::default() };
+        let work = Workload { operation: "write", clients: 64, through: "leader" };
+        let measured = Measurement { operations: 10, per_second, p50_ms, ..Measurement::default() };
         Row { system, work, round, measured }
     }
 
@@ -206,8 +204,8 @@ mod tests {
             row("raftsman", 3, 150.0, 3.0),
         ];
         let medians = medians(&rows);
-        let figures: Vec<_> = medians.iter().map(|r| (r.system, r.measured.per_second, r.measured.p50_ms)).collect();
-        assert_eq!(figures, [("raftsman", 150.0, 3.0), ("etcd", 45.0, 7.0)]);
+        let results: Vec<_> = medians.iter().map(|r| (r.system, r.measured.per_second, r.measured.p50_ms)).collect();
+        assert_eq!(results, [("raftsman", 150.0, 3.0), ("etcd", 45.0, 7.0)]);
         assert_eq!(medians[0].measured.operations, 30);
         let ratios = ratios(&medians);
         assert_eq!((ratios.len(), ratios[0].per_second), (1, 150.0 / 45.0));

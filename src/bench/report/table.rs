@@ -1,21 +1,21 @@
-//! The table.
+//! Renders reports as text tables.
 
-use super::{Compared, Report, Restart, Row};
+use super::{Ratios, Report, Restart, Row};
 use raftsman_cli::output::columns;
 use raftsman_cli::{out, outln};
 use std::path::Path;
 
-/// Prints a report, and writes it as JSON if a file is named.
+/// Prints a report, and also writes it as JSON if a path is given.
 pub(crate) fn print<T: serde::Serialize>(text: &str, report: &T, json: Option<&Path>) -> anyhow::Result<()> {
     out!("{text}");
     if let Some(path) = json {
         std::fs::write(path, serde_json::to_vec_pretty(report)?)?;
-        outln!("figures in {}", path.display());
+        outln!("results written to {}", path.display());
     }
     Ok(())
 }
 
-/// The table of a report, threads' shares too if asked for.
+/// Renders a report; with `threads`, adds CPU time by thread.
 pub(crate) fn table(report: &Report, threads: bool) -> String {
     let mut text = rows_table(&report.medians, threads);
     if !report.ratios.is_empty() {
@@ -39,12 +39,12 @@ pub(crate) fn table(report: &Report, threads: bool) -> String {
     text
 }
 
-/// Figures of each work and system, threads' shares too if asked for.
+/// Renders one row per workload and system; with `threads`, adds CPU time by thread.
 pub(crate) fn rows_table(medians: &[Row], threads: bool) -> String {
     let head =
         ["WORK", "SYSTEM", "PER SECOND", "P50 MS", "P99 MS", "P99.9 MS", "MEMBERS µS/OP", "CLIENT µS/OP", "FAILED"];
     let mut rows = vec![head.map(str::to_owned)];
-    rows.extend(medians.iter().map(figures));
+    rows.extend(medians.iter().map(result_cells));
     let mut text = columns(&rows);
     if threads {
         for row in medians {
@@ -56,15 +56,15 @@ pub(crate) fn rows_table(medians: &[Row], threads: bool) -> String {
     text
 }
 
-/// Ours divided by another's.
-pub(crate) fn comparison(ratios: &[Compared], other: &str) -> String {
+/// Renders the ratios of raftsman to another system.
+pub(crate) fn comparison(ratios: &[Ratios], other: &str) -> String {
     let head = [&format!("RAFTSMAN / {other}"), "PER SECOND", "P50", "P99", "MEMBERS CPU"];
     let mut rows = vec![head.map(str::to_owned)];
-    rows.extend(ratios.iter().map(compared));
+    rows.extend(ratios.iter().map(ratio_cells));
     columns(&rows)
 }
 
-fn figures(row: &Row) -> [String; 9] {
+fn result_cells(row: &Row) -> [String; 9] {
     let measured = &row.measured;
     [
         row.work.name(),
@@ -79,7 +79,13 @@ fn figures(row: &Row) -> [String; 9] {
     ]
 }
 
-fn compared(row: &Compared) -> [String; 5] {
-    let two = |ratio: f64| format!("{ratio:.2}");
-    [row.work.name(), two(row.per_second), two(row.p50), two(row.p99), two(row.members_cpu)]
+fn ratio_cells(row: &Ratios) -> [String; 5] {
+    let format_ratio = |ratio: f64| format!("{ratio:.2}");
+    [
+        row.work.name(),
+        format_ratio(row.per_second),
+        format_ratio(row.p50),
+        format_ratio(row.p99),
+        format_ratio(row.members_cpu),
+    ]
 }

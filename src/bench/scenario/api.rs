@@ -1,48 +1,48 @@
-//! The Kubernetes API under load.
+//! `bench api`: the Kubernetes API under load.
 
-use super::store::seconds;
-use crate::api::{Peer, Servers, Verb, Workers, watchers};
-use crate::load::{Measured, Until};
-use crate::report::{Compared, Machine, Row, Work, comparison, medians, print, ratios, rows_table};
+use super::store::parse_seconds;
+use crate::api::{ApiSystem, Servers, Verb, Workers, watchers};
+use crate::load::{Measurement, Until};
+use crate::report::{Machine, Ratios, Row, Workload, comparison, medians, print, ratios, rows_table};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Clients of most works; few ask for long lists.
+/// Number of clients for most workloads; lists are long, so they use fewer.
 const CLIENTS: usize = 64;
-const LISTING: usize = 4;
-/// Watchers of the fan-out, and its writes.
+const LIST_CLIENTS: usize = 4;
+/// Number of watchers, and the time between the watched writes.
 const WATCHERS: usize = 100;
-const PACE: Duration = Duration::from_millis(10);
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Settings of `bench api`.
 #[derive(Debug, clap::Args)]
 pub struct ApiOptions {
-    /// Directory on the disk to measure; everything made there is removed again
+    /// Directory on the disk to measure; files created there are removed afterwards
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     dir: PathBuf,
-    /// Write all figures to this file as JSON
+    /// Write all results to this file as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Measure Kubernetes too, interleaved, by the programs kube-apiserver and etcd of this directory
+    /// Also measure Kubernetes, interleaved, with the kube-apiserver and etcd binaries in this directory
     #[arg(long, value_name = "DIR")]
     kubernetes: Option<PathBuf>,
-    /// Rounds; medians are taken over them
+    /// Number of rounds; medians are reported
     #[arg(long, default_value_t = 1)]
     rounds: usize,
-    /// Seconds of each measurement, after a quarter of it to warm up
-    #[arg(long, default_value_t = 4.0, value_parser = seconds)]
+    /// Duration of each measurement in seconds, after a warm-up of a quarter of that
+    #[arg(long, default_value_t = 4.0, value_parser = parse_seconds)]
     seconds: f64,
-    /// So many operations of each client instead of a time
+    /// Run this many operations per client instead of a fixed duration
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
     operations: Option<u64>,
-    /// Bytes of a pod
+    /// Pod size in bytes
     #[arg(long, default_value_t = 2048)]
     size: usize,
-    /// Tell the memory that so many pods take; 0: do not
+    /// Report memory usage with this many pods; 0 disables it
     #[arg(long, default_value_t = 10_000)]
     pods: u64,
-    /// Only these, such as create-64-any; pods to work on are created anyway
+    /// Run only these workloads, such as create-64-any; the pods that they need are still created
     #[arg(long, value_delimiter = ',', value_name = "WORK")]
     only: Vec<String>,
     /// Show the servers' CPU time by thread
@@ -50,12 +50,12 @@ pub struct ApiOptions {
     threads: bool,
 }
 
-/// Memory with so many pods.
+/// Memory usage with `pods` pods.
 #[derive(Debug, Clone, Serialize)]
 struct Memory {
     system: &'static str,
     pods: u64,
-    /// Of each process, in bytes.
+    /// Resident memory of each process, in bytes.
     resident: Vec<u64>,
 }
 
@@ -65,38 +65,38 @@ struct ApiReport {
     pod_bytes: usize,
     rows: Vec<Row>,
     medians: Vec<Row>,
-    ratios: Vec<Compared>,
+    ratios: Vec<Ratios>,
     memory: Vec<Memory>,
 }
 
-/// Everything that one round measures; creation comes first, as the others need pods.
-fn works() -> [(Work, Option<Verb>); 5] {
-    let work = |operation, clients| Work { operation, clients, through: "any" };
+/// The workloads of one round. Creation comes first, because the others need pods.
+fn workloads() -> [(Workload, Option<Verb>); 5] {
+    let work = |operation, clients| Workload { operation, clients, through: "any" };
     [
         (work("create", CLIENTS), Some(Verb::Create)),
         (work("get", CLIENTS), Some(Verb::Get)),
         (work("patch", CLIENTS), Some(Verb::Patch)),
-        (work("list", LISTING), Some(Verb::List)),
+        (work("list", LIST_CLIENTS), Some(Verb::List)),
         (work("watch", WATCHERS), None),
     ]
 }
 
-/// Measures and prints.
+/// Runs the benchmark and prints the report.
 pub(crate) async fn api(options: &ApiOptions) -> anyhow::Result<()> {
-    let names: Vec<String> = works().iter().map(|(work, _)| work.name()).collect();
+    let names: Vec<String> = workloads().iter().map(|(work, _)| work.name()).collect();
     if let Some(unknown) = options.only.iter().find(|name| !names.contains(name)) {
-        anyhow::bail!("nothing is measured as {unknown:?}; there are: {}", names.join(", "));
+        anyhow::bail!("unknown workload {unknown:?}; available: {}", names.join(", "));
     }
-    let machine = Machine::here();
-    let mut peers = vec![Peer::Raftsman];
-    peers.extend(options.kubernetes.clone().map(Peer::Kubernetes));
+    let machine = Machine::current();
+    let mut systems = vec![ApiSystem::Raftsman];
+    systems.extend(options.kubernetes.clone().map(ApiSystem::Kubernetes));
     let (mut rows, mut memory) = (Vec::new(), Vec::new());
     for round in 1..=options.rounds.max(1) {
-        // One system at a time, as each keeps the processors busy; neither always comes first.
-        for peer in &peers {
-            measure(peer, round, options, &mut rows, &mut memory).await?;
+        // Measure one system at a time, because each saturates the CPUs, and alternate the order.
+        for system in &systems {
+            measure(system, round, options, &mut rows, &mut memory).await?;
         }
-        peers.reverse();
+        systems.reverse();
     }
     let medians = medians(&rows);
     let ratios = ratios(&medians);
@@ -105,40 +105,40 @@ pub(crate) async fn api(options: &ApiOptions) -> anyhow::Result<()> {
 }
 
 async fn measure(
-    peer: &Peer,
+    system: &ApiSystem,
     round: usize,
     options: &ApiOptions,
     rows: &mut Vec<Row>,
     memory: &mut Vec<Memory>,
 ) -> anyhow::Result<()> {
-    let servers = Servers::start(peer, &options.dir).await?;
+    let servers = Servers::start(system, &options.dir).await?;
     let until = options.operations.map_or(Until::Time(Duration::from_secs_f64(options.seconds)), Until::Operations);
     let mut clients = Workers::connect(&servers, CLIENTS, options.size).await?;
-    for (work, verb) in works() {
-        let chosen = options.only.is_empty() || options.only.contains(&work.name());
+    for (work, verb) in workloads() {
+        let is_selected = options.only.is_empty() || options.only.contains(&work.name());
         let measured = match verb {
-            Some(Verb::Create) if !chosen => {
-                clients.work(&servers, Verb::Create, CLIENTS, Until::Operations(10)).await?;
+            Some(Verb::Create) if !is_selected => {
+                clients.run(&servers, Verb::Create, CLIENTS, Until::Operations(10)).await?;
                 continue;
             }
-            _ if !chosen => continue,
-            Some(verb) => clients.work(&servers, verb, work.clients, until).await?,
+            _ if !is_selected => continue,
+            Some(verb) => clients.run(&servers, verb, work.clients, until).await?,
             None => fan_out(&servers, options).await?,
         };
         eprintln!("round {round}: {} {} {:.0} per second", work.name(), servers.name, measured.per_second);
         rows.push(Row { system: servers.name, work, round, measured });
     }
     if options.pods > 0 {
-        let missing = options.pods.saturating_sub(clients.made()).div_ceil(CLIENTS as u64);
-        clients.work(&servers, Verb::Create, CLIENTS, Until::Operations(missing)).await?;
-        memory.push(Memory { system: servers.name, pods: clients.made(), resident: servers.resident() });
+        let missing = options.pods.saturating_sub(clients.created()).div_ceil(CLIENTS as u64);
+        clients.run(&servers, Verb::Create, CLIENTS, Until::Operations(missing)).await?;
+        memory.push(Memory { system: servers.name, pods: clients.created(), resident: servers.resident_bytes() });
     }
     Ok(())
 }
 
-async fn fan_out(servers: &Servers, options: &ApiOptions) -> anyhow::Result<Measured> {
-    let writes = options.operations.unwrap_or((options.seconds / PACE.as_secs_f64()) as u64).max(1);
-    watchers(servers, WATCHERS, writes, PACE, options.size).await
+async fn fan_out(servers: &Servers, options: &ApiOptions) -> anyhow::Result<Measurement> {
+    let writes = options.operations.unwrap_or((options.seconds / WRITE_INTERVAL.as_secs_f64()) as u64).max(1);
+    watchers(servers, WATCHERS, writes, WRITE_INTERVAL, options.size).await
 }
 
 fn table(report: &ApiReport, threads: bool) -> String {

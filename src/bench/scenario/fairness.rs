@@ -1,8 +1,8 @@
-//! What one user who lists without end leaves another.
+//! `bench fairness`: one user's read latency while another floods the API with lists.
 
-use super::store::seconds;
-use crate::api::{ApiClient, Peer, Servers, Verb, Workers};
-use crate::load::{Measured, Until};
+use super::store::parse_seconds;
+use crate::api::{ApiClient, ApiSystem, Servers, Verb, Workers};
+use crate::load::{Measurement, Until};
 use crate::report::{Machine, print};
 use anyhow::Context;
 use futures::future::try_join_all;
@@ -16,24 +16,24 @@ use tokio::time::Instant;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
-/// Who makes the pods.
-const MAKERS: usize = 16;
-/// From one read to the next.
-const PACE: Duration = Duration::from_millis(2);
+/// Number of clients that create the pods.
+const CREATE_CLIENTS: usize = 16;
+/// Time between reads.
+const READ_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Settings of `bench fairness`.
 #[derive(Debug, clap::Args)]
 pub struct FairnessOptions {
-    /// Directory on the disk to measure; everything made there is removed again
+    /// Directory on the disk to measure; files created there are removed afterwards
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     dir: PathBuf,
-    /// Write all figures to this file as JSON
+    /// Write all results to this file as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Seconds of each measurement
-    #[arg(long, default_value_t = 20.0, value_parser = seconds)]
+    /// Duration of each measurement in seconds
+    #[arg(long, default_value_t = 20.0, value_parser = parse_seconds)]
     seconds: f64,
-    /// Connections on which the one lists
+    /// Number of connections of the listing user
     #[arg(long, default_value_t = 64)]
     connections: usize,
     /// Pods in each list
@@ -48,17 +48,17 @@ struct FairnessReport {
     pods: u64,
     lists: u64,
     refused: u64,
-    idle: Measured,
-    busy: Measured,
+    idle: Measurement,
+    busy: Measurement,
 }
 
-/// Measures and prints.
+/// Runs the benchmark and prints the report.
 pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
-    let machine = Machine::here();
-    let servers = Arc::new(Servers::start(&Peer::Raftsman, &options.dir).await?);
-    let mut makers = Workers::connect(&servers, MAKERS, 2048).await?;
-    let each = Until::Operations(options.pods.div_ceil(MAKERS as u64));
-    makers.work(&servers, Verb::Create, MAKERS, each).await?;
+    let machine = Machine::current();
+    let servers = Arc::new(Servers::start(&ApiSystem::Raftsman, &options.dir).await?);
+    let mut creators = Workers::connect(&servers, CREATE_CLIENTS, 2048).await?;
+    let each = Until::Operations(options.pods.div_ceil(CREATE_CLIENTS as u64));
+    creators.run(&servers, Verb::Create, CREATE_CLIENTS, each).await?;
     let admin = servers.connect(0).await?;
     let binding = serde_json::json!({
         "metadata": { "name": "bench" },
@@ -66,68 +66,68 @@ pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
         "subjects": [{ "apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:authenticated" }],
     });
     admin.call(Method::POST, BINDINGS, "application/json", binding.to_string().into()).await?;
-    let patient = servers.connect(0).await?.acting_as("patient");
-    permitted(&patient).await?;
+    let reader = servers.connect(0).await?.impersonating("patient");
+    wait_until_authorized(&reader).await?;
     let time = Duration::from_secs_f64(options.seconds);
-    let idle = reads(&patient, time).await;
-    let greedy = Greedy::start(servers.clone(), options.connections)?;
-    // Until everything is as it stays.
+    let idle = measure_reads(&reader, time).await;
+    let flood = ListFlood::start(servers.clone(), options.connections)?;
+    // Wait for a steady state.
     tokio::time::sleep(time / 4).await;
-    let busy = reads(&patient, time).await;
-    let (lists, refused) = greedy.end();
+    let busy = measure_reads(&reader, time).await;
+    let (lists, refused) = flood.stop();
     let report =
         FairnessReport { machine, connections: options.connections, pods: options.pods, lists, refused, idle, busy };
     print(&table(&report), &report, options.json.as_deref())
 }
 
-/// Waits until the default roles are there, which a new cluster makes in the background.
-async fn permitted(client: &ApiClient) -> anyhow::Result<()> {
-    let until = Instant::now() + Duration::from_secs(30);
+/// Waits for the default roles, which a new cluster creates in the background.
+async fn wait_until_authorized(client: &ApiClient) -> anyhow::Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(30);
     while let Err(error) = client.get(&format!("{PODS}?limit=1")).await {
-        anyhow::ensure!(Instant::now() < until, "a user who may read pods is refused: {error:#}");
+        anyhow::ensure!(Instant::now() < deadline, "timed out waiting for permission to read pods: {error:#}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     Ok(())
 }
 
-async fn reads(client: &ApiClient, time: Duration) -> Measured {
-    let (begun, mut latencies, mut failures) = (Instant::now(), Vec::new(), 0);
-    while begun.elapsed() < time {
-        let asked = Instant::now();
+async fn measure_reads(client: &ApiClient, time: Duration) -> Measurement {
+    let (start, mut latencies, mut failures) = (Instant::now(), Vec::new(), 0);
+    while start.elapsed() < time {
+        let sent_at = Instant::now();
         match client.get(&format!("{PODS}/c0-0")).await {
-            Ok(_) => latencies.push(u32::try_from(asked.elapsed().as_micros()).unwrap_or(u32::MAX)),
+            Ok(_) => latencies.push(u32::try_from(sent_at.elapsed().as_micros()).unwrap_or(u32::MAX)),
             Err(_) => failures += 1,
         }
-        tokio::time::sleep(PACE).await;
+        tokio::time::sleep(READ_INTERVAL).await;
     }
-    Measured::of(latencies, failures, begun.elapsed())
+    Measurement::from_latencies(latencies, failures, start.elapsed())
 }
 
-/// Lists on many connections, each as soon as it has the last answer. It has a thread of its own, which other threads come before,
-/// as if it were another machine: what the servers do is measured, not who gets this machine's processors.
-struct Greedy {
+/// Sends back-to-back lists on many connections. Runs on its own low-priority thread, as if on another machine, so that
+/// the benchmark measures the servers rather than CPU contention.
+struct ListFlood {
     thread: std::thread::JoinHandle<()>,
     stop: Arc<AtomicBool>,
     lists: Arc<[AtomicU64; 2]>,
 }
 
-impl Greedy {
+impl ListFlood {
     fn start(servers: Arc<Servers>, connections: usize) -> anyhow::Result<Self> {
         let (stop, lists) = (Arc::<AtomicBool>::default(), Arc::<[AtomicU64; 2]>::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (stopped, counted) = (stop.clone(), lists.clone());
+        let (stopped, counters) = (stop.clone(), lists.clone());
         let work = move || {
             let _ = rustix::process::nice(19);
             let connect = (0..connections).map(|_| servers.connect(0));
             let Ok(clients) = runtime.block_on(try_join_all(connect)) else { return };
             let loops = clients.into_iter().map(|client| {
-                let (stopped, counted) = (stopped.clone(), counted.clone());
+                let (stopped, counters) = (stopped.clone(), counters.clone());
                 async move {
-                    let client = client.acting_as("greedy");
+                    let client = client.impersonating("greedy");
                     while !stopped.load(Relaxed) {
-                        let answered = client.get(PODS).await.is_ok();
-                        counted[usize::from(!answered)].fetch_add(1, Relaxed);
-                        if !answered {
+                        let succeeded = client.get(PODS).await.is_ok();
+                        counters[usize::from(!succeeded)].fetch_add(1, Relaxed);
+                        if !succeeded {
                             tokio::time::sleep(Duration::from_secs(1)).await;
                         }
                     }
@@ -135,12 +135,13 @@ impl Greedy {
             });
             runtime.block_on(futures::future::join_all(loops));
         };
-        let thread = std::thread::Builder::new().name("greedy".to_owned()).spawn(work).context("no thread")?;
+        let thread =
+            std::thread::Builder::new().name("greedy".to_owned()).spawn(work).context("failed to spawn a thread")?;
         Ok(Self { thread, stop, lists })
     }
 
-    /// How many lists it got, and how often it was refused.
-    fn end(self) -> (u64, u64) {
+    /// Stops the flood. Returns the numbers of successful and rejected lists.
+    fn stop(self) -> (u64, u64) {
         self.stop.store(true, Relaxed);
         drop(self.thread.join());
         let [lists, refused] = &*self.lists;
@@ -153,7 +154,7 @@ fn table(report: &FairnessReport) -> String {
         format!("{:<42} {:>8} {:>9} {:>9} {:>9}\n", "ONE USER READS PODS", "READS", "P50 MS", "P99 MS", "FAILED");
     let lists = format!("while another lists {} on {} connections", report.pods, report.connections);
     for (name, measured) in [("alone", &report.idle), (lists.as_str(), &report.busy)] {
-        let Measured { operations, failures, p50_ms, p99_ms, .. } = measured;
+        let Measurement { operations, failures, p50_ms, p99_ms, .. } = measured;
         text.push_str(&format!("{name:<42} {operations:>8} {p50_ms:>9.2} {p99_ms:>9.2} {failures:>9}\n"));
     }
     let ratio = report.busy.p99_ms / report.idle.p99_ms.max(0.001);
@@ -168,9 +169,9 @@ mod tests {
 
     #[test]
     fn the_table_compares_both() {
-        let measured = |ms: u32| Measured::of(vec![ms * 1000], 0, Duration::from_secs(1));
+        let measured = |ms: u32| Measurement::from_latencies(vec![ms * 1000], 0, Duration::from_secs(1));
         let (idle, busy) = (measured(2), measured(3));
-        let machine = Machine::here();
+        let machine = Machine::current();
         let report = FairnessReport { machine, connections: 64, pods: 10, lists: 5, refused: 0, idle, busy };
         assert!(table(&report).contains("p99: 1.5 times as long; 5 lists, 0 refused"));
     }

@@ -1,4 +1,4 @@
-//! The measurements that the command line names.
+//! The benchmark scenarios, one per subcommand.
 
 mod api;
 mod failover;
@@ -28,50 +28,49 @@ pub(crate) use quiet::quiet;
 pub use recovery::RecoveryOptions;
 pub(crate) use recovery::recovery;
 pub use scheduler::SchedulerOptions;
-pub(crate) use scheduler::{Asking, scheduler};
+pub(crate) use scheduler::{PodProfile, scheduler};
 pub use store::StoreOptions;
 pub(crate) use store::store;
 
 use crate::cluster::{Cluster, System};
 use std::path::PathBuf;
 
-/// Where clusters live and what is written about them.
+/// Options shared by the store benchmarks.
 #[derive(Debug, clap::Args)]
-pub struct Common {
-    /// Directory on the disk to measure; everything made there is removed again
+pub struct CommonOptions {
+    /// Directory on the disk to measure; files created there are removed afterwards
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     pub(crate) dir: PathBuf,
-    /// Write all figures to this file as JSON
+    /// Write all results to this file as JSON
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Measure this etcd program too, interleaved
+    /// Also measure this etcd binary, interleaved
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) etcd: Option<PathBuf>,
 }
 
-impl Common {
-    /// What is to be measured, ours first.
+impl CommonOptions {
+    /// The systems to measure, raftsman first.
     fn systems(&self) -> Vec<System> {
-        let etcd = self.etcd.iter().map(|program| System::Etcd(program.clone()));
+        let etcd = self.etcd.iter().map(|binary| System::Etcd(binary.clone()));
         std::iter::once(System::Raftsman).chain(etcd).collect()
     }
 }
 
-/// What was measured of each cluster, ours first.
-fn in_order<T>(mut measured: Vec<(Cluster, T)>) -> Vec<(Cluster, T)> {
+fn raftsman_first<T>(mut measured: Vec<(Cluster, T)>) -> Vec<(Cluster, T)> {
     measured.sort_by_key(|(cluster, _)| cluster.system != System::Raftsman);
     measured
 }
 
-/// Ours and the other's, if both were measured.
-fn pair<T>(figures: &[T]) -> Option<(&T, &T)> {
-    match figures {
-        [ours, theirs] => Some((ours, theirs)),
+/// The results of raftsman and the other system, if both were measured.
+fn pair<T>(results: &[T]) -> Option<(&T, &T)> {
+    match results {
+        [ours, other] => Some((ours, other)),
         _ => None,
     }
 }
 
-/// The middle one of several times.
+/// The median; the upper one for an even count.
 fn median(mut seconds: Vec<f64>) -> f64 {
     seconds.sort_by(f64::total_cmp);
     seconds.get(seconds.len() / 2).copied().unwrap_or(0.0)

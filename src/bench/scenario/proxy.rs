@@ -1,6 +1,6 @@
-//! The built-in proxy before two pods, and nginx before the same: requests for each second of processor time.
+//! `bench proxy`: requests per CPU second of the built-in proxy and of nginx, in front of the same two backends.
 
-use super::{median, store::seconds};
+use super::{median, store::parse_seconds};
 use crate::cluster::Process;
 use crate::report::{Machine, print};
 use anyhow::{Context, ensure};
@@ -17,43 +17,43 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Until a proxy listens.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a proxy may take to start listening.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Settings of `bench proxy`.
 #[derive(Debug, clap::Args)]
 pub struct ProxyOptions {
-    /// Directory for configurations and logs; everything made there is removed again
+    /// Directory for configurations and logs; files created there are removed afterwards
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     dir: PathBuf,
-    /// Write all figures to this file as JSON
+    /// Write all results to this file as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Measure this nginx too, interleaved
+    /// Also measure this nginx binary, interleaved
     #[arg(long, value_name = "PROGRAM")]
     nginx: Option<PathBuf>,
-    /// The program that asks (Debian's package wrk)
+    /// The wrk load generator (Debian package wrk)
     #[arg(long, value_name = "PROGRAM", default_value = "wrk")]
     wrk: PathBuf,
-    /// Seconds of each measurement
-    #[arg(long, default_value_t = 5.0, value_parser = seconds)]
+    /// Duration of each measurement in seconds
+    #[arg(long, default_value_t = 5.0, value_parser = parse_seconds)]
     seconds: f64,
-    /// How often each is measured; the middle one counts
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Connections of clients
+    /// Number of client connections
     #[arg(long, default_value_t = 200)]
     connections: usize,
-    /// Bytes of each answer
+    /// Response size in bytes
     #[arg(long, default_value_t = 1024)]
     bytes: usize,
-    /// Log every request, both of them
+    /// Enable access logging in both proxies
     #[arg(long)]
     log: bool,
 }
 
 #[derive(Debug, Clone, Serialize)]
-struct Figures {
+struct ProxyResult {
     system: &'static str,
     requests: u64,
     per_second: f64,
@@ -66,9 +66,9 @@ struct ProxyReport {
     machine: Machine,
     connections: usize,
     bytes: usize,
-    rows: Vec<Figures>,
-    medians: Vec<Figures>,
-    /// Ours divided by nginx', requests for each second of processor time.
+    rows: Vec<ProxyResult>,
+    medians: Vec<ProxyResult>,
+    /// raftsman's requests per CPU second divided by nginx's.
     ratio: Option<f64>,
 }
 
@@ -78,16 +78,16 @@ struct Proxy {
     address: SocketAddr,
 }
 
-/// Measures and prints.
+/// Runs the benchmark and prints the report.
 pub(crate) async fn proxy(options: &ProxyOptions) -> anyhow::Result<()> {
     let directory = tempfile::Builder::new().prefix("bench-proxy-").tempdir_in(&options.dir)?;
-    let pods = pods(options.bytes)?;
-    let mut proxies = vec![ours(options, directory.path(), &pods)?];
-    if let Some(program) = &options.nginx {
-        proxies.push(nginx(options, program, directory.path(), &pods)?);
+    let pods = start_backends(options.bytes)?;
+    let mut proxies = vec![start_raftsman(options, directory.path(), &pods)?];
+    if let Some(binary) = &options.nginx {
+        proxies.push(start_nginx(options, binary, directory.path(), &pods)?);
     }
     for proxy in &mut proxies {
-        listens(proxy).await?;
+        wait_until_listening(proxy).await?;
     }
     let mut rows = Vec::new();
     for _ in 0..options.rounds.max(1) {
@@ -95,29 +95,29 @@ pub(crate) async fn proxy(options: &ProxyOptions) -> anyhow::Result<()> {
             rows.push(measure(options, proxy).await?);
         }
     }
-    let medians: Vec<Figures> = proxies.iter().filter_map(|proxy| middle(&rows, proxy.system)).collect();
-    let ratio = super::pair(&medians).map(|(ours, theirs)| ours.per_cpu_second / theirs.per_cpu_second.max(1.0));
+    let medians: Vec<ProxyResult> = proxies.iter().filter_map(|proxy| median_row(&rows, proxy.system)).collect();
+    let ratio = super::pair(&medians).map(|(ours, other)| ours.per_cpu_second / other.per_cpu_second.max(1.0));
     let (connections, bytes) = (options.connections, options.bytes);
-    let report = ProxyReport { machine: Machine::here(), connections, bytes, rows, medians, ratio };
+    let report = ProxyReport { machine: Machine::current(), connections, bytes, rows, medians, ratio };
     print(&table(&report), &report, options.json.as_deref())
 }
 
-/// The one whose processor time is in the middle.
-fn middle(rows: &[Figures], system: &str) -> Option<Figures> {
-    let of = || rows.iter().filter(|row| row.system == system);
-    let wanted = median(of().map(|row| row.cpu_us).collect());
-    of().find(|row| row.cpu_us.total_cmp(&wanted).is_eq()).cloned()
+/// The round with the median CPU time.
+fn median_row(rows: &[ProxyResult], system: &str) -> Option<ProxyResult> {
+    let of_system = || rows.iter().filter(|row| row.system == system);
+    let target = median(of_system().map(|row| row.cpu_us).collect());
+    of_system().find(|row| row.cpu_us.total_cmp(&target).is_eq()).cloned()
 }
 
-/// Two addresses of one server on a thread of its own, for as long as this process lives.
-fn pods(bytes: usize) -> anyhow::Result<[SocketAddr; 2]> {
+/// Starts a backend server with two addresses, on a thread that runs until this process exits.
+fn start_backends(bytes: usize) -> anyhow::Result<[SocketAddr; 2]> {
     let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
     let addresses = [listeners[0].local_addr()?, listeners[1].local_addr()?];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let text = Bytes::from("x".repeat(bytes));
     let serve = move || {
         runtime.block_on(async {
-            let [first, second] = listeners.map(|listener| answer(listener, text.clone()));
+            let [first, second] = listeners.map(|listener| serve_backend(listener, text.clone()));
             tokio::join!(first, second)
         })
     };
@@ -125,7 +125,7 @@ fn pods(bytes: usize) -> anyhow::Result<[SocketAddr; 2]> {
     Ok(addresses)
 }
 
-async fn answer(listener: TcpListener, text: Bytes) -> anyhow::Result<()> {
+async fn serve_backend(listener: TcpListener, text: Bytes) -> anyhow::Result<()> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
@@ -139,12 +139,12 @@ async fn answer(listener: TcpListener, text: Bytes) -> anyhow::Result<()> {
     }
 }
 
-fn free() -> anyhow::Result<SocketAddr> {
+fn free_address() -> anyhow::Result<SocketAddr> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }
 
-/// This program with the objects that a cluster would tell it of. One worker, as nginx.
-fn ours(options: &ProxyOptions, directory: &Path, pods: &[SocketAddr; 2]) -> anyhow::Result<Proxy> {
+/// Starts the built-in proxy with its objects in a file. It gets one worker, like nginx.
+fn start_raftsman(options: &ProxyOptions, directory: &Path, pods: &[SocketAddr; 2]) -> anyhow::Result<Proxy> {
     let slices: Vec<String> = pods
         .iter()
         .enumerate()
@@ -167,7 +167,7 @@ fn ours(options: &ProxyOptions, directory: &Path, pods: &[SocketAddr; 2]) -> any
     );
     let file = directory.join("objects.yaml");
     std::fs::write(&file, objects)?;
-    let [address, tls, status] = [free()?, free()?, free()?];
+    let [address, tls, status] = [free_address()?, free_address()?, free_address()?];
     let arguments = [
         "gateway".to_owned(),
         format!("--objects={}", file.display()),
@@ -181,16 +181,21 @@ fn ours(options: &ProxyOptions, directory: &Path, pods: &[SocketAddr; 2]) -> any
     Ok(Proxy { system: "raftsman", process, address })
 }
 
-fn nginx(options: &ProxyOptions, program: &Path, directory: &Path, pods: &[SocketAddr; 2]) -> anyhow::Result<Proxy> {
-    let (address, at) = (free()?, directory.display());
-    let log = if options.log { format!("{at}/nginx-access.log") } else { "off".to_owned() };
+fn start_nginx(
+    options: &ProxyOptions,
+    binary: &Path,
+    directory: &Path,
+    pods: &[SocketAddr; 2],
+) -> anyhow::Result<Proxy> {
+    let (address, dir) = (free_address()?, directory.display());
+    let log = if options.log { format!("{dir}/nginx-access.log") } else { "off".to_owned() };
     let temporary: String = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .iter()
-        .map(|kind| format!("  {kind}_temp_path {at}/nginx-{kind};\n"))
+        .map(|kind| format!("  {kind}_temp_path {dir}/nginx-{kind};\n"))
         .collect();
     let [first, second] = pods;
     let text = format!(
-        "daemon off; master_process off; worker_processes 1; pid {at}/nginx.pid; error_log {at}/nginx-error.log;\n\
+        "daemon off; master_process off; worker_processes 1; pid {dir}/nginx.pid; error_log {dir}/nginx-error.log;\n\
          events {{ worker_connections 8192; }}\n\
          http {{\n{temporary}  access_log {log}; keepalive_requests 1000000000;\n\
          upstream web {{ server {first}; server {second}; keepalive 1024; keepalive_requests 1000000000; }}\n\
@@ -201,37 +206,38 @@ fn nginx(options: &ProxyOptions, program: &Path, directory: &Path, pods: &[Socke
     );
     let file = directory.join("nginx.conf");
     std::fs::write(&file, text)?;
-    let arguments = ["-p".to_owned(), at.to_string(), "-c".to_owned(), file.display().to_string()];
-    let process = Process::spawn(program, &arguments, &directory.join("nginx.log"))?;
+    let arguments = ["-p".to_owned(), dir.to_string(), "-c".to_owned(), file.display().to_string()];
+    let process = Process::spawn(binary, &arguments, &directory.join("nginx.log"))?;
     Ok(Proxy { system: "nginx", process, address })
 }
 
-async fn listens(proxy: &mut Proxy) -> anyhow::Result<()> {
-    let until = tokio::time::Instant::now() + PATIENCE;
+async fn wait_until_listening(proxy: &mut Proxy) -> anyhow::Result<()> {
+    let deadline = tokio::time::Instant::now() + STARTUP_TIMEOUT;
     while tokio::net::TcpStream::connect(proxy.address).await.is_err() {
-        proxy.process.check().with_context(|| format!("{} does not run", proxy.system))?;
-        ensure!(tokio::time::Instant::now() < until, "{} does not listen", proxy.system);
+        proxy.process.check_running().with_context(|| format!("{} is not running", proxy.system))?;
+        ensure!(tokio::time::Instant::now() < deadline, "{} is not listening", proxy.system);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(())
 }
 
-async fn measure(options: &ProxyOptions, proxy: &mut Proxy) -> anyhow::Result<Figures> {
+async fn measure(options: &ProxyOptions, proxy: &mut Proxy) -> anyhow::Result<ProxyResult> {
     let before = proxy.process.usage().cpu;
-    let said = tokio::process::Command::new(&options.wrk)
+    let output = tokio::process::Command::new(&options.wrk)
         .args(["-t1", &format!("-c{}", options.connections), &format!("-d{}s", options.seconds.ceil())])
         .arg(format!("http://{}/", proxy.address))
         .kill_on_drop(true)
         .output()
         .await;
-    let said = said.with_context(|| {
-        format!("run {}: install it (Debian's package wrk), or say --wrk PROGRAM", options.wrk.display())
+    let output = output.with_context(|| {
+        format!("run {}: install it (Debian package wrk), or pass --wrk PROGRAM", options.wrk.display())
     })?;
     let cpu = proxy.process.usage().cpu.saturating_sub(before).as_secs_f64();
-    proxy.process.check()?;
-    let text = String::from_utf8_lossy(&said.stdout);
-    let (requests, seconds) = read(&text).with_context(|| format!("{}: wrk said:\n{text}", proxy.system))?;
-    Ok(Figures {
+    proxy.process.check_running()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let (requests, seconds) =
+        parse_wrk_output(&text).with_context(|| format!("{}: wrk output:\n{text}", proxy.system))?;
+    Ok(ProxyResult {
         system: proxy.system,
         requests,
         per_second: requests as f64 / seconds,
@@ -240,8 +246,8 @@ async fn measure(options: &ProxyOptions, proxy: &mut Proxy) -> anyhow::Result<Fi
     })
 }
 
-/// Requests and seconds of what wrk prints; one that failed makes the measurement worthless.
-fn read(text: &str) -> anyhow::Result<(u64, f64)> {
+/// Parses the request count and seconds from wrk's output. Any failed request invalidates the measurement.
+fn parse_wrk_output(text: &str) -> anyhow::Result<(u64, f64)> {
     let failed = text.lines().find(|line| line.contains("Non-2xx") || line.contains("Socket errors"));
     ensure!(failed.is_none(), "requests failed: {}", failed.unwrap_or_default().trim());
     let line = text.lines().find_map(|line| line.trim().split_once(" requests in "));
@@ -264,7 +270,7 @@ fn table(report: &ProxyReport) -> String {
     }
     let (connections, bytes) = (report.connections, report.bytes);
     text.push_str(&format!(
-        "\n{connections} connections, answers of {bytes} bytes, one worker each; {}\n",
+        "\n{connections} connections, responses of {bytes} bytes, one worker each; {}\n",
         report.machine
     ));
     text
@@ -276,17 +282,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrk_is_understood_and_failures_count() {
+    fn parses_wrk_output_and_rejects_failures() {
         let text = "Running 2s test @ http://127.0.0.1:1/\n  1 threads and 2 connections\n  1234 requests in 2.00s, 1.00MB read\n\
                     Requests/sec:    617.00\n";
-        assert_eq!(read(text).unwrap(), (1234, 2.0));
-        assert!(read(&format!("{text}  Non-2xx or 3xx responses: 3\n")).unwrap_err().to_string().contains(": 3"));
-        assert!(read("").is_err());
+        assert_eq!(parse_wrk_output(text).unwrap(), (1234, 2.0));
+        assert!(
+            parse_wrk_output(&format!("{text}  Non-2xx or 3xx responses: 3\n"))
+                .unwrap_err()
+                .to_string()
+                .contains(": 3")
+        );
+        assert!(parse_wrk_output("").is_err());
     }
 
     #[test]
     fn the_table_compares_both() {
-        let row = |system, cpu_us: f64| Figures {
+        let row = |system, cpu_us: f64| ProxyResult {
             system,
             requests: 1,
             per_second: 1.0,
@@ -294,9 +305,9 @@ mod tests {
             per_cpu_second: 1e6 / cpu_us,
         };
         let rows = vec![row("raftsman", 10.0), row("raftsman", 30.0), row("raftsman", 20.0)];
-        assert_eq!(middle(&rows, "raftsman").unwrap().cpu_us, 20.0);
+        assert_eq!(median_row(&rows, "raftsman").unwrap().cpu_us, 20.0);
         let report = ProxyReport {
-            machine: Machine::here(),
+            machine: Machine::current(),
             connections: 2,
             bytes: 3,
             rows: Vec::new(),

@@ -1,6 +1,6 @@
-//! Nothing is elected because processors are busy.
+//! `bench quiet`: checks that CPU contention causes no elections.
 
-use super::{Common, in_order, pair};
+use super::{CommonOptions, pair, raftsman_first};
 use crate::cluster::Cluster;
 use crate::report::{Machine, print};
 use serde::Serialize;
@@ -8,27 +8,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// From one write to the next, and from one look at the terms to the next.
-const PACE: Duration = Duration::from_millis(100);
+/// Time between writes.
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One cluster is watched for so long, then the other.
-const TURN: Duration = Duration::from_secs(60);
+/// How long one cluster is observed before switching to the other.
+const TURN_DURATION: Duration = Duration::from_secs(60);
 
 /// Settings of `bench quiet`.
 #[derive(Debug, clap::Args)]
 pub struct QuietOptions {
     #[command(flatten)]
-    common: Common,
-    /// For how long
+    common: CommonOptions,
+    /// Duration in minutes
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
-    /// Busy threads per processor
+    /// Busy threads per CPU
     #[arg(long, default_value_t = 1)]
     busy: usize,
 }
 
 #[derive(Debug, Serialize)]
-struct Figures {
+struct QuietResult {
     system: &'static str,
     seconds: f64,
     busy_threads: usize,
@@ -41,19 +41,19 @@ struct Figures {
 #[derive(Debug, Serialize)]
 struct QuietReport {
     machine: Machine,
-    figures: Vec<Figures>,
+    figures: Vec<QuietResult>,
 }
 
-/// Threads that compute until they are dropped.
-struct Busy {
+/// Threads that spin until dropped.
+struct CpuLoad {
     stop: Arc<AtomicBool>,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
-impl Busy {
+impl CpuLoad {
     fn start(count: usize) -> std::io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
-        let one = |number: usize| {
+        let spawn_thread = |number: usize| {
             let stop = stop.clone();
             std::thread::Builder::new().name(format!("busy-{number}")).spawn(move || {
                 let mut value = number as u64;
@@ -64,12 +64,12 @@ impl Busy {
                 }
             })
         };
-        let threads = (0..count).map(one).collect::<Result<_, _>>()?;
+        let threads = (0..count).map(spawn_thread).collect::<Result<_, _>>()?;
         Ok(Self { stop, threads })
     }
 }
 
-impl Drop for Busy {
+impl Drop for CpuLoad {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
@@ -78,11 +78,11 @@ impl Drop for Busy {
     }
 }
 
-/// What is measured of one cluster.
+/// The measurements of one cluster.
 #[derive(Default)]
-struct Watched {
+struct Observation {
     seconds: f64,
-    /// Its first term: what comes while the other one is watched counts too.
+    /// The initial term, so that elections while the other cluster is observed count too.
     term: Option<u64>,
     elections: u64,
     writes: u64,
@@ -90,37 +90,37 @@ struct Watched {
     slowest: Duration,
 }
 
-/// Measures and prints; an election of ours is an error.
+/// Runs the benchmark and prints the report. Fails if raftsman held an election.
 pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
-    let machine = Machine::here();
+    let machine = Machine::current();
     let busy_threads = machine.processors * options.busy;
     let time = Duration::from_secs_f64(options.minutes.clamp(0.01, 600.0) * 60.0);
     let mut clusters = Vec::new();
     for system in options.common.systems() {
-        clusters.push((Cluster::start(system, &options.common.dir).await?, Watched::default()));
+        clusters.push((Cluster::start(system, &options.common.dir).await?, Observation::default()));
     }
-    let busy = Busy::start(busy_threads)?;
-    // One after the other, each for a while, so that both meet the same machine.
-    let turns = (time.as_secs_f64() / TURN.as_secs_f64()).ceil().max(1.0);
+    let busy = CpuLoad::start(busy_threads)?;
+    // Alternate between the clusters, so that both see the same machine load.
+    let turns = (time.as_secs_f64() / TURN_DURATION.as_secs_f64()).ceil().max(1.0);
     for _ in 0..turns as u64 {
-        for (cluster, watched) in &mut clusters {
-            watch(cluster, watched, time.div_f64(turns)).await?;
+        for (cluster, observation) in &mut clusters {
+            observe(cluster, observation, time.div_f64(turns)).await?;
         }
     }
     drop(busy);
-    let figures = in_order(clusters).into_iter().map(|(cluster, watched)| Figures {
+    let results = raftsman_first(clusters).into_iter().map(|(cluster, observation)| QuietResult {
         system: cluster.system.name(),
-        seconds: watched.seconds,
+        seconds: observation.seconds,
         busy_threads,
-        elections: watched.elections,
-        writes: watched.writes,
-        failures: watched.failures,
-        slowest_ms: watched.slowest.as_secs_f64() * 1000.0,
+        elections: observation.elections,
+        writes: observation.writes,
+        failures: observation.failures,
+        slowest_ms: observation.slowest.as_secs_f64() * 1000.0,
     });
-    let figures: Vec<Figures> = figures.collect();
-    let line = |row: &Figures| {
+    let results: Vec<QuietResult> = results.collect();
+    let line = |row: &QuietResult| {
         format!(
-            "{}: {} elections in {:.0} s with {} busy threads on {} processors; {} writes, {} failed, slowest {:.0} ms\n",
+            "{}: {} elections in {:.0} s with {} busy threads on {} CPUs; {} writes, {} failed, slowest {:.0} ms\n",
             row.system,
             row.elections,
             row.seconds,
@@ -131,34 +131,34 @@ pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
             row.slowest_ms
         )
     };
-    let text: String = figures.iter().map(line).collect();
-    let ours = figures.iter().filter(|row| row.system == "raftsman").map(|row| row.elections).sum::<u64>();
-    let ratio = pair(&figures).map(|(ours, theirs)| ours.slowest_ms / theirs.slowest_ms);
+    let text: String = results.iter().map(line).collect();
+    let ours = results.iter().filter(|row| row.system == "raftsman").map(|row| row.elections).sum::<u64>();
+    let ratio = pair(&results).map(|(ours, other)| ours.slowest_ms / other.slowest_ms);
     let ratio = ratio.map(|ratio| format!("raftsman / etcd: slowest write {ratio:.2}\n")).unwrap_or_default();
-    print(&(text + &ratio), &QuietReport { machine, figures }, options.common.json.as_deref())?;
-    anyhow::ensure!(ours == 0, "{ours} elections although only processors were busy");
+    print(&(text + &ratio), &QuietReport { machine, figures: results }, options.common.json.as_deref())?;
+    anyhow::ensure!(ours == 0, "{ours} elections were caused by CPU load alone");
     Ok(())
 }
 
-/// Writes to one cluster for so long, and counts its elections meanwhile.
-async fn watch(cluster: &mut Cluster, watched: &mut Watched, time: Duration) -> anyhow::Result<()> {
-    let leader = cluster.leader().await?;
+/// Writes to one cluster for `time`, and counts its elections.
+async fn observe(cluster: &mut Cluster, observation: &mut Observation, time: Duration) -> anyhow::Result<()> {
+    let leader = cluster.wait_for_leader().await?;
     let client = cluster.connect(leader).await?;
     let now = client.status().await?.term;
-    let term = *watched.term.get_or_insert(now);
+    let term = *observation.term.get_or_insert(now);
     let started = Instant::now();
-    let mut ticks = tokio::time::interval(PACE);
+    let mut ticks = tokio::time::interval(WRITE_INTERVAL);
     while started.elapsed() < time {
         ticks.tick().await;
-        let begun = Instant::now();
-        match client.put("quiet", crate::load::value(2048, watched.writes)).await {
-            Ok(_) => watched.writes += 1,
-            Err(_) => watched.failures += 1,
+        let start = Instant::now();
+        match client.put("quiet", crate::load::value(2048, observation.writes)).await {
+            Ok(_) => observation.writes += 1,
+            Err(_) => observation.failures += 1,
         }
-        watched.slowest = watched.slowest.max(begun.elapsed());
+        observation.slowest = observation.slowest.max(start.elapsed());
     }
-    let leader = cluster.leader().await?;
-    watched.elections = cluster.status(leader).await.map_or(0, |status| status.term).saturating_sub(term);
-    watched.seconds += started.elapsed().as_secs_f64();
+    let leader = cluster.wait_for_leader().await?;
+    observation.elections = cluster.status(leader).await.map_or(0, |status| status.term).saturating_sub(term);
+    observation.seconds += started.elapsed().as_secs_f64();
     Ok(())
 }

@@ -1,127 +1,128 @@
-//! How long a member takes to come back.
+//! `bench recovery`: measures how long a member takes to recover from a restart or a wiped disk.
 
-use super::{Common, in_order, median, pair};
-use crate::cluster::{Cluster, Disk, System};
-use crate::load::{Background, Measured, fill};
+use super::{CommonOptions, median, pair, raftsman_first};
+use crate::cluster::{Cluster, DiskUsage, System};
+use crate::load::{BackgroundWriters, Measurement, fill};
 use crate::report::{Machine, print};
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-/// Restarts of which the median counts.
+/// Number of restarts over which the median is taken.
 const RESTARTS: usize = 3;
 
-/// The load goes on undisturbed for so long before a member is wiped.
-const BEFORE: Duration = Duration::from_secs(5);
+/// How long the load runs undisturbed before a member is wiped.
+const BASELINE_PERIOD: Duration = Duration::from_secs(5);
 
-/// A member that comes back is waited for so long, and for a second more for so many objects.
-const PATIENCE: Duration = Duration::from_secs(60);
-const OBJECTS_A_SECOND: u64 = 1_000;
+/// Base timeout for a member to recover. One second is added per `MIN_OBJECTS_PER_SECOND` objects.
+const BASE_RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_OBJECTS_PER_SECOND: u64 = 1_000;
 
-/// Settings of `bench recovery`.
+/// Options of `bench recovery`.
 #[derive(Debug, clap::Args)]
 pub struct RecoveryOptions {
     #[command(flatten)]
-    common: Common,
-    /// Objects that the cluster holds
+    common: CommonOptions,
+    /// Number of objects to store in the cluster
     #[arg(long, default_value_t = 100_000)]
     objects: u64,
-    /// Bytes of an object
+    /// Size of each object in bytes
     #[arg(long, default_value_t = 2048)]
     size: usize,
-    /// So many writers on the leader while a wiped member comes back
+    /// Number of clients that write to the leader while a wiped member recovers
     #[arg(long, value_name = "N", default_value_t = 0)]
     load: usize,
 }
 
-/// Times in seconds, each until the member gives linearizable answers.
+/// Results for one system. Recovery times run until the member serves linearizable reads.
 #[derive(Debug, Serialize)]
-struct Figures {
+struct RecoveryResult {
     system: &'static str,
     objects: u64,
     fill_seconds: f64,
     disk_bytes: u64,
-    /// The median of several.
+    /// Median over `RESTARTS` restarts.
     restart_seconds: f64,
-    /// Snapshots that the leader made meanwhile, and how long one took on average; not known of etcd.
+    /// Number of snapshots that the leader took during the fill, and their mean duration. Not available for etcd.
     snapshots: Option<(f64, f64)>,
-    /// A member whose disk was wiped; not for etcd, where it must be removed and added by hand.
+    /// Recovery time of a member whose disk was wiped. `None` for etcd, where the member must be removed and re-added
+    /// by hand.
     wiped_seconds: Option<f64>,
-    /// Writes on the leader before a member was wiped, and until it served again.
-    load: Option<(Measured, Measured)>,
+    /// Writes on the leader before the wipe, and from the wipe until the member served again.
+    load: Option<(Measurement, Measurement)>,
 }
 
 #[derive(Debug, Serialize)]
 struct RecoveryReport {
     machine: Machine,
-    figures: Vec<Figures>,
-    /// Ours divided by the other's: time to fill, and to restart.
+    figures: Vec<RecoveryResult>,
+    /// raftsman's fill time and restart time, each divided by etcd's.
     ratios: Option<(f64, f64)>,
 }
 
-/// What happened to one cluster.
+/// Raw measurements of one cluster.
 #[derive(Default)]
-struct Taken {
+struct Samples {
     fill: f64,
     disk: u64,
     restarts: Vec<f64>,
     snapshots: Option<(f64, f64)>,
     wiped: Option<f64>,
-    load: Option<(Measured, Measured)>,
+    load: Option<(Measurement, Measurement)>,
 }
 
-/// Measures and prints.
+/// Runs the benchmark and prints the report.
 pub(crate) async fn recovery(options: &RecoveryOptions) -> anyhow::Result<()> {
-    let machine = Machine::here();
+    let machine = Machine::current();
     let mut clusters = Vec::new();
     for system in options.common.systems() {
-        clusters.push((Cluster::start(system, &options.common.dir).await?, Taken::default()));
+        clusters.push((Cluster::start(system, &options.common.dir).await?, Samples::default()));
     }
-    // Step by step one after the other, so that both meet the same machine.
-    for (cluster, taken) in &mut clusters {
-        filled(cluster, taken, options).await?;
+    // Alternate between the systems at each step, so that both see the same machine conditions.
+    for (cluster, samples) in &mut clusters {
+        measure_fill(cluster, samples, options).await?;
     }
     for _ in 0..RESTARTS {
         clusters.reverse();
-        for (cluster, taken) in &mut clusters {
-            restarted(cluster, taken, options).await?;
+        for (cluster, samples) in &mut clusters {
+            measure_restart(cluster, samples, options).await?;
         }
     }
-    for (cluster, taken) in &mut clusters {
+    for (cluster, samples) in &mut clusters {
         if cluster.system == System::Raftsman {
-            wiped(cluster, taken, options).await?;
+            measure_wipe(cluster, samples, options).await?;
         }
     }
-    let figures = in_order(clusters).into_iter().map(|(cluster, taken)| Figures {
+    let results = raftsman_first(clusters).into_iter().map(|(cluster, samples)| RecoveryResult {
         system: cluster.system.name(),
         objects: options.objects,
-        fill_seconds: taken.fill,
-        disk_bytes: taken.disk,
-        restart_seconds: median(taken.restarts),
-        snapshots: taken.snapshots,
-        wiped_seconds: taken.wiped,
-        load: taken.load,
+        fill_seconds: samples.fill,
+        disk_bytes: samples.disk,
+        restart_seconds: median(samples.restarts),
+        snapshots: samples.snapshots,
+        wiped_seconds: samples.wiped,
+        load: samples.load,
     });
-    let figures: Vec<Figures> = figures.collect();
-    let mut text: String = figures.iter().map(|row| told(row, options)).collect();
-    let ratios = pair(&figures)
-        .map(|(ours, theirs)| (ours.fill_seconds / theirs.fill_seconds, ours.restart_seconds / theirs.restart_seconds));
+    let results: Vec<RecoveryResult> = results.collect();
+    let mut text: String = results.iter().map(|row| format_result(row, options)).collect();
+    let ratios = pair(&results)
+        .map(|(ours, other)| (ours.fill_seconds / other.fill_seconds, ours.restart_seconds / other.restart_seconds));
     if let Some((fill, restart)) = ratios {
         text.push_str(&format!("raftsman / etcd: writing {fill:.2}, restart {restart:.2}\n"));
     }
-    let failures = failures(&figures);
-    print(&text, &RecoveryReport { machine, figures, ratios }, options.common.json.as_deref())?;
-    anyhow::ensure!(failures == 0, "{failures} writes failed although only a member came back");
+    let failures = failures(&results);
+    print(&text, &RecoveryReport { machine, figures: results, ratios }, options.common.json.as_deref())?;
+    anyhow::ensure!(failures == 0, "{failures} writes failed while a member was recovering");
     Ok(())
 }
 
-/// Of the load, all in all.
-fn failures(figures: &[Figures]) -> u64 {
-    let loads = figures.iter().filter_map(|row| row.load.as_ref());
+/// Total number of failed writes under load.
+fn failures(results: &[RecoveryResult]) -> u64 {
+    let loads = results.iter().filter_map(|row| row.load.as_ref());
     loads.map(|(before, during)| before.failures + during.failures).sum()
 }
 
-fn told(row: &Figures, options: &RecoveryOptions) -> String {
-    let wiped = row.wiped_seconds.map_or_else(String::new, |wiped| format!(", wiped and back {wiped:.2} s"));
+fn format_result(row: &RecoveryResult, options: &RecoveryOptions) -> String {
+    let wiped = row.wiped_seconds.map_or_else(String::new, |wiped| format!(", recovery after wipe {wiped:.2} s"));
     let snapshots = row.snapshots.map_or_else(String::new, |(n, took)| format!(", {n} snapshots of {took:.3} s"));
     let mut text = format!(
         "{}: {} objects of {} bytes: written in {:.1} s, {} MiB on disk, restart {:.2} s{wiped}{snapshots}\n",
@@ -133,9 +134,9 @@ fn told(row: &Figures, options: &RecoveryOptions) -> String {
         row.restart_seconds
     );
     if let Some((before, during)) = &row.load {
-        for (when, load) in [("before", before), ("while it comes back", during)] {
+        for (when, load) in [("before", before), ("during recovery", during)] {
             text.push_str(&format!(
-                "  {} writers {when}: {:.0} writes a second, p50 {:.1} ms, p99 {:.1} ms, {} failed\n",
+                "  {} writers {when}: {:.0} writes per second, p50 {:.1} ms, p99 {:.1} ms, {} failed\n",
                 options.load, load.per_second, load.p50_ms, load.p99_ms, load.failures
             ));
         }
@@ -143,54 +144,58 @@ fn told(row: &Figures, options: &RecoveryOptions) -> String {
     text
 }
 
-fn patience(options: &RecoveryOptions) -> Duration {
-    PATIENCE + Duration::from_secs(options.objects / OBJECTS_A_SECOND)
+fn recovery_timeout(options: &RecoveryOptions) -> Duration {
+    BASE_RECOVERY_TIMEOUT + Duration::from_secs(options.objects / MIN_OBJECTS_PER_SECOND)
 }
 
-async fn filled(cluster: &mut Cluster, taken: &mut Taken, options: &RecoveryOptions) -> anyhow::Result<()> {
-    let leader = cluster.leader().await?;
+async fn measure_fill(cluster: &mut Cluster, samples: &mut Samples, options: &RecoveryOptions) -> anyhow::Result<()> {
+    let leader = cluster.wait_for_leader().await?;
     let client = cluster.connect(leader).await?;
     let started = Instant::now();
     fill(&client, options.objects, options.size).await?;
-    taken.fill = started.elapsed().as_secs_f64();
+    samples.fill = started.elapsed().as_secs_f64();
     let status = cluster.status(leader).await.unwrap_or_default();
-    taken.snapshots = status.snapshots();
+    samples.snapshots = status.snapshots();
     let member = cluster.follower().await?;
-    cluster.serving_within(member, patience(options)).await
+    cluster.wait_until_serving_within(member, recovery_timeout(options)).await
 }
 
-async fn restarted(cluster: &mut Cluster, taken: &mut Taken, options: &RecoveryOptions) -> anyhow::Result<()> {
+async fn measure_restart(
+    cluster: &mut Cluster,
+    samples: &mut Samples,
+    options: &RecoveryOptions,
+) -> anyhow::Result<()> {
     let member = cluster.follower().await?;
     cluster.kill(member);
-    let Disk(bytes) = cluster.disk(member);
-    taken.disk = bytes;
+    let DiskUsage(bytes) = cluster.disk(member);
+    samples.disk = bytes;
     let started = Instant::now();
-    cluster.run(member)?;
-    cluster.serving_within(member, patience(options)).await?;
-    taken.restarts.push(started.elapsed().as_secs_f64());
+    cluster.start_member(member)?;
+    cluster.wait_until_serving_within(member, recovery_timeout(options)).await?;
+    samples.restarts.push(started.elapsed().as_secs_f64());
     Ok(())
 }
 
-async fn wiped(cluster: &mut Cluster, taken: &mut Taken, options: &RecoveryOptions) -> anyhow::Result<()> {
-    let leader = cluster.leader().await?;
+async fn measure_wipe(cluster: &mut Cluster, samples: &mut Samples, options: &RecoveryOptions) -> anyhow::Result<()> {
+    let leader = cluster.wait_for_leader().await?;
     let member = cluster.follower().await?;
     let mut load = None;
     if options.load > 0 {
-        let writers = Background::start(cluster, leader, options.load, options.size).await?;
-        tokio::time::sleep(BEFORE / 4).await;
+        let writers = BackgroundWriters::start(cluster, leader, options.load, options.size).await?;
+        tokio::time::sleep(BASELINE_PERIOD / 4).await;
         drop(writers.take());
-        tokio::time::sleep(BEFORE).await;
+        tokio::time::sleep(BASELINE_PERIOD).await;
         load = Some((writers.take(), writers));
     }
     cluster.kill(member);
     cluster.wipe(member)?;
     let started = Instant::now();
-    cluster.run(member)?;
-    cluster.serving_within(member, patience(options)).await?;
-    taken.wiped = Some(started.elapsed().as_secs_f64());
+    cluster.start_member(member)?;
+    cluster.wait_until_serving_within(member, recovery_timeout(options)).await?;
+    samples.wiped = Some(started.elapsed().as_secs_f64());
     if let Some((before, writers)) = load {
-        taken.load = Some((before, writers.take()));
-        writers.end().await;
+        samples.load = Some((before, writers.take()));
+        writers.stop().await;
     }
     Ok(())
 }
@@ -200,9 +205,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_failed_under_load_is_counted_and_told() {
-        let load = |failures: u64, p99_ms: f64| Measured { failures, p99_ms, ..Measured::default() };
-        let row = |system: &'static str, load: Option<(Measured, Measured)>| Figures {
+    fn counts_and_reports_failures_under_load() {
+        let load = |failures: u64, p99_ms: f64| Measurement { failures, p99_ms, ..Measurement::default() };
+        let row = |system: &'static str, load: Option<(Measurement, Measurement)>| RecoveryResult {
             system,
             objects: 1,
             fill_seconds: 1.0,
@@ -213,9 +218,9 @@ mod tests {
             load,
         };
         let ours = row("raftsman", Some((load(1, 3.0), load(2, 41.5))));
-        let common = Common { dir: "/".into(), json: None, etcd: None };
-        let text = told(&ours, &RecoveryOptions { common, objects: 1, size: 1, load: 8 });
-        assert!(text.contains("8 writers while it comes back") && text.contains("p99 41.5 ms, 2 failed"), "{text}");
+        let common = CommonOptions { dir: "/".into(), json: None, etcd: None };
+        let text = format_result(&ours, &RecoveryOptions { common, objects: 1, size: 1, load: 8 });
+        assert!(text.contains("8 writers during recovery") && text.contains("p99 41.5 ms, 2 failed"), "{text}");
         assert_eq!(failures(&[ours, row("etcd", None)]), 3);
         assert_eq!(failures(&[row("raftsman", None)]), 0);
     }

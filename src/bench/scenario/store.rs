@@ -1,43 +1,43 @@
-//! Writes, reads and watches under load.
+//! `bench store`: measures writes, reads and watches under load.
 
-use super::Common;
+use super::CommonOptions;
 use crate::cluster::Cluster;
-use crate::load::{FanOut, KEYS, Load, Measured, Operation, Until, fan_out, keys};
-use crate::report::{GOALS, Goal, Machine, Report, Restart, Row, Work, print, table};
+use crate::load::{FanOut, KEYS_PER_CLIENT, Load, Measurement, Operation, Until, fan_out, run_key_load};
+use crate::report::{DEFAULT_GOALS, Goal, Machine, Report, Restart, Row, Workload, print, table};
 use std::time::{Duration, Instant};
 
-/// Watchers of the fan-out, and its writes per second.
+/// Number of watchers in the fan-out workload.
 const WATCHERS: usize = 100;
-const PACE: Duration = Duration::from_millis(10);
+const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Settings of `bench store`.
+/// Options of `bench store`.
 #[derive(Debug, clap::Args)]
 pub struct StoreOptions {
     #[command(flatten)]
-    common: Common,
-    /// Rounds; medians are taken over them
+    common: CommonOptions,
+    /// Number of rounds; the report shows medians over them
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Seconds of each measurement, after a quarter of it to warm up
-    #[arg(long, default_value_t = 4.0, value_parser = seconds)]
+    /// Duration of each measurement in seconds, preceded by a warm-up of a quarter of that
+    #[arg(long, default_value_t = 4.0, value_parser = parse_seconds)]
     seconds: f64,
-    /// So many operations of each client instead of a time
+    /// Run this many operations per client instead of for a fixed time
     #[arg(long, value_name = "N", conflicts_with = "seconds")]
     operations: Option<u64>,
-    /// Bytes of a value
+    /// Size of each value in bytes
     #[arg(long, default_value_t = 2048)]
     size: usize,
-    /// Only these, such as write-64-leader,read-64-follower
+    /// Run only these workloads, such as write-64-leader,read-64-follower
     #[arg(long, value_delimiter = ',', value_name = "WORK")]
     only: Vec<String>,
-    /// Say which of these ratios to etcd are reached, and by how much; without a value the goals that the store has
+    /// Report whether these ratios to etcd are met, and by what margin; without a value, use the store's built-in goals
     #[arg(
         long,
         value_delimiter = ',',
         value_name = "WORK=RATIO",
         num_args = 0..,
         require_equals = true,
-        default_missing_value = GOALS,
+        default_missing_value = DEFAULT_GOALS,
         requires = "etcd"
     )]
     goals: Vec<Goal>,
@@ -46,31 +46,31 @@ pub struct StoreOptions {
     threads: bool,
 }
 
-/// A positive time.
-pub(super) fn seconds(text: &str) -> Result<f64, String> {
-    let value: f64 = text.parse().map_err(|_| format!("{text:?} is no number"))?;
-    if (0.01..=3600.0).contains(&value) { Ok(value) } else { Err("between 0.01 and 3600 seconds".into()) }
+/// Parses a positive duration in seconds.
+pub(super) fn parse_seconds(text: &str) -> Result<f64, String> {
+    let value: f64 = text.parse().map_err(|_| format!("{text:?} is not a number"))?;
+    if (0.01..=3600.0).contains(&value) { Ok(value) } else { Err("must be between 0.01 and 3600 seconds".into()) }
 }
 
-/// Everything that one round measures.
-fn all_works() -> Vec<Work> {
-    let work = |operation, clients, through| Work { operation, clients, through };
-    let mut works = Vec::new();
+/// The workloads of one round.
+fn all_workloads() -> Vec<Workload> {
+    let work = |operation, clients, through| Workload { operation, clients, through };
+    let mut workloads = Vec::new();
     for through in ["leader", "follower"] {
-        works.extend([1, 64, 256].map(|clients| work("write", clients, through)));
+        workloads.extend([1, 64, 256].map(|clients| work("write", clients, through)));
     }
-    works.push(work("compare-and-write", 64, "leader"));
-    works.extend(["leader", "follower"].map(|through| work("read", 64, through)));
-    works.push(work("watch", WATCHERS, "follower"));
-    works
+    workloads.push(work("compare-and-write", 64, "leader"));
+    workloads.extend(["leader", "follower"].map(|through| work("read", 64, through)));
+    workloads.push(work("watch", WATCHERS, "follower"));
+    workloads
 }
 
-/// Measures and prints.
+/// Runs the benchmark and prints the report.
 pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
-    let works = chosen(&options.only)?;
-    let named: Vec<String> = options.goals.iter().map(|goal| goal.work().to_owned()).collect();
-    chosen(&named)?;
-    let machine = Machine::here();
+    let workloads = select_workloads(&options.only)?;
+    let goal_names: Vec<String> = options.goals.iter().map(|goal| goal.work().to_owned()).collect();
+    select_workloads(&goal_names)?;
+    let machine = Machine::current();
     let mut rows = Vec::new();
     let mut restarts = Vec::new();
     let mut elections = 0;
@@ -79,12 +79,12 @@ pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
         for system in options.common.systems() {
             clusters.push(Cluster::start(system, &options.common.dir).await?);
         }
-        // Neither always comes first.
+        // Alternate the order, so that neither system always goes first.
         if round % 2 == 0 {
             clusters.reverse();
         }
-        let before = terms(&mut clusters).await?;
-        for work in &works {
+        let before = current_term(&mut clusters).await?;
+        for work in &workloads {
             for cluster in &mut clusters {
                 let measured = measure(cluster, work, options).await?;
                 let system = cluster.system.name();
@@ -92,49 +92,49 @@ pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
                 rows.push(Row { system, work: work.clone(), round, measured });
             }
         }
-        elections += terms(&mut clusters).await? - before;
+        elections += current_term(&mut clusters).await? - before;
         for cluster in &mut clusters {
-            restarts.push(restarted(cluster).await?);
+            restarts.push(measure_restart(cluster).await?);
         }
     }
     let report = Report::new(machine, options.size, elections, rows, restarts, &options.goals);
     print(&table(&report, options.threads), &report, options.common.json.as_deref())
 }
 
-fn chosen(only: &[String]) -> anyhow::Result<Vec<Work>> {
-    let all = all_works();
-    let names: Vec<String> = all.iter().map(Work::name).collect();
+fn select_workloads(only: &[String]) -> anyhow::Result<Vec<Workload>> {
+    let all = all_workloads();
+    let names: Vec<String> = all.iter().map(Workload::name).collect();
     if let Some(unknown) = only.iter().find(|name| !names.contains(name)) {
-        anyhow::bail!("nothing is measured as {unknown:?}; there are: {}", names.join(", "));
+        anyhow::bail!("unknown workload {unknown:?}; available: {}", names.join(", "));
     }
     Ok(all.into_iter().filter(|work| only.is_empty() || only.contains(&work.name())).collect())
 }
 
-/// What a round has left is loaded again by a member that restarts.
-async fn restarted(cluster: &mut Cluster) -> anyhow::Result<Restart> {
-    let leader = cluster.leader().await?;
+/// Measures how long a restarted follower takes to load the data of a round.
+async fn measure_restart(cluster: &mut Cluster) -> anyhow::Result<Restart> {
+    let leader = cluster.wait_for_leader().await?;
     let member = cluster.follower().await?;
     let snapshots = cluster.status(leader).await.unwrap_or_default().snapshots();
     cluster.kill(member);
     let started = Instant::now();
-    cluster.run(member)?;
-    cluster.serving(member).await?;
+    cluster.start_member(member)?;
+    cluster.wait_until_serving(member).await?;
     let seconds = started.elapsed().as_secs_f64();
     Ok(Restart { system: cluster.system.name(), seconds, snapshots })
 }
 
-/// The term of our cluster: it grows with every election.
-async fn terms(clusters: &mut [Cluster]) -> anyhow::Result<u64> {
+/// The Raft term of the raftsman cluster, which increases with every election.
+async fn current_term(clusters: &mut [Cluster]) -> anyhow::Result<u64> {
     let mut term = 0;
     for cluster in clusters.iter_mut().filter(|cluster| cluster.system.name() == "raftsman") {
-        let leader = cluster.leader().await?;
+        let leader = cluster.wait_for_leader().await?;
         term += cluster.status(leader).await.map_or(0, |status| status.term);
     }
     Ok(term)
 }
 
-async fn measure(cluster: &mut Cluster, work: &Work, options: &StoreOptions) -> anyhow::Result<Measured> {
-    let leader = cluster.leader().await?;
+async fn measure(cluster: &mut Cluster, work: &Workload, options: &StoreOptions) -> anyhow::Result<Measurement> {
+    let leader = cluster.wait_for_leader().await?;
     let follower = cluster.follower().await?;
     let member = if work.through == "leader" { leader } else { follower };
     let until = match options.operations {
@@ -143,19 +143,19 @@ async fn measure(cluster: &mut Cluster, work: &Work, options: &StoreOptions) -> 
     };
     let operation = match work.operation {
         "write" => Operation::Put,
-        "compare-and-write" => Operation::PutAt,
+        "compare-and-write" => Operation::CompareAndPut,
         "read" => Operation::Get,
         _ => {
-            let writes = options.operations.unwrap_or((options.seconds / PACE.as_secs_f64()) as u64).max(1);
-            let load = FanOut { watchers: work.clients, writes, pace: PACE, size: options.size.max(64) };
+            let writes = options.operations.unwrap_or((options.seconds / WRITE_INTERVAL.as_secs_f64()) as u64).max(1);
+            let load = FanOut { watchers: work.clients, writes, interval: WRITE_INTERVAL, size: options.size.max(64) };
             return fan_out(cluster, member, leader, load).await;
         }
     };
     let load = Load { operation, clients: work.clients, until, size: options.size };
     if operation == Operation::Get {
-        // Whatever was measured before: all that is read is there.
-        let all = Until::Operations(options.operations.unwrap_or(KEYS).min(KEYS));
-        keys(cluster, leader, Load { operation: Operation::Put, until: all, ..load }).await?;
+        // Write the keys first, so that they exist whichever workloads ran before.
+        let all = Until::Operations(options.operations.unwrap_or(KEYS_PER_CLIENT).min(KEYS_PER_CLIENT));
+        run_key_load(cluster, leader, Load { operation: Operation::Put, until: all, ..load }).await?;
     }
-    keys(cluster, member, load).await
+    run_key_load(cluster, member, load).await
 }

@@ -1,13 +1,13 @@
-//! One document after the other; a broken one does not stop the rest.
+//! The `apply` command. Documents are applied in order; one that fails does not stop the rest.
 
 use crate::apply::conflict::conflicts;
 use crate::apply::merge::{LAST_APPLIED, shape, three_way};
-use crate::connect::{Cluster, Failure};
-use crate::delete::until_gone;
-use crate::flags::{Cascade, DryRun, Validate, delete_options, timeout};
+use crate::connect::{ClientError, Cluster};
+use crate::delete::wait_until_deleted;
+use crate::flags::{Cascade, DryRun, Validate, delete_options, parse_timeout};
 use crate::kubeconfig::Target;
-use crate::manifest::{self, Document, Sources};
-use crate::output::{Finish, Printing};
+use crate::manifest::{self, Document, ManifestSources};
+use crate::output::{ErrorReporter, PrintFlags};
 use crate::resources::{Catalog, Resource, escape, query};
 use anyhow::{Context, bail};
 use clap::Args;
@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Attempts when someone else changes the object at the same time.
-const ATTEMPTS: u32 = 5;
+/// Limits retries when the object is modified concurrently.
+const MAX_ATTEMPTS: u32 = 5;
 
 /// `raftsman apply`.
 #[derive(Debug, Default, Args)]
@@ -25,109 +25,110 @@ pub struct ApplyOptions {
     #[command(flatten)]
     pub(super) target: Target,
     #[command(flatten)]
-    sources: Sources,
-    /// Of the manifests only the objects with these labels
+    sources: ManifestSources,
+    /// Apply only objects that match this label selector
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     selector: Option<String>,
-    /// All objects of the manifests, which is what is done anyway
+    /// Apply all objects in the manifests (the default)
     #[arg(long, hide = true)]
     all: bool,
-    /// Let the server merge, by field ownership
+    /// Use server-side apply, which merges by field ownership
     #[arg(long)]
     server_side: bool,
-    /// With --server-side: take over fields that others own
+    /// With --server-side: take ownership of fields that other managers own
     #[arg(long)]
     force_conflicts: bool,
-    /// With --server-side: change this part of the objects only, such as status
+    /// With --server-side: apply to this subresource, such as status
     #[arg(long, value_name = "NAME")]
     subresource: Option<String>,
-    /// Who changes the fields
+    /// Name of the manager used to track field ownership
     #[arg(long, default_value = "raftsman-apply", value_name = "NAME")]
     field_manager: String,
-    /// Try it without storing
+    /// Do not persist the changes
     #[arg(long, value_enum, default_value_t = DryRun::None, num_args = 0..=1, require_equals = true, default_missing_value = "client")]
     dry_run: DryRun,
-    /// What becomes of fields that the server does not know
+    /// How to handle fields that the server does not know
     #[arg(long, value_enum, default_value_t = Validate::Strict, num_args = 0..=1, require_equals = true, default_missing_value = "strict")]
     validate: Validate,
-    /// Where the server refuses a change because a field is immutable: delete the object and make it again
+    /// Delete and recreate an object if the server rejects a change to an immutable field
     #[arg(long)]
     force: bool,
-    /// With --force: what becomes of what a deleted object owns
+    /// With --force: how to handle the dependents of a deleted object
     #[arg(long, value_enum, default_value_t = Cascade::Background, num_args = 0..=1, require_equals = true, default_missing_value = "background")]
     cascade: Cascade,
-    /// With --force: seconds for pods to end in; negative: their own
+    /// With --force: seconds for pods to terminate gracefully; negative uses their own grace period
     #[arg(long, value_name = "SECONDS", default_value_t = -1, allow_negative_numbers = true)]
     grace_period: i64,
-    /// With --force: wait so long at most until a deleted object is gone; 0: until it is
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = timeout)]
+    /// With --force: how long to wait for an object to be deleted; 0 waits indefinitely
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_timeout)]
     timeout: Duration,
-    /// Wait until deleted objects are gone: --force does, as it must
+    /// Wait until deleted objects are gone; --force always does
     #[arg(long)]
     wait: bool,
-    /// Take what the manifest says also where somebody else has changed it since it was applied last; false: refuse that
+    /// Overwrite fields that others have changed since the last apply; if false, fail instead
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     overwrite: bool,
-    /// Not known here
+    /// Not supported
     #[arg(long, hide = true)]
     prune: bool,
-    /// Not used without --prune
+    /// Ignored, because --prune is not supported
     #[arg(long, value_name = "GROUP/VERSION/KIND", hide = true)]
     prune_allowlist: Vec<String>,
-    /// Not used: how lists merge is known without asking the server
+    /// Ignored: list merge strategies are built in
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide = true)]
     openapi_patch: bool,
     #[command(flatten)]
-    printing: Printing,
+    printing: PrintFlags,
 }
 
-/// What became of a document.
+/// The result of applying a document.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome {
     /// `deployment.apps/web`.
     pub object: String,
     /// `created`, `configured`, `unchanged`, `serverside-applied`.
-    pub done: &'static str,
-    /// As it is now.
+    pub action: &'static str,
+    /// The resulting object.
     pub value: Value,
 }
 
 /// Applies all documents.
 pub async fn run(options: &ApplyOptions) -> anyhow::Result<ExitCode> {
-    check(options)?;
-    let mut objects = options.printing.objects()?;
+    validate_options(options)?;
+    let mut printer = options.printing.printer()?;
     let documents = manifest::read_selected(&options.sources, options.selector.as_deref())?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = Finish::default();
-    let mut done = Vec::new();
+    let mut finish = ErrorReporter::default();
+    let mut applied = Vec::new();
     for document in documents {
         let outcome = match document {
             Ok(document) => {
                 let result = apply(&cluster, &catalog, options, &document).await;
-                result.with_context(|| format!("{}, {} {:?}", document.place, document.kind, document.name))
+                result.with_context(|| format!("{}, {} {:?}", document.location, document.kind, document.name))
             }
             Err(error) => Err(error.into()),
         };
         match outcome {
-            Ok(outcome) if objects.is_some() => done.push((outcome.object, outcome.value)),
-            Ok(outcome) => crate::outln!("{} {}{}", outcome.object, outcome.done, options.dry_run.suffix()),
-            Err(error) => finish.error(&error),
+            Ok(outcome) if printer.is_some() => applied.push((outcome.object, outcome.value)),
+            Ok(outcome) => crate::outln!("{} {}{}", outcome.object, outcome.action, options.dry_run.suffix()),
+            Err(error) => finish.report(&error),
         }
     }
-    if let Some(objects) = &mut objects {
-        let single = done.len() == 1;
-        if !done.is_empty() {
-            objects.print_all(done, single, json!({}))?;
+    if let Some(printer) = &mut printer {
+        let single = applied.len() == 1;
+        if !applied.is_empty() {
+            printer.print_all(applied, single, json!({}))?;
         }
     }
-    Ok(finish.code())
+    Ok(finish.exit_code())
 }
 
-/// Applies every document of a text that is known to be sound.
+/// Applies every document of a trusted manifest.
 ///
 /// # Errors
-/// The first that fails.
+///
+/// Stops at the first document that fails.
 pub async fn apply_text(cluster: &Cluster, name: &str, text: &str) -> anyhow::Result<Vec<Outcome>> {
     let catalog = Catalog::fetch(cluster).await?;
     let options = ApplyOptions {
@@ -140,38 +141,38 @@ pub async fn apply_text(cluster: &Cluster, name: &str, text: &str) -> anyhow::Re
     for document in manifest::parse(name, text) {
         let document = document?;
         let result = apply(cluster, &catalog, &options, &document).await;
-        outcomes.push(result.with_context(|| format!("{}, {} {:?}", document.place, document.kind, document.name))?);
+        outcomes.push(result.with_context(|| format!("{}, {} {:?}", document.location, document.kind, document.name))?);
     }
     Ok(outcomes)
 }
 
-/// What contradicts itself, and what is not known.
-fn check(options: &ApplyOptions) -> anyhow::Result<()> {
-    if !options.sources.given() {
-        bail!("say what to apply: -f FILE, -f DIR, or -f - for standard input");
+/// Rejects conflicting and unsupported flags.
+fn validate_options(options: &ApplyOptions) -> anyhow::Result<()> {
+    if !options.sources.is_specified() {
+        bail!("specify what to apply: -f FILE, -f DIR, or -f - for standard input");
     }
     if options.prune {
-        bail!("--prune: raftsman does not guess what to delete: `raftsman delete -l SELECTOR` does what it says");
+        bail!("--prune is not supported; use `raftsman delete -l SELECTOR`");
     }
     if options.all && options.selector.is_some() {
-        bail!("--all and --selector exclude each other");
+        bail!("--all and --selector are mutually exclusive");
     }
     if options.subresource.is_some() && !options.server_side {
-        bail!("--subresource goes with --server-side only");
+        bail!("--subresource requires --server-side");
     }
     if options.force_conflicts && !options.server_side {
-        bail!("--force-conflicts goes with --server-side only");
+        bail!("--force-conflicts requires --server-side");
     }
     if options.force && (options.server_side || options.dry_run == DryRun::Server) {
-        bail!("--force goes with neither --server-side nor --dry-run=server");
+        bail!("--force cannot be used with --server-side or --dry-run=server");
     }
     if options.server_side && options.dry_run == DryRun::Client {
-        bail!("--dry-run=client does not go with --server-side: say --dry-run=server");
+        bail!("--dry-run=client cannot be used with --server-side; use --dry-run=server");
     }
     Ok(())
 }
 
-/// The namespace that the object goes to: its own, which must not contradict the flag.
+/// The document's namespace, which must not contradict `--namespace`, or else the current one.
 pub(crate) fn namespace_of(cluster: &Cluster, target: &Target, document: &Document) -> anyhow::Result<String> {
     match (&document.namespace, target.namespace()) {
         (Some(own), Some(flag)) if own != flag => {
@@ -188,45 +189,45 @@ async fn apply(
     options: &ApplyOptions,
     document: &Document,
 ) -> anyhow::Result<Outcome> {
-    let resource = catalog.of_kind(&document.api_version, &document.kind)?;
+    let resource = catalog.find_by_kind(&document.api_version, &document.kind)?;
     if document.name.is_empty() {
-        bail!("metadata.name: is missing; apply needs a name, `raftsman create` takes generateName");
+        bail!("metadata.name: is missing; apply requires a name, `raftsman create` accepts generateName");
     }
     let namespace = namespace_of(cluster, &options.target, document)?;
     let object = resource.qualified(&document.name);
-    let mut now = document.value.clone();
+    let mut desired = document.value.clone();
     if resource.namespaced {
-        now["metadata"]["namespace"] = Value::String(namespace.clone());
+        desired["metadata"]["namespace"] = Value::String(namespace.clone());
     }
-    let path = resource.object(&namespace, &document.name);
+    let path = resource.object_path(&namespace, &document.name);
     if options.dry_run == DryRun::Client {
-        let done = match cluster.read(&path).await {
+        let action = match cluster.read(&path).await {
             Ok(_) => "configured",
             Err(error) if error.code() == Some(404) => "created",
             Err(error) => return Err(error.into()),
         };
-        return Ok(Outcome { object, done, value: now });
+        return Ok(Outcome { object, action, value: desired });
     }
-    let change = Change { cluster, options, resource, namespace: &namespace, path: &path, now: &now };
+    let change = ObjectApply { cluster, options, resource, namespace: &namespace, path: &path, desired: &desired };
     if options.server_side {
         let value = change.server_side().await?;
-        return Ok(Outcome { object, done: "serverside-applied", value });
+        return Ok(Outcome { object, action: "serverside-applied", value });
     }
     let mut attempt = 0;
     loop {
         attempt += 1;
-        let error = match change.once().await {
-            Ok((done, value)) => return Ok(Outcome { object, done, value }),
+        let error = match change.client_side().await {
+            Ok((action, value)) => return Ok(Outcome { object, action, value }),
             Err(error) => error,
         };
-        match error.downcast_ref().map_or("", Failure::reason) {
-            // Someone was faster: made it, deleted it or changed it.
-            "Conflict" | "AlreadyExists" | "NotFound" if attempt < ATTEMPTS => {
+        match error.downcast_ref().map_or("", ClientError::reason) {
+            // The object was created, deleted or modified concurrently.
+            "Conflict" | "AlreadyExists" | "NotFound" if attempt < MAX_ATTEMPTS => {
                 tokio::time::sleep(std::time::Duration::from_millis(50 * u64::from(attempt))).await;
             }
             "Invalid" | "Conflict" if options.force => {
-                let value = change.anew(error).await?;
-                return Ok(Outcome { object, done: "configured", value });
+                let value = change.recreate(error).await?;
+                return Ok(Outcome { object, action: "configured", value });
             }
             _ => return Err(error),
         }
@@ -234,7 +235,7 @@ async fn apply(
 }
 
 /// Whether a create failed only because the previous object still holds the name or the quota.
-fn is_cured_by_deletion(error: &Failure) -> bool {
+fn is_cured_by_deletion(error: &ClientError) -> bool {
     error.code() == Some(409) || (error.code() == Some(403) && error.message().contains("exceeded quota"))
 }
 
@@ -246,90 +247,88 @@ fn parameters(options: &ApplyOptions) -> Vec<(&'static str, Option<String>)> {
     ]
 }
 
-/// One object on its way.
-struct Change<'a> {
+/// Applies one object.
+struct ObjectApply<'a> {
     cluster: &'a Cluster,
     options: &'a ApplyOptions,
     resource: &'a Resource,
     namespace: &'a str,
-    /// Where it is.
     path: &'a str,
-    /// What it shall be.
-    now: &'a Value,
+    desired: &'a Value,
 }
 
-impl Change<'_> {
-    /// By field ownership.
-    async fn server_side(&self) -> Result<Value, Failure> {
+impl ObjectApply<'_> {
+    async fn server_side(&self) -> Result<Value, ClientError> {
         let mut pairs = parameters(self.options);
         pairs.push(("force", self.options.force_conflicts.then(|| "true".to_owned())));
-        let part = self.options.subresource.as_ref().map(|name| format!("/{}", escape(name))).unwrap_or_default();
-        let path = format!("{}{part}{}", self.path, query(&pairs));
-        self.cluster.write(Method::PATCH, &path, "application/apply-patch+yaml", self.now).await
+        let subresource =
+            self.options.subresource.as_ref().map(|name| format!("/{}", escape(name))).unwrap_or_default();
+        let path = format!("{}{subresource}{}", self.path, query(&pairs));
+        self.cluster.write(Method::PATCH, &path, "application/apply-patch+yaml", self.desired).await
     }
 
-    /// Makes it, or changes what is there.
-    async fn once(&self) -> anyhow::Result<(&'static str, Value)> {
+    /// One attempt at client-side apply: creates the object, or patches the existing one.
+    async fn client_side(&self) -> anyhow::Result<(&'static str, Value)> {
         let live = match self.cluster.read(self.path).await {
             Ok(live) => live,
-            Err(error) if error.code() == Some(404) => return Ok(("created", self.make().await?)),
+            Err(error) if error.code() == Some(404) => return Ok(("created", self.create().await?)),
             Err(error) => return Err(error.into()),
         };
-        let note = live["metadata"]["annotations"][LAST_APPLIED].as_str();
-        let last: Value = note.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let last_applied = live["metadata"]["annotations"][LAST_APPLIED].as_str();
+        let last: Value = last_applied.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         let shape = shape(&self.resource.group, &self.resource.version, &self.resource.kind);
-        // The annotations always hold the note, so they cannot be removed as a whole: each must be named in the patch.
-        let mut now = self.now.clone();
-        if now["metadata"]["annotations"].is_null() {
-            now["metadata"]["annotations"] = json!({});
+        // The annotations always contain the last applied configuration, so they cannot be removed as a whole: the
+        // patch must name each one.
+        let mut desired = self.desired.clone();
+        if desired["metadata"]["annotations"].is_null() {
+            desired["metadata"]["annotations"] = json!({});
         }
-        let mut patch = three_way(&last, &live, &now, shape);
+        let mut patch = three_way(&last, &live, &desired, shape);
         if !self.options.overwrite {
-            let fields = conflicts(&last, &live, self.now, shape);
+            let fields = conflicts(&last, &live, self.desired, shape);
             if !fields.is_empty() {
                 bail!(
-                    "somebody else has changed {} since it was applied last, and the manifest says otherwise: say there what \
-                     it is now, or leave --overwrite=false out",
+                    "{} changed since the last apply and conflicts with the manifest: update the manifest to the live value, or omit --overwrite=false",
                     fields.join(", ")
                 );
             }
-            // Nor may anybody change it between our look and our write.
+            // Fail if the object changes between the read and this write.
             patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
         }
-        let noted = with_note(self.now);
-        patch["metadata"]["annotations"][LAST_APPLIED] = noted["metadata"]["annotations"][LAST_APPLIED].clone();
-        let kind =
+        let annotated = with_last_applied(self.desired);
+        patch["metadata"]["annotations"][LAST_APPLIED] = annotated["metadata"]["annotations"][LAST_APPLIED].clone();
+        let content_type =
             if shape.is_some() { "application/strategic-merge-patch+json" } else { "application/merge-patch+json" };
         let path = format!("{}{}", self.path, query(&parameters(self.options)));
-        let changed = self.cluster.write(Method::PATCH, &path, kind, &patch).await?;
+        let changed = self.cluster.write(Method::PATCH, &path, content_type, &patch).await?;
         let same = match self.options.dry_run {
-            // A dry run never moves the version.
+            // A dry run never changes the resource version.
             DryRun::Server => changed == live,
             _ => changed["metadata"]["resourceVersion"] == live["metadata"]["resourceVersion"],
         };
         Ok((if same { "unchanged" } else { "configured" }, changed))
     }
 
-    async fn make(&self) -> Result<Value, Failure> {
-        self.post(&with_note(self.now), &parameters(self.options)).await
+    async fn create(&self) -> Result<Value, ClientError> {
+        self.post(&with_last_applied(self.desired), &parameters(self.options)).await
     }
 
-    async fn post(&self, object: &Value, parameters: &[(&str, Option<String>)]) -> Result<Value, Failure> {
-        let path = format!("{}{}", self.resource.collection(Some(self.namespace)), query(parameters));
+    async fn post(&self, object: &Value, parameters: &[(&str, Option<String>)]) -> Result<Value, ClientError> {
+        let path = format!("{}{}", self.resource.collection_path(Some(self.namespace)), query(parameters));
         self.cluster.write(Method::POST, &path, "application/json", object).await
     }
 
     /// Deletes the object and creates it again, after the server has rejected the update with `rejection`. Nothing is deleted
     /// unless a dry run shows that the manifest can be created, and if creation fails all the same, the previous object is put back.
-    async fn anew(&self, rejection: anyhow::Error) -> anyhow::Result<Value> {
+    async fn recreate(&self, rejection: anyhow::Error) -> anyhow::Result<Value> {
         let Self { cluster, options, path, .. } = *self;
         let previous = match cluster.read(path).await {
             Err(error) if error.code() == Some(404) => return Err(rejection),
             found => found?,
         };
-        // The server validates first, so a valid manifest fails this trial with AlreadyExists.
-        let trial = [("fieldValidation", options.validate.parameter()), ("dryRun", DryRun::Server.parameter())];
-        if let Err(error) = self.post(&with_note(self.now), &trial).await
+        // The server validates first, so a valid manifest fails this dry run with AlreadyExists.
+        let dry_run = [("fieldValidation", options.validate.parameter()), ("dryRun", DryRun::Server.parameter())];
+        if let Err(error) = self.post(&with_last_applied(self.desired), &dry_run).await
             && !is_cured_by_deletion(&error)
         {
             return Err(error).context("nothing was deleted");
@@ -338,9 +337,9 @@ impl Change<'_> {
         let uid = previous["metadata"]["uid"].as_str();
         let body = delete_options(options.cascade, grace, true, false, uid);
         cluster.write(Method::DELETE, path, "application/json", &body).await?;
-        until_gone(cluster, path, uid, path, options.timeout).await?;
-        let error = match self.make().await {
-            Ok(made) => return Ok(made),
+        wait_until_deleted(cluster, path, uid, path, options.timeout).await?;
+        let error = match self.create().await {
+            Ok(created) => return Ok(created),
             Err(error) => error,
         };
         let mut restored = previous.clone();
@@ -355,13 +354,13 @@ impl Change<'_> {
     }
 }
 
-/// The object with a note of itself in its annotations.
-pub(crate) fn with_note(now: &Value) -> Value {
-    let mut plain = now.clone();
+/// Returns the object with its last-applied-configuration annotation set.
+pub(crate) fn with_last_applied(desired: &Value) -> Value {
+    let mut plain = desired.clone();
     if let Some(annotations) = plain.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
         annotations.remove(LAST_APPLIED);
     }
-    let mut noted = plain.clone();
-    noted["metadata"]["annotations"][LAST_APPLIED] = Value::String(format!("{plain}\n"));
-    noted
+    let mut annotated = plain.clone();
+    annotated["metadata"]["annotations"][LAST_APPLIED] = Value::String(format!("{plain}\n"));
+    annotated
 }

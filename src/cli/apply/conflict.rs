@@ -1,78 +1,83 @@
-//! `--overwrite=false`: what the manifest says must not undo what somebody else has changed since it was applied last.
+//! Conflict detection for `--overwrite=false`: the manifest must not undo changes made by others since the last apply.
 
-use crate::apply::merge::{LAST_APPLIED, each, field, merges};
+use crate::apply::merge::{LAST_APPLIED, field_schema, list_items, merges};
 use raftsman_api::quantity::Quantity;
 use raftsman_api::schema::Shape;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-/// The paths of the fields that are `live` neither as they were applied `last` nor as they shall be `now`. What nobody has ever
-/// said, such as a default, is no conflict.
-pub(super) fn conflicts(last: &Value, live: &Value, now: &Value, shape: Option<&Shape>) -> Vec<String> {
+/// Returns the paths of fields whose `live` value matches neither `last` nor `desired`. Fields in neither manifest,
+/// such as defaults, are not conflicts.
+pub(super) fn conflicts(last: &Value, live: &Value, desired: &Value, shape: Option<&Shape>) -> Vec<String> {
     let mut found = Vec::new();
-    fields("", [last, live, now], shape, &mut found);
+    check_fields("", [last, live, desired], shape, &mut found);
     found
 }
 
-fn fields(path: &str, [last, live, now]: [&Value; 3], shape: Option<&Shape>, found: &mut Vec<String>) {
-    let said: BTreeSet<&String> = [last, now].into_iter().filter_map(Value::as_object).flat_map(Map::keys).collect();
-    for name in said.into_iter().filter(|name| *name != LAST_APPLIED) {
-        let (inner, rule) = field(shape, name);
+fn check_fields(path: &str, [last, live, desired]: [&Value; 3], shape: Option<&Shape>, found: &mut Vec<String>) {
+    let specified: BTreeSet<&String> =
+        [last, desired].into_iter().filter_map(Value::as_object).flat_map(Map::keys).collect();
+    for name in specified.into_iter().filter(|name| *name != LAST_APPLIED) {
+        let (inner, rule) = field_schema(shape, name);
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-        let all = [&last[name], &live[name], &now[name]];
+        let all = [&last[name], &live[name], &desired[name]];
         match rule {
             Some(rule) if merges(rule) && rule.merge_key.is_empty() => {}
             Some(rule) if merges(rule) && all.iter().any(|value| value.is_array()) => {
                 let inner = if let Some(Shape::List(items)) = inner { Some(&**items) } else { None };
-                items(&path, all, rule.merge_key, inner, found);
+                check_items(&path, all, rule.merge_key, inner, found);
             }
-            _ => one(&path, all, inner, found),
+            _ => check_value(&path, all, inner, found),
         }
     }
 }
 
-/// Items that are told apart by a key.
-fn items(path: &str, all: [&Value; 3], key: &str, shape: Option<&Shape>, found: &mut Vec<String>) {
-    let [last, _, now] = all;
+/// Checks list items that are identified by a merge key.
+fn check_items(path: &str, all: [&Value; 3], key: &str, shape: Option<&Shape>, found: &mut Vec<String>) {
+    let [last, _, desired] = all;
     let mut keys: Vec<&Value> = Vec::new();
-    for item in each(last).chain(each(now)) {
+    for item in list_items(last).chain(list_items(desired)) {
         if !keys.contains(&&item[key]) {
             keys.push(&item[key]);
         }
     }
     for name in keys {
-        let [last, live, now] = all.map(|list| each(list).find(|item| item[key] == *name).unwrap_or(&Value::Null));
+        let [last, live, desired] =
+            all.map(|list| list_items(list).find(|item| item[key] == *name).unwrap_or(&Value::Null));
         let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
-        one(&format!("{path}[{key}={name}]"), [last, live, now], shape, found);
+        check_value(&format!("{path}[{key}={name}]"), [last, live, desired], shape, found);
     }
 }
 
-fn one(path: &str, all: [&Value; 3], shape: Option<&Shape>, found: &mut Vec<String>) {
-    let [last, live, now] = all;
-    if last.is_null() && now.is_null() {
+fn check_value(path: &str, all: [&Value; 3], shape: Option<&Shape>, found: &mut Vec<String>) {
+    let [last, live, desired] = all;
+    if last.is_null() && desired.is_null() {
         return;
     }
     if all.iter().all(|value| value.is_object() || value.is_null()) {
-        return fields(path, all, shape, found);
+        return check_fields(path, all, shape, found);
     }
-    // The server writes quantities in its own way: 1000m is 1.
-    let same = |said: &Value| shape == Some(&Shape::Quantity) && amount(live).is_some() && amount(live) == amount(said);
-    if ![last, now].into_iter().any(|said| says(live, said) || same(said)) {
+    // The server canonicalizes quantities: 1000m becomes 1.
+    let same = |specified: &Value| {
+        shape == Some(&Shape::Quantity) && quantity(live).is_some() && quantity(live) == quantity(specified)
+    };
+    if ![last, desired].into_iter().any(|specified| contains(live, specified) || same(specified)) {
         found.push(path.to_owned());
     }
 }
 
-fn amount(value: &Value) -> Option<Quantity> {
+fn quantity(value: &Value) -> Option<Quantity> {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned).parse().ok()
 }
 
-/// What is live has all that was said; the server may have added to it.
-fn says(live: &Value, said: &Value) -> bool {
-    match (live, said) {
-        (_, Value::Object(fields)) => fields.iter().all(|(name, value)| says(&live[name], value)),
-        (Value::Array(live), Value::Array(said)) => {
-            live.len() == said.len() && live.iter().zip(said).all(|(live, said)| says(live, said))
+/// Whether `live` contains everything in `specified`; the server may have added fields.
+fn contains(live: &Value, specified: &Value) -> bool {
+    match (live, specified) {
+        (_, Value::Object(fields)) => fields.iter().all(|(name, value)| contains(&live[name], value)),
+        (Value::Array(live), Value::Array(specified)) => {
+            live.len() == specified.len()
+                && live.iter().zip(specified).all(|(live, specified)| contains(live, specified))
         }
-        _ => live == said,
+        _ => live == specified,
     }
 }

@@ -1,59 +1,60 @@
-//! The patch of client-side apply: what is said now, and the removal of what was said before and no longer is.
+//! The three-way patch of client-side apply: sets the desired fields, and removes those that were dropped since the
+//! last apply.
 
 use raftsman_api::registry;
 use raftsman_api::schema::{FieldRule, PatchStrategy, Shape};
 use serde_json::{Map, Value, json};
 
-/// The annotation with what was applied last (kubectl's own, so that both can follow each other).
+/// The same annotation as kubectl's, so that both tools can manage one object.
 pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The shape of a built-in kind, by which its lists merge; `None` for others, of which nobody here knows how.
+/// The schema of a built-in kind, which defines how its lists merge. `None` for other kinds.
 pub fn shape(group: &str, version: &str, kind: &str) -> Option<&'static Shape> {
     registry::by_kind(group, version, kind).map(|strategy| registry::shape(strategy.info()))
 }
 
-/// The patch from what was applied `last` to what shall be `now`, for what is `live`. With a shape it is a strategic one: lists
-/// merge as their types say; else it is a merge patch: they are replaced.
-pub fn three_way(last: &Value, live: &Value, now: &Value, shape: Option<&Shape>) -> Value {
-    Value::Object(objects(last, live, now, shape))
+/// Computes the patch from `last` to `desired`, given the `live` object. With a shape this is a strategic merge patch;
+/// without one it is a JSON merge patch, which replaces lists.
+pub fn three_way(last: &Value, live: &Value, desired: &Value, shape: Option<&Shape>) -> Value {
+    Value::Object(diff_objects(last, live, desired, shape))
 }
 
-fn objects(last: &Value, live: &Value, now: &Value, shape: Option<&Shape>) -> Map<String, Value> {
+fn diff_objects(last: &Value, live: &Value, desired: &Value, shape: Option<&Shape>) -> Map<String, Value> {
     let mut patch = Map::new();
-    for (name, value) in now.as_object().into_iter().flatten() {
-        let (inner, rule) = field(shape, name);
+    for (name, value) in desired.as_object().into_iter().flatten() {
+        let (inner, rule) = field_schema(shape, name);
         let (last, live) = (&last[name], &live[name]);
-        let said = match value {
+        let patched = match value {
             Value::Object(_) if rule.is_some_and(|rule| rule.strategy == PatchStrategy::RetainKeys) => {
-                Value::Object(retaining(last, live, value, inner))
+                Value::Object(diff_retain_keys(last, live, value, inner))
             }
-            Value::Object(_) => Value::Object(objects(last, live, value, inner)),
+            Value::Object(_) => Value::Object(diff_objects(last, live, value, inner)),
             Value::Array(items) => match rule {
                 Some(rule) if merges(rule) && rule.merge_key.is_empty() => {
-                    let gone: Vec<&Value> = each(last).filter(|item| !items.contains(item)).collect();
-                    if !gone.is_empty() {
-                        patch.insert(format!("$deleteFromPrimitiveList/{name}"), json!(gone));
+                    let removed: Vec<&Value> = list_items(last).filter(|item| !items.contains(item)).collect();
+                    if !removed.is_empty() {
+                        patch.insert(format!("$deleteFromPrimitiveList/{name}"), json!(removed));
                     }
                     value.clone()
                 }
-                Some(rule) if merges(rule) => list(last, live, items, rule, inner),
+                Some(rule) if merges(rule) => diff_list(last, live, items, rule, inner),
                 _ => value.clone(),
             },
             other => other.clone(),
         };
-        patch.insert(name.clone(), said);
+        patch.insert(name.clone(), patched);
     }
-    let gone = last.as_object().into_iter().flat_map(Map::keys).filter(|name| now.get(name).is_none());
-    patch.extend(gone.map(|name| (name.clone(), Value::Null)));
+    let removed = last.as_object().into_iter().flat_map(Map::keys).filter(|name| desired.get(name).is_none());
+    patch.extend(removed.map(|name| (name.clone(), Value::Null)));
     patch
 }
 
-/// Where another kind of thing excludes the one before (a volume's source, a Deployment's strategy): if something changes, what
-/// is not said goes, whoever said it.
-fn retaining(last: &Value, live: &Value, now: &Value, shape: Option<&Shape>) -> Map<String, Value> {
-    let mut patch = objects(last, live, now, shape);
-    if patch.values().any(Value::is_null) || !has(live, now) {
-        // They go anyway, and a field that is not retained may not be in the patch.
+/// The `retainKeys` strategy, for unions such as a volume's source or a Deployment's strategy: if anything changes,
+/// fields that the manifest does not set are cleared, whoever set them.
+fn diff_retain_keys(last: &Value, live: &Value, desired: &Value, shape: Option<&Shape>) -> Map<String, Value> {
+    let mut patch = diff_objects(last, live, desired, shape);
+    if patch.values().any(Value::is_null) || !contains(live, desired) {
+        // `$retainKeys` clears them anyway, and the patch may only contain retained fields.
         patch.retain(|_, value| !value.is_null());
         let kept: Vec<String> = patch.keys().filter(|name| !name.starts_with('$')).cloned().collect();
         patch.insert("$retainKeys".to_owned(), json!(kept));
@@ -61,30 +62,32 @@ fn retaining(last: &Value, live: &Value, now: &Value, shape: Option<&Shape>) -> 
     patch
 }
 
-fn list(last: &Value, live: &Value, now: &[Value], rule: &FieldRule, shape: Option<&Shape>) -> Value {
+fn diff_list(last: &Value, live: &Value, desired: &[Value], rule: &FieldRule, shape: Option<&Shape>) -> Value {
     let key = rule.merge_key;
-    if each(last).chain(now).any(|item| item[key].is_null()) {
-        // The server says what is missing.
-        return json!(now);
+    if list_items(last).chain(desired).any(|item| item[key].is_null()) {
+        // Let the server report the missing merge key.
+        return json!(desired);
     }
     let shape = match shape {
         Some(Shape::List(items)) => Some(&**items),
         _ => None,
     };
-    let same = |all: &Value, item: &Value| each(all).find(|other| other[key] == item[key]).cloned().unwrap_or_default();
+    let matching_item =
+        |all: &Value, item: &Value| list_items(all).find(|other| other[key] == item[key]).cloned().unwrap_or_default();
     let mut patch: Vec<Value> = Vec::new();
-    for item in now {
-        let (last, live) = (same(last, item), same(live, item));
+    for item in desired {
+        let (last, live) = (matching_item(last, item), matching_item(live, item));
         let retains = rule.strategy == PatchStrategy::MergeRetainKeys;
-        let merged = if retains { retaining(&last, &live, item, shape) } else { objects(&last, &live, item, shape) };
+        let merged =
+            if retains { diff_retain_keys(&last, &live, item, shape) } else { diff_objects(&last, &live, item, shape) };
         patch.push(Value::Object(merged));
     }
-    let gone = each(last).filter(|item| !now.iter().any(|other| other[key] == item[key]));
-    patch.extend(gone.map(|item| json!({"$patch": "delete", key: item[key]})));
+    let removed = list_items(last).filter(|item| !desired.iter().any(|other| other[key] == item[key]));
+    patch.extend(removed.map(|item| json!({"$patch": "delete", key: item[key]})));
     Value::Array(patch)
 }
 
-pub(super) fn each(list: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn list_items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
@@ -92,16 +95,19 @@ pub(super) fn merges(rule: &FieldRule) -> bool {
     matches!(rule.strategy, PatchStrategy::Merge | PatchStrategy::MergeRetainKeys)
 }
 
-/// Everything that is said is so already.
-fn has(live: &Value, now: &Value) -> bool {
-    match now {
-        Value::Object(now) => now.iter().all(|(name, value)| has(&live[name], value)),
-        now => live == now,
+/// Whether `live` already has every value in `desired`.
+fn contains(live: &Value, desired: &Value) -> bool {
+    match desired {
+        Value::Object(desired) => desired.iter().all(|(name, value)| contains(&live[name], value)),
+        desired => live == desired,
     }
 }
 
-/// What a field holds, and how it merges.
-pub(super) fn field<'a>(shape: Option<&'a Shape>, name: &str) -> (Option<&'a Shape>, Option<&'static FieldRule>) {
+/// A field's shape and merge rule.
+pub(super) fn field_schema<'a>(
+    shape: Option<&'a Shape>,
+    name: &str,
+) -> (Option<&'a Shape>, Option<&'static FieldRule>) {
     match shape {
         Some(Shape::Map(values)) => (Some(values), None),
         Some(Shape::Struct(index)) => {

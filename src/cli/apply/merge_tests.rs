@@ -2,57 +2,59 @@ use super::merge::shape;
 use super::*;
 use serde_json::{Value, json};
 
-/// The patch for a Deployment's pods, where what was applied last is what is live.
-fn pods(last: &Value, now: &Value) -> Value {
-    let whole = |spec: &Value| json!({"spec": {"template": {"spec": spec}}});
-    let last = whole(last);
-    three_way(&last, &last, &whole(now), shape("apps", "v1", "Deployment"))["spec"]["template"]["spec"].clone()
+/// The patch for a Deployment's pod spec, when the live object equals the last applied one.
+fn pod_spec_patch(last: &Value, desired: &Value) -> Value {
+    let deployment_with = |spec: &Value| json!({"spec": {"template": {"spec": spec}}});
+    let last = deployment_with(last);
+    three_way(&last, &last, &deployment_with(desired), shape("apps", "v1", "Deployment"))["spec"]["template"]["spec"]
+        .clone()
 }
 
 #[test]
-fn what_is_no_longer_said_is_removed_and_the_rest_is_kept() {
+fn removes_dropped_fields_and_keeps_the_rest() {
     let last = json!({"metadata": {"labels": {"a": "1", "b": "2"}}, "spec": {"replicas": 2, "paused": true}});
-    let now = json!({"metadata": {"labels": {"a": "3"}}, "spec": {"replicas": 2}});
-    let wanted = json!({"metadata": {"labels": {"a": "3", "b": null}}, "spec": {"replicas": 2, "paused": null}});
+    let desired = json!({"metadata": {"labels": {"a": "3"}}, "spec": {"replicas": 2}});
+    let expected = json!({"metadata": {"labels": {"a": "3", "b": null}}, "spec": {"replicas": 2, "paused": null}});
     let deployment = shape("apps", "v1", "Deployment");
-    assert_eq!(three_way(&last, &last, &now, deployment), wanted);
-    assert_eq!(three_way(&json!({}), &json!({}), &now, deployment), now);
+    assert_eq!(three_way(&last, &last, &desired, deployment), expected);
+    assert_eq!(three_way(&json!({}), &json!({}), &desired, deployment), desired);
 }
 
 #[test]
 fn items_with_keys_are_removed_one_by_one() {
     let last = json!({"containers": [{"name": "a", "env": [{"name": "X", "value": "1"}]}, {"name": "b"}]});
-    let now = json!({"containers": [{"name": "a", "image": "i", "env": []}]});
-    let wanted = json!({"containers": [
+    let desired = json!({"containers": [{"name": "a", "image": "i", "env": []}]});
+    let expected = json!({"containers": [
         {"name": "a", "image": "i", "env": [{"$patch": "delete", "name": "X"}]},
         {"$patch": "delete", "name": "b"},
     ]});
-    assert_eq!(pods(&last, &now), wanted);
+    assert_eq!(pod_spec_patch(&last, &desired), expected);
     // A custom kind has no merge keys: lists are replaced.
     assert!(shape("example.com", "v1", "Deployment").is_none());
-    assert_eq!(three_way(&last, &last, &now, None), now);
+    assert_eq!(three_way(&last, &last, &desired, None), desired);
 }
 
 #[test]
 fn ports_of_containers_and_of_services_have_their_own_keys() {
     let ports = |ports: Value| json!({ "spec": { "ports": ports } });
-    let (last, now) = (ports(json!([{"port": 1}])), ports(json!([{"port": 2}])));
-    let service = three_way(&last, &last, &now, shape("", "v1", "Service"));
+    let (last, desired) = (ports(json!([{"port": 1}])), ports(json!([{"port": 2}])));
+    let service = three_way(&last, &last, &desired, shape("", "v1", "Service"));
     assert_eq!(service, ports(json!([{"port": 2}, {"$patch": "delete", "port": 1}])));
     let container = json!({"containers": [{"name": "a", "ports": [{"containerPort": 1}]}]});
-    assert_eq!(pods(&container, &container), container);
-    // Lists that merge by no key are said as a whole.
+    assert_eq!(pod_spec_patch(&container, &container), container);
+    // Lists without a merge key are replaced whole.
     let args = |arg: &str| json!({"containers": [{"name": "a", "args": [arg]}]});
-    assert_eq!(pods(&args("a"), &args("b")), args("b"));
+    assert_eq!(pod_spec_patch(&args("a"), &args("b")), args("b"));
 }
 
 #[test]
-fn another_source_of_a_volume_takes_the_place_of_the_one_before() {
+fn new_volume_source_replaces_old_one() {
     let last = json!({"volumes": [{"name": "v", "emptyDir": {}}]});
-    let now = json!({"volumes": [{"name": "v", "configMap": {"name": "c"}}]});
-    let wanted = json!({"volumes": [{"name": "v", "configMap": {"name": "c"}, "$retainKeys": ["configMap", "name"]}]});
-    assert_eq!(pods(&last, &now), sorted(wanted));
-    assert_eq!(pods(&now, &now), now, "nothing changes");
+    let desired = json!({"volumes": [{"name": "v", "configMap": {"name": "c"}}]});
+    let expected =
+        json!({"volumes": [{"name": "v", "configMap": {"name": "c"}, "$retainKeys": ["configMap", "name"]}]});
+    assert_eq!(pod_spec_patch(&last, &desired), sorted(expected));
+    assert_eq!(pod_spec_patch(&desired, &desired), desired, "nothing changes");
 }
 
 fn sorted(mut value: Value) -> Value {
@@ -61,20 +63,20 @@ fn sorted(mut value: Value) -> Value {
 }
 
 #[test]
-fn a_strategy_that_changes_keeps_nothing_of_the_one_before() {
-    let whole = |strategy: &Value| json!({ "spec": { "strategy": strategy } });
-    let patch = |last: &Value, live: &Value, now: &Value| {
+fn changed_strategy_clears_old_fields() {
+    let deployment_with = |strategy: &Value| json!({ "spec": { "strategy": strategy } });
+    let patch = |last: &Value, live: &Value, desired: &Value| {
         let deployment = shape("apps", "v1", "Deployment");
-        three_way(&whole(last), &whole(live), &whole(now), deployment)["spec"]["strategy"].clone()
+        three_way(&deployment_with(last), &deployment_with(live), &deployment_with(desired), deployment)["spec"]["strategy"].clone()
     };
     let recreate = json!({"type": "Recreate"});
-    // The server has added what was not said.
+    // The server has added defaults.
     let live = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": "25%"}});
-    let wanted = json!({"type": "Recreate", "$retainKeys": ["type"]});
-    assert_eq!(patch(&Value::Null, &live, &recreate), wanted);
-    let said = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}});
-    assert_eq!(patch(&said, &live, &recreate), wanted);
-    // What somebody else has set stays while what is said is so.
+    let expected = json!({"type": "Recreate", "$retainKeys": ["type"]});
+    assert_eq!(patch(&Value::Null, &live, &recreate), expected);
+    let explicit = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}});
+    assert_eq!(patch(&explicit, &live, &recreate), expected);
+    // Fields set by others stay while the manifest matches the live object.
     let rolling = json!({"type": "RollingUpdate"});
     assert_eq!(patch(&rolling, &live, &rolling), rolling);
 }
@@ -85,10 +87,10 @@ fn metadata_lists_merge_item_by_item() {
         let owners: Vec<Value> = owners.iter().map(|uid| json!({"uid": uid, "name": uid})).collect();
         json!({"metadata": {"finalizers": finalizers, "ownerReferences": owners}})
     };
-    let (last, now) = (metadata(&["a/a", "b/b"], &["x", "y"]), metadata(&["b/b"], &["y"]));
-    let wanted = json!({"metadata": {
+    let (last, desired) = (metadata(&["a/a", "b/b"], &["x", "y"]), metadata(&["b/b"], &["y"]));
+    let expected = json!({"metadata": {
         "$deleteFromPrimitiveList/finalizers": ["a/a"], "finalizers": ["b/b"],
         "ownerReferences": [{"uid": "y", "name": "y"}, {"$patch": "delete", "uid": "x"}],
     }});
-    assert_eq!(three_way(&last, &last, &now, shape("", "v1", "ConfigMap")), wanted);
+    assert_eq!(three_way(&last, &last, &desired, shape("", "v1", "ConfigMap")), expected);
 }

@@ -9,21 +9,24 @@ fn a_passphrase_comes_from_a_files_first_line() {
     let path = dir.path().join("p");
     std::fs::write(&path, "correct horse\nsomething else\n").unwrap();
     let options =
-        <Line as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", path.to_str().unwrap()]).unwrap();
-    assert_eq!(options.passphrase.known().unwrap(), raftsman_backup::Passphrase::new("correct horse").unwrap());
+        <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", path.to_str().unwrap()]).unwrap();
+    assert_eq!(
+        options.passphrase.for_existing_backup().unwrap(),
+        raftsman_backup::Passphrase::new("correct horse").unwrap()
+    );
     std::fs::write(&path, "\n").unwrap();
-    let error = format!("{:#}", options.passphrase.known().unwrap_err());
+    let error = format!("{:#}", options.passphrase.for_existing_backup().unwrap_err());
     assert!(error.contains("empty") && error.contains(path.to_str().unwrap()), "{error}");
 }
 
 #[derive(clap::Parser)]
-struct Line {
+struct TestCli {
     #[command(flatten)]
     passphrase: PassphraseOptions,
 }
 
 #[test]
-fn a_summary_says_whose_when_and_how_much() {
+fn summary_shows_cluster_time_and_size() {
     let manifest = Manifest {
         cluster: "prod".to_owned(),
         cluster_id: "c-1".to_owned(),
@@ -39,17 +42,17 @@ fn a_summary_says_whose_when_and_how_much() {
 }
 
 #[derive(clap::Parser)]
-struct BackupLine {
+struct BackupCli {
     #[command(flatten)]
     options: BackupOptions,
 }
 
-async fn backup(words: &[&str]) -> anyhow::Result<std::process::ExitCode> {
-    run(&<BackupLine as clap::Parser>::try_parse_from(["backup"].iter().chain(words))?.options).await
+async fn backup(args: &[&str]) -> anyhow::Result<std::process::ExitCode> {
+    run(&<BackupCli as clap::Parser>::try_parse_from(["backup"].iter().chain(args))?.options).await
 }
 
 #[tokio::test]
-async fn a_verb_or_a_device_is_not_taken_for_the_new_file() {
+async fn rejects_verb_or_device_as_file_name() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("socket");
     let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
@@ -62,8 +65,8 @@ async fn a_verb_or_a_device_is_not_taken_for_the_new_file() {
 /// The passphrase is read before the cluster is contacted, and only for a backup that is to be encrypted.
 #[tokio::test]
 async fn a_passphrase_file_implies_encryption() {
-    let words = ["new.backup", "--passphrase-file", "/nonexistent/p", "--kubeconfig", "/nonexistent"];
-    let error = format!("{:#}", backup(&words).await.unwrap_err());
+    let args = ["new.backup", "--passphrase-file", "/nonexistent/p", "--kubeconfig", "/nonexistent"];
+    let error = format!("{:#}", backup(&args).await.unwrap_err());
     assert!(error.contains("passphrase file /nonexistent/p"), "{error}");
 }
 
@@ -73,7 +76,7 @@ fn a_passphrase_file_of_several_lines_opens_manual_and_scheduled_backups() {
     let (file, path) = (dir.path().join("p"), dir.path().join("b"));
     std::fs::write(&file, "first\nsecond\n").unwrap();
     let line =
-        <Line as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
+        <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
     for (used, opens) in [("first", true), ("first\nsecond\n", true), ("second", false)] {
         let passphrase = raftsman_backup::Passphrase::new(used).unwrap();
         let writer = raftsman_backup::Writer::begin(Vec::new(), &Manifest::default(), Some(&passphrase)).unwrap();

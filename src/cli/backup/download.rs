@@ -1,4 +1,4 @@
-//! The answer of a master, read by a thread that may block.
+//! Adapts an async response body to a blocking reader.
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
@@ -7,46 +7,46 @@ use std::io::{self, Read};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Without a byte for so long the master counts as gone.
-const SILENCE: Duration = Duration::from_secs(30);
+/// The master is considered unreachable after this long without data.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reads what [`pump`] passes on.
+/// The blocking reader returned by [`spawn_download`].
 pub(super) struct Download {
-    pieces: mpsc::Receiver<Result<Bytes, String>>,
+    chunks: mpsc::Receiver<Result<Bytes, String>>,
     rest: Bytes,
-    ended: bool,
+    eof: bool,
 }
 
-/// Passes a body on, until its end or until nobody reads.
-pub(super) fn pump(mut body: Body) -> Download {
-    let (sender, pieces) = mpsc::channel(8);
+/// Forwards the body in a background task until it ends or the reader is dropped.
+pub(super) fn spawn_download(mut body: Body) -> Download {
+    let (sender, chunks) = mpsc::channel(8);
     tokio::spawn(async move {
         loop {
-            let piece = match tokio::time::timeout(SILENCE, body.frame()).await {
+            let chunk = match tokio::time::timeout(READ_TIMEOUT, body.frame()).await {
                 Ok(None) => break,
                 Ok(Some(Ok(frame))) => match frame.into_data() {
                     Ok(data) => Ok(data),
                     Err(_) => continue,
                 },
                 Ok(Some(Err(error))) => Err(error.to_string()),
-                Err(_) => Err(format!("the master sends nothing for {} s", SILENCE.as_secs())),
+                Err(_) => Err(format!("no data from the master for {} s", READ_TIMEOUT.as_secs())),
             };
-            let last = piece.is_err();
-            if sender.send(piece).await.is_err() || last {
+            let last = chunk.is_err();
+            if sender.send(chunk).await.is_err() || last {
                 break;
             }
         }
     });
-    Download { pieces, rest: Bytes::new(), ended: false }
+    Download { chunks, rest: Bytes::new(), eof: false }
 }
 
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.rest.is_empty() && !self.ended {
-            match self.pieces.blocking_recv() {
-                Some(Ok(piece)) => self.rest = piece,
+        while self.rest.is_empty() && !self.eof {
+            match self.chunks.blocking_recv() {
+                Some(Ok(chunk)) => self.rest = chunk,
                 Some(Err(error)) => return Err(io::Error::other(error)),
-                None => self.ended = true,
+                None => self.eof = true,
             }
         }
         let length = buffer.len().min(self.rest.len());

@@ -1,4 +1,5 @@
-//! `raftsman backup`: a file that holds the whole cluster, looking into such files, and what is asked of those who restore one.
+//! `raftsman backup`: saves the whole cluster to a file and inspects such files. Also holds the options of `restore`
+//! and `recover`.
 
 mod command;
 mod download;
@@ -7,8 +8,8 @@ mod passphrase;
 mod show;
 
 pub use command::{BackupOptions, open, run, unlock};
-pub use offline::{RecoverOptions, RestoreOptions, keys, write_keys};
-pub use passphrase::{PassphraseOptions, VARIABLE};
+pub use offline::{RecoverOptions, RestoreOptions, read_keys, write_keys};
+pub use passphrase::{PASSPHRASE_ENV, PassphraseOptions};
 pub use show::summary;
 
 #[cfg(test)]

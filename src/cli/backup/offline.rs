@@ -1,4 +1,5 @@
-//! What restoring and recovering take on the command line. They work on a master's data directory, which is not this room's.
+//! Options of `restore` and `recover`. The commands work on a master's data directory, and are implemented outside this
+//! crate.
 
 use crate::backup::PassphraseOptions;
 use anyhow::{Context, bail};
@@ -11,16 +12,16 @@ use std::path::{Path, PathBuf};
 /// `raftsman restore`.
 #[derive(Debug, Args)]
 pub struct RestoreOptions {
-    /// The backup's file
+    /// Path of the backup file
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// The configuration of the new cluster's first master, on whose host this runs
+    /// Configuration of the new cluster's first master; run this command on its host
     #[arg(long, value_name = "FILE", required_unless_present = "keys_to")]
     pub config: Option<PathBuf>,
-    /// Put the keys that the backup holds into this directory, for `raftsman pki issue`, before hosts have certificates
+    /// Extract the backup's keys to this directory, so that `raftsman pki issue` can issue host certificates
     #[arg(long, value_name = "DIR")]
     pub keys_to: Option<PathBuf>,
-    /// How the backup is opened
+    /// Passphrase of the backup
     #[command(flatten)]
     pub passphrase: PassphraseOptions,
 }
@@ -28,10 +29,10 @@ pub struct RestoreOptions {
 /// `raftsman recover`.
 #[derive(Debug, Args)]
 pub struct RecoverOptions {
-    /// The configuration of the master that survived, on whose host this runs
+    /// Configuration of the surviving master; run this command on its host
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
-    /// Do what this shows without it
+    /// Perform the recovery; without this flag, only show what would be done
     #[arg(long)]
     pub yes: bool,
 }
@@ -40,23 +41,25 @@ impl RestoreOptions {
     /// Opens the backup.
     ///
     /// # Errors
-    /// It cannot be read.
+    ///
+    /// Fails if the backup cannot be read.
     pub fn open(&self) -> anyhow::Result<Reader<BufReader<File>>> {
         super::open(&self.file, &self.passphrase).with_context(|| self.file.display().to_string())
     }
 
-    /// Writes the keys that it holds, if that was asked for, beside the cluster's id.
+    /// With `--keys-to`, writes the backup's keys and the cluster ID to that directory.
     ///
     /// # Errors
-    /// It holds none, the directory has others, or cannot be written.
+    ///
+    /// Fails if the backup has no keys, or the directory already has keys or is not writable.
     pub fn extract_keys(&self) -> anyhow::Result<()> {
         let Some(dir) = &self.keys_to else { return Ok(()) };
         let mut reader = self.open()?;
-        let keys = keys(&mut reader)?;
+        let keys = read_keys(&mut reader)?;
         if keys.is_empty() {
-            bail!("{}: there are no keys in it; it was made without --with-keys", self.file.display());
+            bail!("{}: the backup contains no keys; it was created without --with-keys", self.file.display());
         }
-        // Nothing is used of a file that is not whole.
+        // Verify the whole file before using any of it.
         reader.drain().with_context(|| self.file.display().to_string())?;
         write_keys(dir, &keys)?;
         raftsman_pki::write_public(&dir.join("cluster-id"), &format!("{}\n", reader.manifest().cluster_id))?;
@@ -70,16 +73,17 @@ impl RestoreOptions {
     }
 }
 
-/// The keys at the beginning of a backup.
+/// Reads the keys at the start of a backup.
 ///
 /// # Errors
-/// It is damaged.
-pub fn keys(reader: &mut Reader<BufReader<File>>) -> anyhow::Result<Vec<KeyFile>> {
+///
+/// Fails if the backup is corrupt.
+pub fn read_keys(reader: &mut Reader<BufReader<File>>) -> anyhow::Result<Vec<KeyFile>> {
     let mut keys = Vec::new();
     for _ in 0..reader.manifest().keys.len() {
         match reader.next_item()? {
             Some(Item::Key(file)) => keys.push(file),
-            _ => bail!("the backup does not hold the keys that it names"),
+            _ => bail!("the backup lacks keys that its manifest lists"),
         }
     }
     Ok(keys)
@@ -88,18 +92,19 @@ pub fn keys(reader: &mut Reader<BufReader<File>>) -> anyhow::Result<Vec<KeyFile>
 /// Writes keys and certificates into a directory that has none.
 ///
 /// # Errors
-/// It has others, a name is no file's, or the disk fails.
+///
+/// Fails if a file already exists, a name is not a plain file name, or writing fails.
 pub fn write_keys(dir: &Path, keys: &[KeyFile]) -> anyhow::Result<()> {
     for file in keys {
         let plain = Path::new(&file.name).file_name().is_some_and(|name| name == file.name.as_str());
         if !plain {
-            bail!("the backup names a key {:?}, which is no file name", file.name);
+            bail!("the backup contains a key with the invalid file name {:?}", file.name);
         }
         if dir.join(&file.name).exists() {
-            bail!("{} is there already, and is not replaced", dir.join(&file.name).display());
+            bail!("{} already exists; refusing to overwrite it", dir.join(&file.name).display());
         }
     }
-    // The authority's certificate last: it says that the others are there.
+    // Write the CA certificate last: its presence marks the set as complete.
     for file in keys.iter().filter(|file| file.name != "ca.crt") {
         raftsman_pki::write_private(&dir.join(&file.name), &file.content)?;
     }

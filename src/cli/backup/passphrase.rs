@@ -1,4 +1,4 @@
-//! Where a passphrase comes from: a file, the environment, or the person at the terminal.
+//! Reads a passphrase from a file, the environment, or a terminal prompt.
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -7,13 +7,12 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-/// The variable that may hold it.
-pub const VARIABLE: &str = "RAFTSMAN_PASSPHRASE";
+pub const PASSPHRASE_ENV: &str = "RAFTSMAN_PASSPHRASE";
 
-/// How a passphrase is given; without these it is asked for.
+/// Source of the passphrase; the default is to prompt.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PassphraseOptions {
-    /// The file that holds the passphrase; else the variable RAFTSMAN_PASSPHRASE, else it is asked for
+    /// File that contains the passphrase [default: $RAFTSMAN_PASSPHRASE, or prompt]
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
 }
@@ -23,57 +22,56 @@ impl PassphraseOptions {
         self.passphrase_file.is_some()
     }
 
-    /// A file or the environment supplies one, so nobody is asked.
+    /// Whether a file or the environment supplies the passphrase, so that no prompt is needed.
     pub fn is_given(&self) -> bool {
-        self.has_file() || std::env::var_os(VARIABLE).is_some()
+        self.has_file() || std::env::var_os(PASSPHRASE_ENV).is_some()
     }
 
-    /// What an existing backup may be encrypted with. `raftsman backup` uses the first line of a passphrase file, and
+    /// The passphrases to try on an existing backup. `raftsman backup` uses the first line of a passphrase file, and
     /// scheduled backups use all of it.
     pub(super) fn candidates(&self) -> anyhow::Result<Vec<Passphrase>> {
         let whole = self.passphrase_file.as_ref().and_then(|path| std::fs::read(path).ok());
-        let Some(whole) = whole else { return Ok(vec![self.known()?]) };
+        let Some(whole) = whole else { return Ok(vec![self.for_existing_backup()?]) };
         let mut all: Vec<Passphrase> = [first_line(&whole), &whole].into_iter().flat_map(Passphrase::new).collect();
         all.dedup();
-        if all.is_empty() { Ok(vec![self.known()?]) } else { Ok(all) }
+        if all.is_empty() { Ok(vec![self.for_existing_backup()?]) } else { Ok(all) }
     }
 
-    /// One was given by file or environment.
-    fn given(&self) -> anyhow::Result<Option<Passphrase>> {
+    /// The passphrase from the file or the environment, if any.
+    fn provided(&self) -> anyhow::Result<Option<Passphrase>> {
         if let Some(path) = &self.passphrase_file {
             return from_file(path).map(Some);
         }
-        match std::env::var_os(VARIABLE) {
+        match std::env::var_os(PASSPHRASE_ENV) {
             Some(text) => {
                 let text = std::os::unix::ffi::OsStringExt::into_vec(text);
-                Ok(Some(Passphrase::new(text).with_context(|| format!("variable {VARIABLE}"))?))
+                Ok(Some(Passphrase::new(text).with_context(|| format!("variable {PASSPHRASE_ENV}"))?))
             }
             None => Ok(None),
         }
     }
 
-    /// For a file that exists.
-    pub fn known(&self) -> anyhow::Result<Passphrase> {
-        match self.given()? {
+    /// Prompts once if no passphrase is provided.
+    pub fn for_existing_backup(&self) -> anyhow::Result<Passphrase> {
+        match self.provided()? {
             Some(passphrase) => Ok(passphrase),
-            None => ask("Passphrase of the backup: "),
+            None => prompt_passphrase("Passphrase of the backup: "),
         }
     }
 
-    /// For a new file: a person types it twice.
-    pub fn new_one(&self) -> anyhow::Result<Passphrase> {
-        if let Some(passphrase) = self.given()? {
+    /// Prompts twice, for confirmation, if no passphrase is provided.
+    pub fn for_new_backup(&self) -> anyhow::Result<Passphrase> {
+        if let Some(passphrase) = self.provided()? {
             return Ok(passphrase);
         }
-        let first = ask("Passphrase for the backup: ")?;
-        if ask("The same again: ")? != first {
+        let first = prompt_passphrase("Passphrase for the backup: ")?;
+        if prompt_passphrase("Repeat the passphrase: ")? != first {
             bail!("the two passphrases differ; nothing was written");
         }
         Ok(first)
     }
 }
 
-/// The first line of a file.
 fn from_file(path: &Path) -> anyhow::Result<Passphrase> {
     let text = std::fs::read(path).with_context(|| format!("passphrase file {}", path.display()))?;
     Passphrase::new(first_line(&text)).with_context(|| format!("passphrase file {}", path.display()))
@@ -83,30 +81,30 @@ fn first_line(text: &[u8]) -> &[u8] {
     text.split(|byte| *byte == b'\n').next().unwrap_or_default()
 }
 
-fn ask(prompt: &str) -> anyhow::Result<Passphrase> {
+fn prompt_passphrase(prompt: &str) -> anyhow::Result<Passphrase> {
     let input = std::io::stdin();
     if !input.is_terminal() {
         bail!(
-            "a passphrase is needed: --passphrase-file FILE or the variable {VARIABLE} (there is no terminal to ask at)"
+            "a passphrase is needed and there is no terminal to prompt on: use --passphrase-file FILE or set {PASSPHRASE_ENV}"
         );
     }
     let mut err = std::io::stderr();
-    write!(err, "{prompt}").and_then(|()| err.flush()).context("ask for the passphrase")?;
-    let silence = Silence::begin()?;
+    write!(err, "{prompt}").and_then(|()| err.flush()).context("failed to prompt for the passphrase")?;
+    let guard = EchoGuard::disable_echo()?;
     let mut line = String::new();
     let read = input.lock().read_line(&mut line);
-    drop(silence);
-    // The line end that was typed was not shown.
+    drop(guard);
+    // The typed newline was not echoed.
     let _ = writeln!(err);
-    read.context("read the passphrase")?;
+    read.context("failed to read the passphrase")?;
     Ok(Passphrase::new(line)?)
 }
 
-/// The terminal does not show what is typed, until this is dropped.
-struct Silence(Termios);
+/// Disables terminal echo until dropped.
+struct EchoGuard(Termios);
 
-impl Silence {
-    fn begin() -> anyhow::Result<Self> {
+impl EchoGuard {
+    fn disable_echo() -> anyhow::Result<Self> {
         let input = std::io::stdin();
         let before = tcgetattr(&input).context("terminal settings")?;
         let mut silent = before.clone();
@@ -116,7 +114,7 @@ impl Silence {
     }
 }
 
-impl Drop for Silence {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         // Nothing can be done about a terminal that is gone.
         let _ = tcsetattr(std::io::stdin(), OptionalActions::Flush, &self.0);

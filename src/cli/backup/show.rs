@@ -1,17 +1,17 @@
-//! What a backup says about itself, for people.
+//! Human-readable summaries of a backup.
 
 use crate::output::columns;
 use raftsman_backup::{Manifest, Totals};
 
-/// A few lines: whose, when, how much.
-pub fn summary(manifest: &Manifest, totals: Totals, bytes: u64, sealed: bool) -> String {
+/// A short table: cluster, creation time and size.
+pub fn summary(manifest: &Manifest, totals: Totals, bytes: u64, encrypted: bool) -> String {
     let when = jiff::Timestamp::from_second(i64::try_from(manifest.time).unwrap_or(i64::MAX));
     let members: Vec<&str> = manifest.members.iter().map(|member| member.name.as_str()).collect();
     let keys = if manifest.keys.is_empty() { "none".to_owned() } else { manifest.keys.join(", ") };
     let rows = [
         ("cluster", format!("{} ({})", manifest.cluster, manifest.cluster_id)),
         (
-            "made",
+            "created",
             format!(
                 "{} by {}, raftsman {}",
                 when.map_or_else(|_| "?".into(), |t| t.to_string()),
@@ -27,7 +27,11 @@ pub fn summary(manifest: &Manifest, totals: Totals, bytes: u64, sealed: bool) ->
             "file",
             format!(
                 "{bytes} bytes, {}",
-                if sealed { "encrypted" } else { "not encrypted: it shows Secrets to whoever reads it" }
+                if encrypted {
+                    "encrypted"
+                } else {
+                    "not encrypted: anyone who can read the file can read its Secrets"
+                }
             ),
         ),
     ];

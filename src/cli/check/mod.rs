@@ -1,87 +1,92 @@
-//! `raftsman check`: does the network of pods work, and is the control plane reached by its virtual address? Pods on every
-//! node try what workloads need, and each thing that fails comes with what to do about it.
+//! `raftsman check`: tests the pod network and access to the control plane's virtual IP. Pods on every node run
+//! connectivity probes, and each failure is reported with advice.
 
-mod bed;
 mod capture;
+mod fixture;
 mod links;
 mod plan;
 mod report;
 mod vip;
 
 use crate::connect::Cluster;
-use crate::flags::timeout;
+use crate::flags::parse_timeout;
 use crate::kubeconfig::Target;
 use anyhow::ensure;
-use bed::Bed;
 use clap::Args;
+use fixture::Fixture;
 use futures::{StreamExt, stream};
-use plan::{Beyond, Egress, Outcome, Probe, plan};
+use plan::{Egress, ExtraTargets, Outcome, Probe, plan};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// How many probes run at once.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_PROBES: usize = 8;
 
 /// `raftsman check`.
 #[derive(Debug, Args)]
 pub struct CheckOptions {
     #[command(flatten)]
     target: Target,
-    /// Only between these nodes [default: all that are ready]
+    /// Test only these nodes [default: all ready nodes]
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     nodes: Vec<String>,
-    /// An image with busybox' sh, httpd, wget and nc
+    /// Image that provides BusyBox's sh, httpd, wget and nc
     #[arg(long, default_value = "busybox:latest", value_name = "IMAGE")]
     image: String,
     /// Also check that pods reach this address outside the cluster by TCP; "none" contacts nothing outside
     #[arg(long, default_value = "none", value_name = "HOST:PORT")]
     egress: Egress,
-    /// How long the pods may take to start: 30s, 1m
-    #[arg(long, default_value = "60s", value_name = "DURATION", value_parser = timeout)]
+    /// How long to wait for the pods to start, such as 30s or 1m
+    #[arg(long, default_value = "60s", value_name = "DURATION", value_parser = parse_timeout)]
     timeout: Duration,
 }
 
-/// Checks and prints; success if everything works. Whatever happens, what it made is removed.
+/// Runs the probes and prints a report; the exit code says whether all passed. The test resources are always removed.
 ///
 /// # Errors
-/// No master answers, no node is ready, or the pods do not start.
+///
+/// Fails if no master responds, no node is ready, or the pods do not start.
 pub async fn run(options: &CheckOptions) -> anyhow::Result<ExitCode> {
     let cluster = Cluster::open(&options.target).await?;
-    let nodes = bed::nodes(&cluster, &options.nodes).await?;
-    ensure!(nodes.iter().any(|node| node.problem.is_none()), "no node is ready: `raftsman get nodes` says why");
-    let bed = Bed::begin(&cluster).await?;
+    let nodes = fixture::nodes(&cluster, &options.nodes).await?;
+    ensure!(nodes.iter().any(|node| node.problem.is_none()), "no node is ready: see `raftsman get nodes`");
+    let fixture = Fixture::create(&cluster).await?;
     let checked = tokio::select! {
-        checked = check(&cluster, &bed, options, &nodes) => checked,
+        checked = check(&cluster, &fixture, options, &nodes) => checked,
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
     };
-    let removed = bed.end().await;
-    let well = checked?;
+    let removed = fixture.delete().await;
+    let passed = checked?;
     removed?;
-    Ok(if well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn check(cluster: &Cluster, bed: &Bed, options: &CheckOptions, nodes: &[plan::Node]) -> anyhow::Result<bool> {
+async fn check(
+    cluster: &Cluster,
+    fixture: &Fixture,
+    options: &CheckOptions,
+    nodes: &[plan::Node],
+) -> anyhow::Result<bool> {
     let ready: Vec<&str> = nodes.iter().filter(|node| node.problem.is_none()).map(|node| node.name.as_str()).collect();
-    crate::outln!("Starting two pods on each of {} in namespace {} …", ready.join(", "), bed.namespace());
+    crate::outln!("Starting two pods on each of {} in namespace {} …", ready.join(", "), fixture.namespace());
     let vip = vip::find(cluster).await;
-    let ground = bed.build(&ready, &options.image, options.timeout).await?;
-    let beyond = Beyond { vip: vip.as_ref().ok().copied().flatten(), egress: options.egress.clone() };
-    let probes = plan(&ground, &beyond);
+    let endpoints = fixture.deploy(&ready, &options.image, options.timeout).await?;
+    let extra_targets = ExtraTargets { vip: vip.as_ref().ok().copied().flatten(), egress: options.egress.clone() };
+    let probes = plan(&endpoints, &extra_targets);
     let mut outcomes: Vec<(Probe, Outcome)> = stream::iter(probes)
         .map(|probe| async {
-            let outcome = bed.try_out(&probe).await;
+            let outcome = fixture.run_probe(&probe).await;
             (probe, outcome)
         })
-        .buffered(AT_ONCE)
+        .buffered(MAX_CONCURRENT_PROBES)
         .collect()
         .await;
-    outcomes.extend(vip::from_here(cluster, vip).await);
-    let (text, well) = report::report(nodes, &outcomes);
+    outcomes.extend(vip::probe_locally(cluster, vip).await);
+    let (text, passed) = report::report(nodes, &outcomes);
     crate::out!("{text}");
     if options.egress == Egress::None {
         crate::outln!("skipped pod to the outside (--egress HOST:PORT checks it)");
     }
-    Ok(well)
+    Ok(passed)
 }
 
 #[cfg(test)]
@@ -90,13 +95,13 @@ mod tests {
     use clap::Parser;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestCli {
         #[command(flatten)]
         options: CheckOptions,
     }
 
     #[test]
     fn nothing_outside_the_cluster_is_contacted_by_default() {
-        assert_eq!(Line::parse_from(["check"]).options.egress, Egress::None);
+        assert_eq!(TestCli::parse_from(["check"]).options.egress, Egress::None);
     }
 }

@@ -1,48 +1,45 @@
-//! What is tried, from where, and what to do when it fails. Pure.
+//! Builds the list of connectivity probes for `raftsman check`, with troubleshooting advice for each topic. Pure.
 
-use raftsman_api::backend::Reach;
+use raftsman_api::backend::Reachability;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-/// A node, and why it takes no part.
+/// A node considered for the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Node {
-    /// Its name.
     pub name: String,
-    /// Why nothing is tried there.
+    /// Why the node is skipped, if it is.
     pub problem: Option<String>,
-    /// How it reaches other nodes' pods.
-    pub reach: Reach,
+    /// How the node reaches pods on other nodes.
+    pub reach: Reachability,
 }
 
-/// What was put up to try things with.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ground {
-    /// Per node the address of its server pod.
+/// Addresses of the pods and the Service created for the check.
+pub(super) struct FixtureEndpoints {
+    /// Server pod IP by node name.
     pub servers: BTreeMap<String, String>,
-    /// Address of the Service before all servers.
+    /// Cluster IP of the Service that selects all server pods.
     pub service: String,
-    /// Name of that Service, in its own namespace.
+    /// Name of that Service, relative to its namespace.
     pub name: String,
 }
 
-/// What is to be reached beside the pods.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Beyond {
-    /// The control plane's virtual address, where there is one.
+/// Probe targets other than the check's own pods.
+pub(super) struct ExtraTargets {
+    /// The control plane's virtual IP, if there is one.
     pub vip: Option<SocketAddr>,
-    /// Outside of the cluster.
     pub egress: Egress,
 }
 
-/// What pods are to reach outside.
 #[derive(Debug, Clone, PartialEq, Eq)]
+/// Target of the egress probe, outside the cluster.
 pub(super) enum Egress {
-    /// Nothing is tried.
+    /// Skip the egress probe.
     None,
-    /// A host and a TCP port.
     To(String, u16),
 }
 
@@ -54,78 +51,66 @@ impl FromStr for Egress {
             return Ok(Self::None);
         }
         let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        // It becomes a word of a shell's command.
-        let plain = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-:".contains(c));
+        // The host is interpolated into a shell command.
+        let is_shell_safe = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || ".-:".contains(c));
         match parts {
-            Some((host, port)) if !host.is_empty() && plain(host) => Ok(Self::To(host.to_owned(), port)),
-            _ => Err(format!("{text:?} is not HOST:PORT, nor \"none\"")),
+            Some((host, port)) if !host.is_empty() && is_shell_safe(host) => Ok(Self::To(host.to_owned(), port)),
+            _ => Err(format!("{text:?} is neither HOST:PORT nor \"none\"")),
         }
     }
 }
 
-/// What is tried.
+/// Category of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     /// A pod reaches another on its node.
     SameNode,
     /// A pod reaches one on another node.
     CrossNode,
-    /// Packets as large as they come reach it too.
-    LargeAcross,
+    /// Full-size packets reach a pod on another node (MTU check).
+    CrossNodeLarge,
     /// A pod reaches a Service by its address.
     Service,
     /// A pod reaches a Service by its name.
     Dns,
     /// A pod reaches the API.
     Api,
-    /// The masters say who leads, and whether there is a virtual address.
+    /// The member list, which names the leader and the virtual IP, is readable.
     Members,
-    /// The control plane's virtual address leads to the master that leads.
+    /// The control plane's virtual IP routes to the leader.
     Vip,
-    /// A pod reaches the world outside.
+    /// A pod reaches a host outside the cluster.
     Egress,
 }
 
 impl Topic {
-    /// What to do when it fails.
+    /// Troubleshooting advice for a failed probe.
     pub(super) fn advice(self) -> &'static str {
         match self {
             Self::SameNode => {
-                "Is something on the node filtering forwarded packets? `nft list ruleset` there: a chain on the hook forward \
-                 with policy drop, from a firewall, must accept the pods' range. Does the agent's log say more?"
+                "Check whether the node filters forwarded packets: in `nft list ruleset`, a firewall chain on the forward hook with policy drop must accept the pod CIDR. See also the agent's log."
             }
-            Self::CrossNode => "Each pair that is named has a link between its nodes that fails; other pairs work.",
-            Self::LargeAcross => {
-                "Small packets pass and large ones do not: some switch, tunnel or host between those nodes takes less than \
-                 their interfaces say. Give the interfaces of all hosts the MTU that gets through (`ip link set IF mtu N`): \
-                 the pods' follows within half a minute."
+            Self::CrossNode => "The link between the nodes of each listed pair fails; other pairs work.",
+            Self::CrossNodeLarge => {
+                "Small packets pass and large ones do not: a switch, tunnel or host between those nodes has a lower MTU than their interfaces. Set the path MTU on the interfaces of all hosts (`ip link set IF mtu N`); the pod MTU follows within 30 seconds."
             }
             Self::Service => {
-                "If pods on other nodes are reached, the node's Service rules are not: `nft list table ip raftsman` there \
-                 must show the address, and the agent's log says what it could not program."
+                "If pods on other nodes are reachable, the node's Service rules are at fault: `nft list table ip raftsman` on the node must show the address, and the agent's log reports rules that it failed to program."
             }
             Self::Dns => {
-                "If the Service's address works, the node's own DNS server does not: is something else bound to its port 53 \
-                 address, or does a firewall drop UDP from pods to their node? `raftsman exec POD -- cat /etc/resolv.conf`."
+                "If the Service's address works, the node's DNS server is at fault: check whether another process is bound to its address on port 53, or a firewall drops UDP from pods to their node. See `raftsman exec POD -- cat /etc/resolv.conf`."
             }
             Self::Api => {
-                "Pods reach the masters by the Service kubernetes: `raftsman get endpoints kubernetes` must list the live \
-                 masters, and masters must take packets from nodes on the API's port."
+                "Pods reach the masters through the kubernetes Service: `raftsman get endpoints kubernetes` must list the live masters, and masters must accept packets from nodes on the API port."
             }
             Self::Members => {
-                "Whether there is a virtual address only the masters say, so it was not tried. To read it takes the verb get on \
-                 the path /raftsman/v1/members (a ClusterRole's nonResourceURLs), or the admin kubeconfig; if no master \
-                 answered, `raftsman status` says how they are."
+                "The virtual address was not checked, because it is read from the member list. That requires the verb get on the path /raftsman/v1/members (a ClusterRole's nonResourceURLs), or the admin kubeconfig; if no master responded, run `raftsman status`."
             }
             Self::Vip => {
-                "The master that leads carries the control plane's address: `raftsman members list` says who that is, and \
-                 `ip address` there must show it. Does the network take its gratuitous ARP when it moves (switches' ARP \
-                 inspection, clouds), and is it nobody else's? An address is only carried within the masters' own layer 2 \
-                 network."
+                "The leader holds the control plane's virtual address: `raftsman members list` shows the leader, and `ip address` on it must show the address. Check that the network accepts gratuitous ARP when the address moves (ARP inspection on switches, clouds) and that no other host uses it. The address only works within the masters' layer 2 network."
             }
             Self::Egress => {
-                "Does the node itself reach it? Then packets leave with pods' addresses: is the node's masquerade rule there \
-                 (`nft list table ip raftsman`)? Does the address given to --egress accept connections?"
+                "If the node itself reaches the target, packets are leaving with pod addresses: check the node's masquerade rule (`nft list table ip raftsman`). Also check that the address given to --egress accepts connections."
             }
         }
     }
@@ -136,7 +121,7 @@ impl fmt::Display for Topic {
         f.write_str(match self {
             Self::SameNode => "pod to pod, same node",
             Self::CrossNode => "pod to pod, across nodes",
-            Self::LargeAcross => "large packets, across nodes",
+            Self::CrossNodeLarge => "large packets, across nodes",
             Self::Service => "Service by address",
             Self::Dns => "Service by name (DNS)",
             Self::Api => "pod to API",
@@ -147,79 +132,81 @@ impl fmt::Display for Topic {
     }
 }
 
-/// One thing to try.
+/// A single connectivity test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Probe {
-    /// What it is about.
     pub topic: Topic,
-    /// From which node.
     pub from: String,
-    /// To what, for people.
+    /// Display name of the target.
     pub to: String,
-    /// A shell's command in the node's client pod.
+    /// Shell command to run in the client pod on node `from`.
     pub command: String,
-    /// What its output must begin with.
+    /// Expected prefix of the command's output.
     pub expect: String,
 }
 
-/// What came of it: done, or why not.
+/// Result of a probe, with the reason for a failure.
 pub(super) type Outcome = Result<(), String>;
 
-/// Name of the pod on a node that answers.
-pub(super) fn server(node: &str) -> String {
+pub(super) fn server_pod_name(node: &str) -> String {
     format!("server-{node}")
 }
 
-/// Name of the pod on a node that asks.
-pub(super) fn client(node: &str) -> String {
+pub(super) fn client_pod_name(node: &str) -> String {
     format!("client-{node}")
 }
 
-/// So many other nodes are tried from each: all of a small cluster, and in a large one the number grows with the nodes only.
-const OTHERS: usize = 9;
-/// What a server has beside its name, in bytes.
-pub(super) const LARGE: usize = 100_000;
+/// Each node probes at most this many other nodes: a full mesh in a small cluster, linear growth in a large one.
+const MAX_PEERS_PER_NODE: usize = 9;
+/// Size of the file that server pods serve at `/large`.
+pub(super) const LARGE_PAYLOAD_BYTES: usize = 100_000;
 
-/// Everything that is to be tried.
-pub(super) fn plan(ground: &Ground, beyond: &Beyond) -> Vec<Probe> {
-    let nodes: Vec<&String> = ground.servers.keys().collect();
+pub(super) fn plan(endpoints: &FixtureEndpoints, extra: &ExtraTargets) -> Vec<Probe> {
+    let nodes: Vec<&String> = endpoints.servers.keys().collect();
     let mut probes = Vec::new();
-    for (at, node) in nodes.iter().enumerate() {
+    for (index, node) in nodes.iter().enumerate() {
         let mut add = |topic, to: String, command: String, expect: &str| {
             probes.push(Probe { topic, from: (*node).clone(), to, command, expect: expect.to_owned() });
         };
-        add(Topic::SameNode, server(node), fetch(&ground.servers[*node]), &server(node));
-        for next in nodes.iter().cycle().skip(at + 1).take(OTHERS.min(nodes.len() - 1)) {
-            let address = &ground.servers[*next];
-            add(Topic::CrossNode, server(next), fetch(address), &server(next));
-            add(Topic::LargeAcross, server(next), fetch_large(address), "all");
+        add(Topic::SameNode, server_pod_name(node), fetch_command(&endpoints.servers[*node]), &server_pod_name(node));
+        for peer in nodes.iter().cycle().skip(index + 1).take(MAX_PEERS_PER_NODE.min(nodes.len() - 1)) {
+            let address = &endpoints.servers[*peer];
+            add(Topic::CrossNode, server_pod_name(peer), fetch_command(address), &server_pod_name(peer));
+            add(Topic::CrossNodeLarge, server_pod_name(peer), fetch_large_command(address), "all");
         }
-        add(Topic::Service, ground.service.clone(), fetch(&ground.service), "server-");
-        add(Topic::Dns, ground.name.clone(), fetch(&ground.name), "server-");
-        let api = connect("$KUBERNETES_SERVICE_HOST", "$KUBERNETES_SERVICE_PORT");
+        add(Topic::Service, endpoints.service.clone(), fetch_command(&endpoints.service), "server-");
+        add(Topic::Dns, endpoints.name.clone(), fetch_command(&endpoints.name), "server-");
+        let api = connect_command("$KUBERNETES_SERVICE_HOST", "$KUBERNETES_SERVICE_PORT");
         add(Topic::Api, "kubernetes.default".to_owned(), api, "reached");
-        if let Some(vip) = beyond.vip {
-            add(Topic::Vip, vip.to_string(), connect(&vip.ip().to_string(), &vip.port().to_string()), "reached");
+        if let Some(vip) = extra.vip {
+            add(
+                Topic::Vip,
+                vip.to_string(),
+                connect_command(&vip.ip().to_string(), &vip.port().to_string()),
+                "reached",
+            );
         }
-        if let Egress::To(host, port) = &beyond.egress {
-            add(Topic::Egress, format!("{host}:{port}"), connect(host, &port.to_string()), "reached");
+        if let Egress::To(host, port) = &extra.egress {
+            add(Topic::Egress, format!("{host}:{port}"), connect_command(host, &port.to_string()), "reached");
         }
     }
     probes.sort_by_key(|probe| probe.topic);
     probes
 }
 
-fn fetch(host: &str) -> String {
-    // timeout, not wget -T: Debian's static busybox dies of that.
+fn fetch_command(host: &str) -> String {
+    // Use `timeout`: Debian's static busybox crashes on `wget -T`.
     format!("timeout 4 wget -qO- http://{host}:8080/ 2>&1 || echo no answer, exit code $?")
 }
 
-fn fetch_large(host: &str) -> String {
+fn fetch_large_command(host: &str) -> String {
     let fetch = format!("timeout 4 wget -qO- http://{host}:8080/large 2>/dev/null");
-    format!("n=$({fetch} | wc -c); [ $n = {LARGE} ] && echo all || echo $n of {LARGE} bytes came")
+    format!(
+        "n=$({fetch} | wc -c); [ $n = {LARGE_PAYLOAD_BYTES} ] && echo all || echo $n of {LARGE_PAYLOAD_BYTES} bytes came"
+    )
 }
 
-fn connect(host: &str, port: &str) -> String {
+fn connect_command(host: &str, port: &str) -> String {
     format!("nc -w 4 {host} {port} </dev/null >/dev/null && echo reached || echo no connection")
 }
 
@@ -228,44 +215,49 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn ground(nodes: &[&str]) -> Ground {
-        let servers = nodes.iter().zip(2..).map(|(node, at)| ((*node).to_owned(), format!("10.1.{at}.2"))).collect();
-        Ground { servers, service: "10.96.0.7".to_owned(), name: "check".to_owned() }
+    fn endpoints(nodes: &[&str]) -> FixtureEndpoints {
+        let servers =
+            nodes.iter().zip(2..).map(|(node, subnet)| ((*node).to_owned(), format!("10.1.{subnet}.2"))).collect();
+        FixtureEndpoints { servers, service: "10.96.0.7".to_owned(), name: "check".to_owned() }
     }
 
     fn pairs(probes: &[Probe], topic: Topic) -> Vec<(&str, &str)> {
-        probes.iter().filter(|it| it.topic == topic).map(|it| (it.from.as_str(), it.to.as_str())).collect()
+        probes
+            .iter()
+            .filter(|probe| probe.topic == topic)
+            .map(|probe| (probe.from.as_str(), probe.to.as_str()))
+            .collect()
     }
 
     #[test]
-    fn every_node_tries_everything() {
+    fn plans_every_topic_for_every_node() {
         let (vip, egress) = (Some("10.0.0.9:6443".parse().unwrap()), Egress::To("example.org".to_owned(), 80));
-        let probes = plan(&ground(&["a", "b", "c"]), &Beyond { vip, egress });
+        let probes = plan(&endpoints(&["a", "b", "c"]), &ExtraTargets { vip, egress });
         assert_eq!(pairs(&probes, Topic::SameNode), [("a", "server-a"), ("b", "server-b"), ("c", "server-c")]);
-        for topic in [Topic::CrossNode, Topic::LargeAcross] {
+        for topic in [Topic::CrossNode, Topic::CrossNodeLarge] {
             let [a, b, c] = ["server-a", "server-b", "server-c"];
             assert_eq!(pairs(&probes, topic), [("a", b), ("a", c), ("b", c), ("b", a), ("c", a), ("c", b)]);
         }
         for topic in [Topic::Service, Topic::Dns, Topic::Api, Topic::Vip, Topic::Egress] {
             assert_eq!(pairs(&probes, topic).len(), 3, "{topic}");
         }
-        let across = probes.iter().find(|it| it.topic == Topic::CrossNode).unwrap();
+        let across = probes.iter().find(|probe| probe.topic == Topic::CrossNode).unwrap();
         assert!(across.command.contains("http://10.1.3.2:8080/") && across.expect == "server-b");
     }
 
     #[test]
-    fn a_large_cluster_is_tried_in_part() {
+    fn limits_peers_in_large_cluster() {
         let names: Vec<String> = (10..60).map(|n| format!("n{n}")).collect();
         let probes = plan(
-            &ground(&names.iter().map(String::as_str).collect::<Vec<_>>()),
-            &Beyond { vip: None, egress: Egress::None },
+            &endpoints(&names.iter().map(String::as_str).collect::<Vec<_>>()),
+            &ExtraTargets { vip: None, egress: Egress::None },
         );
-        assert_eq!(pairs(&probes, Topic::CrossNode).len(), 50 * OTHERS);
+        assert_eq!(pairs(&probes, Topic::CrossNode).len(), 50 * MAX_PEERS_PER_NODE);
     }
 
     #[test]
-    fn one_node_has_no_other() {
-        let probes = plan(&ground(&["a"]), &Beyond { vip: None, egress: Egress::None });
+    fn single_node_has_no_cross_node_probes() {
+        let probes = plan(&endpoints(&["a"]), &ExtraTargets { vip: None, egress: Egress::None });
         let none = |topic| pairs(&probes, topic).is_empty();
         assert!(none(Topic::CrossNode) && none(Topic::Vip) && none(Topic::Egress));
         assert_eq!(probes.len(), 4);

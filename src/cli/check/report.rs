@@ -1,10 +1,10 @@
-//! What was found, for people. Pure.
+//! Formats the results of `raftsman check`. Pure.
 
 use crate::check::links;
 use crate::check::plan::{Node, Outcome, Probe, Topic};
 use std::collections::BTreeSet;
 
-/// The text, and whether everything works.
+/// Returns the report text and whether all checks passed.
 pub(super) fn report(nodes: &[Node], outcomes: &[(Probe, Outcome)]) -> (String, bool) {
     let mut text = String::new();
     for node in nodes {
@@ -20,15 +20,15 @@ pub(super) fn report(nodes: &[Node], outcomes: &[(Probe, Outcome)]) -> (String, 
         let of_topic = || outcomes.iter().filter(|(probe, _)| probe.topic == topic);
         let failed: Vec<String> = of_topic()
             .filter_map(|(probe, outcome)| {
-                let why = outcome.as_ref().err()?;
-                Some(format!("          from {} to {}: {why}\n", probe.from, probe.to))
+                let reason = outcome.as_ref().err()?;
+                Some(format!("          from {} to {}: {reason}\n", probe.from, probe.to))
             })
             .collect();
-        let tried = of_topic().count();
+        let total = of_topic().count();
         if failed.is_empty() {
-            text.push_str(&format!("ok      {topic} ({tried} of {tried})\n"));
+            text.push_str(&format!("ok      {topic} ({total} of {total})\n"));
         } else {
-            text.push_str(&format!("FAILED  {topic} ({} of {tried})\n", tried - failed.len()));
+            text.push_str(&format!("FAILED  {topic} ({} of {total})\n", total - failed.len()));
             text.push_str(&failed.concat());
             text.push_str(&format!("        {}\n", topic.advice()));
             if topic == Topic::CrossNode {
@@ -36,22 +36,22 @@ pub(super) fn report(nodes: &[Node], outcomes: &[(Probe, Outcome)]) -> (String, 
             }
         }
     }
-    let fine = |node: &Node| node.problem.is_none() && node.reach.problem.is_none();
-    let well = outcomes.iter().all(|(_, outcome)| outcome.is_ok()) && nodes.iter().all(fine);
-    (text, well)
+    let is_healthy = |node: &Node| node.problem.is_none() && node.reach.problem.is_none();
+    let passed = outcomes.iter().all(|(_, outcome)| outcome.is_ok()) && nodes.iter().all(is_healthy);
+    (text, passed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_api::backend::Reach;
+    use raftsman_api::backend::Reachability;
 
     #[test]
-    fn what_fails_is_named_with_what_to_do() {
+    fn reports_failures_with_advice() {
         let node = |name: &str, problem: Option<&str>| Node {
             name: name.into(),
             problem: problem.map(str::to_owned),
-            reach: Reach::by_host_gw(),
+            reach: Reachability::host_gw_only(),
         };
         let probe = |topic, from: &str, to: &str| Probe {
             topic,
@@ -79,12 +79,13 @@ FAILED  Service by address (1 of 2)
         );
         assert_eq!(report(&nodes, &outcomes), (golden, false));
         assert!(report(&nodes[..2], &outcomes[..2]).1);
-        assert!(!report(&nodes, &outcomes[..2]).1, "a node that takes no part");
-        let reach = Reach { problem: Some("this kernel has no VXLAN".to_owned()), ..Reach::by_host_gw() };
-        let (said, well) = report(&[Node { reach, ..node("a", None) }], &outcomes[..2]);
-        assert!(said.starts_with("FAILED  network of node a: this kernel has no VXLAN\n") && !well, "{said}");
+        assert!(!report(&nodes, &outcomes[..2]).1, "a skipped node fails the check");
+        let reach =
+            Reachability { problem: Some("this kernel has no VXLAN".to_owned()), ..Reachability::host_gw_only() };
+        let (output, passed) = report(&[Node { reach, ..node("a", None) }], &outcomes[..2]);
+        assert!(output.starts_with("FAILED  network of node a: this kernel has no VXLAN\n") && !passed, "{output}");
         let across = (probe(Topic::CrossNode, "a", "server-b"), Err("no answer".to_owned()));
-        let said = report(&nodes[..2], &[across]).0;
-        assert!(said.contains("from a to server-b: no answer") && said.contains("host-gw: "), "{said}");
+        let output = report(&nodes[..2], &[across]).0;
+        assert!(output.contains("from a to server-b: no answer") && output.contains("host-gw: "), "{output}");
     }
 }

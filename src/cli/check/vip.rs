@@ -1,34 +1,34 @@
-//! The control plane's virtual address, from where this command runs: it must lead to the master that leads.
+//! Checks, from the machine that runs the command, that the control plane's virtual IP routes to the leader.
 
-use crate::check::bed::{SPREAD, persist};
+use crate::check::fixture::{PROPAGATION_PERIOD, retry_for};
 use crate::check::plan::{Outcome, Probe, Topic};
 use crate::connect::Cluster;
-use crate::members::{PATH, Row, rows};
+use crate::members::{MEMBERS_PATH, MemberRow, parse_members};
 use serde_json::Value;
 use std::net::SocketAddr;
 
-/// Where it is, as a master says, or why none does; `None`: there is none.
+/// Reads the virtual IP from the member list. `Ok(None)` if the cluster has none.
 pub(super) async fn find(cluster: &Cluster) -> Result<Option<SocketAddr>, String> {
-    cluster.read(PATH).await.map(|members| address(&members)).map_err(|error| error.message())
+    cluster.read(MEMBERS_PATH).await.map(|members| address(&members)).map_err(|error| error.message())
 }
 
 fn address(members: &Value) -> Option<SocketAddr> {
     members["virtualAddress"].as_str()?.parse().ok()
 }
 
-/// Asks who answers where it was found; that nobody said where is a failure like others.
-pub(super) async fn from_here(
+/// Probes the address returned by [`find`]. A failed lookup is reported as a failed probe.
+pub(super) async fn probe_locally(
     cluster: &Cluster,
     found: Result<Option<SocketAddr>, String>,
 ) -> Option<(Probe, Outcome)> {
     match found {
         Ok(None) => None,
-        // Two answers of different moments: between them the leadership may move, and the address goes after it.
+        // Retried: leadership, and the address with it, may move between the two requests.
         Ok(Some(address)) => Some((
             probe(Topic::Vip, address.to_string()),
-            persist(SPREAD, || leads_to_the_leader(cluster, address)).await,
+            retry_for(PROPAGATION_PERIOD, || check_routes_to_leader(cluster, address)).await,
         )),
-        Err(why) => Some((probe(Topic::Members, PATH.to_owned()), Err(why))),
+        Err(reason) => Some((probe(Topic::Members, MEMBERS_PATH.to_owned()), Err(reason))),
     }
 }
 
@@ -36,29 +36,36 @@ fn probe(topic: Topic, to: String) -> Probe {
     Probe { topic, from: "here".to_owned(), to, command: String::new(), expect: String::new() }
 }
 
-async fn leads_to_the_leader(cluster: &Cluster, address: SocketAddr) -> Outcome {
+async fn check_routes_to_leader(cluster: &Cluster, address: SocketAddr) -> Outcome {
     let uri = format!("https://{address}/").parse().map_err(|error| format!("{address}: {error}"))?;
-    let at = cluster.masters().add(uri).ok_or("no connection can be made with these credentials")?;
-    let (code, body) = cluster.masters().ask(at, "/raftsman/v1/status").await.map_err(|why| why.to_string())?;
+    let index = cluster.masters().add(uri).ok_or("cannot connect with these credentials")?;
+    let (code, body) =
+        cluster.masters().get_from(index, "/raftsman/v1/status").await.map_err(|reason| reason.to_string())?;
     if code != 200 {
-        return Err(format!("it answered {code}"));
+        return Err(format!("unexpected HTTP status {code}"));
     }
-    let status: Value = serde_json::from_slice(&body).map_err(|error| format!("what answers is no master: {error}"))?;
-    let members = cluster.read(PATH).await.map_err(|error| format!("nobody says who leads: {}", error.message()))?;
-    judge(&status, &members)
+    let status: Value =
+        serde_json::from_slice(&body).map_err(|error| format!("the responding server is not a master: {error}"))?;
+    let members = cluster
+        .read(MEMBERS_PATH)
+        .await
+        .map_err(|error| format!("failed to determine the leader: {}", error.message()))?;
+    check_is_leader(&status, &members)
 }
 
-/// Who answers must lead.
-fn judge(status: &Value, members: &Value) -> Outcome {
-    let (Some(answers), Some(leads)) = (status["member"].as_u64(), members["leader"].as_u64()) else {
-        return Err("nobody says who leads".to_owned());
+/// Checks that the responding member is the leader.
+fn check_is_leader(status: &Value, members: &Value) -> Outcome {
+    let (Some(responder), Some(leader)) = (status["member"].as_u64(), members["leader"].as_u64()) else {
+        return Err("failed to determine the leader".to_owned());
     };
-    if answers == leads {
+    if responder == leader {
         return Ok(());
     }
-    let all = rows(members);
-    let name = |id: u64| all.iter().find(|row: &&Row| row.id == id).map_or(id.to_string(), |row| row.name.clone());
-    Err(format!("{} answers there, and {} leads", name(answers), name(leads)))
+    let member_rows = parse_members(members);
+    let name = |id: u64| {
+        member_rows.iter().find(|row: &&MemberRow| row.id == id).map_or(id.to_string(), |row| row.name.clone())
+    };
+    Err(format!("{} responds at this address, but the leader is {}", name(responder), name(leader)))
 }
 
 #[cfg(test)]
@@ -66,57 +73,60 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::check::report::report;
-    use crate::connect::fake::{Answer, Fake};
+    use crate::connect::fake::{FakeCluster, FakeResponse};
     use serde_json::json;
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[test]
-    fn who_answers_must_lead() {
+    fn responder_must_be_leader() {
         let members = json!({ "leader": 2, "virtualAddress": "10.0.0.9:6443",
             "members": [{ "id": 1, "name": "m1" }, { "id": 2, "name": "m2" }] });
         assert_eq!(address(&members).map(|address| address.to_string()).as_deref(), Some("10.0.0.9:6443"));
         assert_eq!(address(&json!({})), None);
-        assert_eq!(judge(&json!({ "member": 2 }), &members), Ok(()));
-        assert_eq!(judge(&json!({ "member": 1 }), &members), Err("m1 answers there, and m2 leads".to_owned()));
-        assert!(judge(&Value::Null, &members).is_err());
+        assert_eq!(check_is_leader(&json!({ "member": 2 }), &members), Ok(()));
+        assert_eq!(
+            check_is_leader(&json!({ "member": 1 }), &members),
+            Err("m1 responds at this address, but the leader is m2".to_owned())
+        );
+        assert!(check_is_leader(&Value::Null, &members).is_err());
     }
 
     #[tokio::test]
-    async fn a_leadership_that_moves_between_two_answers_is_no_failure() {
-        let fake = Fake::new();
-        let master = fake.server(|_| Answer::Json(200, json!({ "leader": 2 }).to_string())).await;
-        let looks = AtomicU64::new(0);
+    async fn tolerates_leader_change_between_requests() {
+        let fake = FakeCluster::new();
+        let master = fake.server(|_| FakeResponse::Json(200, json!({ "leader": 2 }).to_string())).await;
+        let requests = AtomicU64::new(0);
         // The former leader, then the next one.
-        let carrier = move |_: &str| {
-            let member = 1 + looks.fetch_add(1, Ordering::Relaxed).min(1);
-            Answer::Json(200, json!({ "member": member }).to_string())
+        let vip_holder = move |_: &str| {
+            let member = 1 + requests.fetch_add(1, Ordering::Relaxed).min(1);
+            FakeResponse::Json(200, json!({ "member": member }).to_string())
         };
-        let carrier = fake.server(carrier).await;
+        let vip_holder = fake.server(vip_holder).await;
         let cluster = fake.cluster(&[master.address]).await;
-        let (probe, outcome) = from_here(&cluster, Ok(Some(carrier.address))).await.unwrap();
+        let (probe, outcome) = probe_locally(&cluster, Ok(Some(vip_holder.address))).await.unwrap();
         assert_eq!((probe.topic, outcome), (Topic::Vip, Ok(())));
-        assert_eq!(carrier.asked.lock().unwrap().len(), 2);
+        assert_eq!(vip_holder.requests.lock().unwrap().len(), 2);
     }
 
     #[tokio::test]
-    async fn who_may_not_read_the_members_is_told_so_by_a_probe() {
-        let fake = Fake::new();
-        let why = "forbidden: User \"jane\" cannot get path \"/raftsman/v1/members\"";
-        let refusal = json!({ "kind": "Status", "code": 403, "reason": "Forbidden", "message": why }).to_string();
-        let master = fake.server(move |_| Answer::Json(403, refusal.clone())).await;
+    async fn reports_forbidden_member_list_as_failed_probe() {
+        let fake = FakeCluster::new();
+        let reason = "forbidden: User \"jane\" cannot get path \"/raftsman/v1/members\"";
+        let forbidden = json!({ "kind": "Status", "code": 403, "reason": "Forbidden", "message": reason }).to_string();
+        let master = fake.server(move |_| FakeResponse::Json(403, forbidden.clone())).await;
         let cluster = fake.cluster(&[master.address]).await;
         let found = find(&cluster).await;
-        assert_eq!(found, Err(why.to_owned()));
-        let failed = from_here(&cluster, found).await.unwrap();
+        assert_eq!(found, Err(reason.to_owned()));
+        let failed = probe_locally(&cluster, found).await.unwrap();
         let golden = format!(
             "\
 FAILED  masters' list of members (0 of 1)
-          from here to /raftsman/v1/members: {why}
+          from here to /raftsman/v1/members: {reason}
         {}
 ",
             Topic::Members.advice()
         );
         assert_eq!(report(&[], &[failed]), (golden, false));
-        assert!(from_here(&cluster, Ok(None)).await.is_none(), "no virtual address, nothing to try");
+        assert!(probe_locally(&cluster, Ok(None)).await.is_none(), "no probe without a virtual address");
     }
 }

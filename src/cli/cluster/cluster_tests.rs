@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_files_that_come_with_us_are_sound() {
+fn example_cluster_files_are_valid() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-configs");
     for (name, masters) in [("single.yaml", 1), ("three-masters.yaml", 3), ("five-masters.yaml", 5)] {
         let cluster = ClusterFile::read(&dir.join(name)).unwrap();
@@ -12,7 +12,7 @@ fn the_files_that_come_with_us_are_sound() {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_field() {
+fn problems_name_their_field() {
     let text = "
 cluster: Prod
 hosts:
@@ -28,7 +28,7 @@ hosts:
 }
 
 #[test]
-fn a_master_keeps_the_id_it_was_given() {
+fn master_keeps_explicit_id() {
     let text = "
 cluster: prod
 hosts:
@@ -41,7 +41,7 @@ hosts:
     assert_eq!(ids, [("a".to_owned(), 4), ("c".to_owned(), 2)]);
 }
 
-fn of(masters: usize, address: &str) -> ClusterFile {
+fn cluster_with(masters: usize, address: &str) -> ClusterFile {
     let entry = |n: usize| format!("- {{ name: m{n}, address: 192.0.2.{n}, roles: [master] }}\n");
     let masters: String = (1..=masters).map(entry).collect();
     let text = format!("cluster: prod\nhosts:\n{masters}- {{ name: n1, address: {address}, roles: [node] }}\n");
@@ -49,33 +49,33 @@ fn of(masters: usize, address: &str) -> ClusterFile {
 }
 
 #[test]
-fn a_host_within_the_pods_or_services_range_is_named_with_the_range() {
-    for (address, part) in [
+fn reports_host_address_in_pod_or_service_cidr() {
+    for (address, expected) in [
         ("10.244.3.4", "host \"n1\": its address 10.244.3.4 lies in the range of pods, 10.244.0.0/16"),
         ("10.96.0.9", "range of Services, 10.96.0.0/16: choose another for network.serviceCidr"),
     ] {
-        let astray = of(1, address).hosts_in_ranges();
-        assert!(astray.len() == 1 && astray[0].contains(part), "{astray:?}");
+        let conflicts = cluster_with(1, address).cidr_conflicts();
+        assert!(conflicts.len() == 1 && conflicts[0].contains(expected), "{conflicts:?}");
     }
-    assert_eq!(of(1, "10.245.0.1").hosts_in_ranges(), Vec::<String>::new());
+    assert_eq!(cluster_with(1, "10.245.0.1").cidr_conflicts(), Vec::<String>::new());
 }
 
 #[test]
-fn an_even_number_of_masters_is_advised_against() {
+fn warns_about_even_number_of_masters() {
     for (masters, advice) in [
         (1, None),
         (2, Some("2 masters survive the loss of 0, as 1 would")),
         (3, None),
         (4, Some("4 masters survive the loss of 1, as 3 would")),
     ] {
-        let said = of(masters, "192.0.2.99").advice();
-        assert_eq!(said.is_some(), advice.is_some(), "{masters}");
-        assert!(said.unwrap_or_default().starts_with(advice.unwrap_or_default()), "{masters}");
+        let warning = cluster_with(masters, "192.0.2.99").advice();
+        assert_eq!(warning.is_some(), advice.is_some(), "{masters}");
+        assert!(warning.unwrap_or_default().starts_with(advice.unwrap_or_default()), "{masters}");
     }
 }
 
 #[test]
-fn addresses_of_hosts_are_not_given_to_services() {
+fn rejects_host_address_in_load_balancer_pool() {
     let text = "
 cluster: prod
 network: { loadBalancer: { pools: [192.0.2.2-192.0.2.9] } }
@@ -88,19 +88,20 @@ hosts:
     let problems = cluster.problems();
     assert!(problems.iter().any(|problem| problem.starts_with("hosts[1]: ")), "{problems:?}");
     assert_eq!(problems.iter().filter(|problem| problem.contains("192.0.2.3")).count(), 1, "{problems:?}");
-    assert!(cluster.host_config(&cluster.hosts[1], "-").network.load_balancer.is_empty(), "nodes need not know");
+    assert!(cluster.host_config(&cluster.hosts[1], "-").network.load_balancer.is_empty(), "nodes do not get the pools");
 }
 
 #[test]
-fn only_masters_certificates_name_the_virtual_address() {
+fn only_master_certificates_contain_vip() {
     let vip: IpAddr = "192.0.2.100".parse().unwrap();
-    let cluster = ClusterFile { vip: Some(vip), ..of(1, "192.0.2.21") };
-    let named: Vec<bool> = cluster.hosts.iter().map(|host| cluster.profile(host).addresses.contains(&vip)).collect();
+    let cluster = ClusterFile { vip: Some(vip), ..cluster_with(1, "192.0.2.21") };
+    let named: Vec<bool> =
+        cluster.hosts.iter().map(|host| cluster.host_profile(host).addresses.contains(&vip)).collect();
     assert_eq!(named, [true, false]);
 }
 
 #[test]
-fn host_names_may_have_dots_and_unusable_settings_are_named() {
+fn accepts_dotted_host_names_and_reports_unusable_settings() {
     let text = "
 cluster: prod
 timing: { nodeGraceSeconds: 0 }
@@ -114,5 +115,5 @@ hosts:
     let mistakes = cluster.mistakes();
     let fields: Vec<&str> = mistakes.iter().filter_map(|mistake| mistake.split(':').next()).collect();
     assert_eq!(fields, ["timing.nodeGraceSeconds", "ports", "hosts[0].names", "hosts[1].labels"], "{mistakes:?}");
-    assert_eq!(of(3, "192.0.2.21").mistakes(), Vec::<String>::new());
+    assert_eq!(cluster_with(3, "192.0.2.21").mistakes(), Vec::<String>::new());
 }

@@ -1,4 +1,4 @@
-//! The cluster file: which hosts there are and what each does. One file, from which every host's configuration is made.
+//! The cluster file: lists the hosts and their roles. Every host's configuration is generated from it.
 
 use anyhow::{Context, bail};
 use raftsman_api::config::{
@@ -17,66 +17,64 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HostEntry {
-    /// Its name: a DNS name of at most 63 characters.
+    /// A DNS name of at most 63 characters.
     pub name: String,
-    /// Its address, reached by all others.
+    /// IP address reachable from all other hosts.
     pub address: IpAddr,
-    /// Its address of the other family, where pods and Services have addresses of both.
+    /// Address of the other IP family, in a dual-stack cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_address: Option<IpAddr>,
-    /// What it does.
     pub roles: Vec<Role>,
-    /// A master's member id; its place among the masters, from 1, when absent. Never give one to another host.
+    /// A master's member ID. Defaults to its 1-based position among the masters. Never reuse an ID for another host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
-    /// Labels that the node gives itself.
+    /// Labels that the node registers with.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Further names and addresses in its certificate.
+    /// Extra DNS names and IP addresses (SANs) for the host's certificate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
 }
 
-/// A cluster.
+/// Contents of a cluster file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ClusterFile {
-    /// Its name.
+    /// The cluster's name.
     pub cluster: String,
-    /// Its hosts.
     pub hosts: Vec<HostEntry>,
-    /// Where hosts keep their state.
+    /// Directory for each host's state.
     #[serde(default = "data_dir")]
     pub data_dir: PathBuf,
-    /// Where hosts find their configuration and keys.
+    /// Directory for each host's configuration and keys.
     #[serde(default = "config_dir")]
     pub config_dir: PathBuf,
-    /// The control plane's virtual address: one of the masters' network that nobody has. None when absent.
+    /// The control plane's virtual IP: an unused address in the masters' network. Optional.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<IpAddr>,
-    /// Ports.
     #[serde(default)]
     pub ports: Ports,
-    /// Ranges and names.
+    /// CIDRs and DNS settings.
     #[serde(default)]
     pub network: NetworkConfig,
-    /// Timing.
     #[serde(default)]
     pub timing: Timing,
-    /// Who may sign in besides those with a certificate or a service account's token.
+    /// Authentication methods in addition to client certificates and service account tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<AuthenticationConfig>,
-    /// What masters record of the requests that they answer; nothing when absent.
+    /// Audit logging on masters. Disabled when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<AuditConfig>,
-    /// How pods are scheduled: `{ config: /etc/raftsman/scheduler.yaml }`, a `KubeSchedulerConfiguration` on every master, or that itself.
+    /// A `KubeSchedulerConfiguration`, either inline or as a path on every master: `{ config:
+    /// /etc/raftsman/scheduler.yaml }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduler: Option<SchedulerConfig>,
-    /// Backups that the leading master makes by itself: `{ every: 6h, keep: 28, dir: /var/backups/raftsman, passphraseFile: … }`.
+    /// Scheduled backups, taken by the leader: `{ every: 6h, keep: 28, dir: /var/backups/raftsman, passphraseFile: …
+    /// }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupConfig>,
-    /// What masters encrypt on their disks: `{ resources: [secrets, configmaps], keyFile: /run/keys/disk.key }`.
-    #[serde(default, skip_serializing_if = "EncryptionConfig::is_usual")]
+    /// Encryption at rest on masters: `{ resources: [secrets, configmaps], keyFile: /run/keys/disk.key }`.
+    #[serde(default, skip_serializing_if = "EncryptionConfig::is_default")]
     pub encryption: EncryptionConfig,
     /// The limit on the size of all objects; derived from the masters' disks and memory when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -91,33 +89,37 @@ fn config_dir() -> PathBuf {
     PathBuf::from("/etc/raftsman")
 }
 
-/// An id that no other cluster has.
+/// Generates a random cluster ID.
 pub fn new_cluster_id() -> String {
     format!("c-{:016x}", rand::random::<u64>())
 }
 
-/// A DNS label (RFC 1123).
+/// Whether `name` is a DNS label (RFC 1123).
 pub fn is_dns_label(name: &str) -> bool {
-    let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    !name.is_empty() && name.len() <= 63 && name.bytes().all(inner) && !name.starts_with('-') && !name.ends_with('-')
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    !name.is_empty()
+        && name.len() <= 63
+        && name.bytes().all(is_allowed)
+        && !name.starts_with('-')
+        && !name.ends_with('-')
 }
 
-/// Reads a file of configuration, as people's programs save it.
+/// Reads a YAML configuration file, accepting the text encodings that editors produce.
 ///
 /// # Errors
-/// It cannot be read; if it is no YAML or not what is asked for, where and why.
-pub fn configuration<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
-    let text = yaml::text(&std::fs::read(path)?).map_err(anyhow::Error::msg)?;
-    serde_yaml::from_str(&text).map_err(|error| match yaml::odd_space(&text) {
-        Some(odd) => odd.into(),
+/// Fails if the file is unreadable, or with the position and reason if it does not parse as `T`.
+pub fn read_config_file<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+    let text = yaml::decode_text(&std::fs::read(path)?).map_err(anyhow::Error::msg)?;
+    serde_yaml::from_str(&text).map_err(|error| match yaml::find_no_break_space(&text) {
+        Some(hint) => hint.into(),
         None => error.into(),
     })
 }
 
 impl ClusterFile {
-    /// Reads and checks a file.
+    /// Reads and validates a cluster file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let cluster: Self = configuration(path).with_context(|| format!("cluster file {}", path.display()))?;
+        let cluster: Self = read_config_file(path).with_context(|| format!("cluster file {}", path.display()))?;
         let problems = cluster.problems();
         if !problems.is_empty() {
             bail!("cluster file {}: {}", path.display(), problems.join("; "));
@@ -125,39 +127,40 @@ impl ClusterFile {
         Ok(cluster)
     }
 
-    /// What contradicts itself, each with the field that it is about.
+    /// Returns validation errors, each prefixed with its field.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if !is_dns_label(&self.cluster) {
-            problems.push(format!("cluster: {:?} is no DNS label (a-z, 0-9 and -)", self.cluster));
+            problems.push(format!("cluster: {:?} is not a DNS label (a-z, 0-9 and -)", self.cluster));
         }
         if self.masters().is_empty() {
             problems.push("hosts: none has the role master".to_owned());
         }
-        for (at, host) in self.hosts.iter().enumerate() {
+        for (index, host) in self.hosts.iter().enumerate() {
             if let Err(rule) = validate_host_name(&host.name) {
-                problems.push(format!("hosts[{at}].name: {:?} {rule}", host.name));
+                problems.push(format!("hosts[{index}].name: {:?} {rule}", host.name));
             }
-            if self.hosts[..at].iter().any(|other| other.name == host.name || other.address == host.address) {
-                problems.push(format!("hosts[{at}]: name {:?} or address {} is used twice", host.name, host.address));
+            if self.hosts[..index].iter().any(|other| other.name == host.name || other.address == host.address) {
+                problems
+                    .push(format!("hosts[{index}]: name {:?} or address {} is used twice", host.name, host.address));
             }
             if let Some(second) = host.second_address
-                && self.hosts[..at].iter().any(|other| other.second_address == Some(second))
+                && self.hosts[..index].iter().any(|other| other.second_address == Some(second))
             {
-                problems.push(format!("hosts[{at}]: secondAddress {second} is used twice"));
+                problems.push(format!("hosts[{index}]: secondAddress {second} is used twice"));
             }
-            let balanced = self.network.load_balancer.range_of(host.address);
-            if let Some(range) = balanced.filter(|_| !host.roles.contains(&Role::Master)) {
+            let pool = self.network.load_balancer.range_containing(host.address);
+            if let Some(range) = pool.filter(|_| !host.roles.contains(&Role::Master)) {
                 problems.push(format!(
-                    "hosts[{at}]: network.loadBalancer gives away {range}, which has the address {}: choose addresses that nobody has",
+                    "hosts[{index}]: network.loadBalancer pool {range} contains the host's address {}: choose unused addresses",
                     host.address
                 ));
             }
-            for problem in self.host_config(host, "-").problems() {
-                let problem = format!("hosts[{at}] ({}): {problem}", host.name);
-                // The network is the same on all hosts: said once.
-                let network = problem.split_once(": network").map(|(_, what)| what.to_owned());
-                if network.is_none_or(|what| !problems.iter().any(|said: &String| said.ends_with(&what))) {
+            for problem in self.host_config(host, "-").validate() {
+                let problem = format!("hosts[{index}] ({}): {problem}", host.name);
+                // All hosts share the network settings, so report each network error once.
+                let network = problem.split_once(": network").map(|(_, suffix)| suffix.to_owned());
+                if network.is_none_or(|suffix| !problems.iter().any(|reported: &String| reported.ends_with(&suffix))) {
                     problems.push(problem);
                 }
             }
@@ -165,9 +168,10 @@ impl ClusterFile {
         problems
     }
 
-    /// Settings that cannot work as meant. `pki init` refuses them; `pki issue` only warns, as a cluster may run with them.
+    /// Returns settings that cannot work as intended. `pki init` rejects them; `pki issue` only warns, as a cluster may
+    /// already run with them.
     pub fn mistakes(&self) -> Vec<String> {
-        let mut mistakes = self.hosts_in_ranges();
+        let mut mistakes = self.cidr_conflicts();
         if self.timing.node_grace_seconds == 0 {
             mistakes.push("timing.nodeGraceSeconds: must be at least 1, or every node counts as lost".to_owned());
         }
@@ -178,27 +182,28 @@ impl ClusterFile {
         if [api, peer, node].contains(&0) || api == peer || api == node || peer == node {
             mistakes.push("ports: api, peer and node must be three different ports other than 0".to_owned());
         }
-        for (at, host) in self.hosts.iter().enumerate() {
+        for (index, host) in self.hosts.iter().enumerate() {
             for (key, value) in &host.labels {
                 let problems = format::qualified_name(key).into_iter().chain(format::label_value(value));
-                mistakes.extend(problems.map(|problem| format!("hosts[{at}].labels: {key:?}: {value:?}: {problem}")));
+                mistakes
+                    .extend(problems.map(|problem| format!("hosts[{index}].labels: {key:?}: {value:?}: {problem}")));
             }
             if !host.labels.is_empty() && !host.roles.contains(&Role::Node) {
-                mistakes.push(format!("hosts[{at}].labels: only a host with the role node has labels"));
+                mistakes.push(format!("hosts[{index}].labels: only a host with the role node has labels"));
             }
             let is_valid = |name: &&String| {
                 let domain = name.strip_prefix("*.").unwrap_or(name).to_lowercase();
                 name.parse::<IpAddr>().is_ok() || format::dns_subdomain(&domain).is_empty()
             };
             for name in host.names.iter().filter(|name| !is_valid(name)) {
-                mistakes.push(format!("hosts[{at}].names: {name:?} is neither a DNS name nor an IP address"));
+                mistakes.push(format!("hosts[{index}].names: {name:?} is neither a DNS name nor an IP address"));
             }
         }
         mistakes
     }
 
-    /// Hosts whose addresses pods or Services would take: whoever talks to such a host would be answered by somebody else.
-    pub fn hosts_in_ranges(&self) -> Vec<String> {
+    /// Reports hosts whose address lies in the pod or Service CIDR: their traffic would reach a pod or Service instead.
+    pub fn cidr_conflicts(&self) -> Vec<String> {
         let ranges =
             [("pods", "podCidr", self.network.pod_cidr), ("Services", "serviceCidr", self.network.service_cidr)];
         let all = self.hosts.iter().flat_map(|host| {
@@ -206,7 +211,7 @@ impl ClusterFile {
             addresses.flat_map(move |address| ranges.map(|range| (host, address, range)))
         });
         all.filter_map(|(host, address, (what, field, ranges))| {
-            let range = ranges.like(address).filter(|range| range.contains(&address))?;
+            let range = ranges.for_family_of(address).filter(|range| range.contains(&address))?;
             Some(format!(
                 "host {:?}: its address {address} lies in the range of {what}, {range}: choose another for network.{field}",
                 host.name
@@ -215,7 +220,7 @@ impl ClusterFile {
         .collect()
     }
 
-    /// What works, and is seldom meant.
+    /// Warns about an even number of masters, which works but is rarely intended.
     pub fn advice(&self) -> Option<String> {
         let masters = self.masters().len();
         let (fewer, more) = (masters.checked_sub(1)?, masters + 1);
@@ -228,14 +233,14 @@ impl ClusterFile {
         })
     }
 
-    /// All masters with their member ids.
+    /// All masters with their member IDs.
     pub fn masters(&self) -> Vec<MasterAddress> {
         let masters = self.hosts.iter().filter(|host| host.roles.contains(&Role::Master));
         masters
             .zip(1..)
-            .map(|(host, place)| MasterAddress {
+            .map(|(host, position)| MasterAddress {
                 name: host.name.clone(),
-                id: host.id.unwrap_or(place),
+                id: host.id.unwrap_or(position),
                 address: host.address,
             })
             .collect()
@@ -245,7 +250,7 @@ impl ClusterFile {
         format!("https://{}", std::net::SocketAddr::new(address, self.ports.api))
     }
 
-    /// URL of the API by the virtual address.
+    /// URL of the API at the virtual IP.
     pub fn virtual_server(&self) -> Option<String> {
         self.vip.map(|vip| self.url(vip))
     }
@@ -256,21 +261,21 @@ impl ClusterFile {
         self.masters().into_iter().map(|master| (master.name, url(master.address))).collect()
     }
 
-    /// What the host's certificate says.
-    pub fn profile(&self, host: &HostEntry) -> HostProfile {
+    /// The contents of the host's certificate.
+    pub fn host_profile(&self, host: &HostEntry) -> HostProfile {
         // A node with the virtual address in its certificate could impersonate the control plane.
         let vip = self.vip.filter(|_| host.roles.contains(&Role::Master));
         HostProfile {
             name: host.name.clone(),
             roles: host.roles.clone(),
             addresses: std::iter::once(host.address).chain(host.second_address).chain(vip).collect(),
-            kubernetes: self.network.kubernetes_ip(),
+            kubernetes_service_ip: self.network.kubernetes_ip(),
             domain: self.network.domain.clone(),
-            extra: host.names.clone(),
+            extra_sans: host.names.clone(),
         }
     }
 
-    /// The host's configuration file.
+    /// Generates the host's configuration.
     pub fn host_config(&self, host: &HostEntry, cluster_id: &str) -> HostConfig {
         HostConfig {
             cluster: self.cluster.clone(),
@@ -299,7 +304,7 @@ impl ClusterFile {
             registries: Default::default(),
             cgroup_parent: None,
             pod_pids_limit: None,
-            kubelet: raftsman_api::config::KubeletConfig::usual(),
+            kubelet: raftsman_api::config::KubeletConfig::for_new_host(),
             static_pod_path: None,
             static_pod_url: None,
             level_at_most: None,

@@ -1,72 +1,72 @@
-//! The words before the one that is to be completed.
+//! Parses the command line before the word being completed.
 
-use crate::flags::length;
+use crate::flags::flag_len;
 use clap::{Args, Command};
 
-/// Set by the scripts of some shells: the place of the word that is to be completed. With others it is the last one.
-const INDEX: &str = "_CLAP_COMPLETE_INDEX";
+/// Index of the word being completed, set by the scripts of some shells. Defaults to the last word.
+const INDEX_ENV: &str = "_CLAP_COMPLETE_INDEX";
 
 /// A command line up to the cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Line {
-    /// Verbs: `get`, or `host` and `kill`.
-    pub verbs: Vec<String>,
-    /// What stands behind them and is neither a flag nor its value.
-    pub words: Vec<String>,
-    /// Everything behind the program's name.
-    all: Vec<String>,
+pub struct CommandLine {
+    /// For example `get`, or `host` and `kill`.
+    pub subcommands: Vec<String>,
+    /// Arguments after the subcommands that are neither flags nor flag values.
+    pub positionals: Vec<String>,
+    /// All arguments after the binary's name.
+    args: Vec<String>,
 }
 
-impl Line {
-    /// By this process's arguments, which a shell's script has given it behind `--`.
-    pub(super) fn before_the_cursor(root: &Command) -> Self {
+impl CommandLine {
+    /// Parses this process's arguments after `--`, where the completion script puts them.
+    pub(super) fn from_process_args(root: &Command) -> Self {
         let given: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-        let words = given.iter().position(|word| word == "--").map_or(&[][..], |at| &given[at + 1..]);
-        let index = std::env::var(INDEX).ok().and_then(|index| index.parse().ok());
+        let words = given.iter().position(|word| word == "--").map_or(&[][..], |position| &given[position + 1..]);
+        let index = std::env::var(INDEX_ENV).ok().and_then(|index| index.parse().ok());
         let end = index.unwrap_or(words.len().saturating_sub(1)).min(words.len());
-        Self::read(root, &words[..end])
+        Self::parse(root, &words[..end])
     }
 
-    /// By the words before the cursor, of which the first is the program's name.
-    pub fn read(root: &Command, words: &[String]) -> Self {
-        let mut line = Self { all: words.iter().skip(1).cloned().collect(), ..Self::default() };
+    /// Parses the words before the cursor. The first is the binary's name.
+    pub fn parse(root: &Command, words: &[String]) -> Self {
+        let mut line = Self { args: words.iter().skip(1).cloned().collect(), ..Self::default() };
         let mut command = root;
-        let mut at = 0;
-        while let Some(word) = line.all.get(at).filter(|word| *word != "--") {
+        let mut position = 0;
+        while let Some(word) = line.args.get(position).filter(|word| *word != "--") {
             if word.starts_with('-') && word.len() > 1 {
-                at += length(command, word).or_else(|| length(&shared(), word)).unwrap_or(1);
+                position += flag_len(command, word).or_else(|| flag_len(&common_flags(), word)).unwrap_or(1);
                 continue;
             }
-            match command.find_subcommand(word).filter(|_| line.words.is_empty()) {
+            match command.find_subcommand(word).filter(|_| line.positionals.is_empty()) {
                 Some(inner) => {
                     command = inner;
-                    line.verbs.push(word.clone());
+                    line.subcommands.push(word.clone());
                 }
-                None => line.words.push(word.clone()),
+                None => line.positionals.push(word.clone()),
             }
-            at += 1;
+            position += 1;
         }
         line
     }
 
-    /// Some flags, as far as they are given; `None`: what is given is unsound.
+    /// Extracts the flags of `T` typed so far. `None` if they are invalid.
     pub fn flags<T: Args>(&self) -> Option<T> {
-        let known = T::augment_args(Command::new("flags").no_binary_name(true));
-        let (mut given, mut at) = (Vec::new(), 0);
-        while let Some(word) = self.all.get(at).filter(|word| *word != "--") {
-            let own = length(&known, word).filter(|_| word.starts_with('-') && word.len() > 1);
-            let next = (at + own.unwrap_or(1)).min(self.all.len());
-            if own.is_some() {
-                given.extend_from_slice(&self.all[at..next]);
+        let command = T::augment_args(Command::new("flags").no_binary_name(true));
+        let (mut given, mut position) = (Vec::new(), 0);
+        while let Some(word) = self.args.get(position).filter(|word| *word != "--") {
+            let flag_len = flag_len(&command, word).filter(|_| word.starts_with('-') && word.len() > 1);
+            let next = (position + flag_len.unwrap_or(1)).min(self.args.len());
+            if flag_len.is_some() {
+                given.extend_from_slice(&self.args[position..next]);
             }
-            at = next;
+            position = next;
         }
-        T::from_arg_matches(&known.try_get_matches_from(given).ok()?).ok()
+        T::from_arg_matches(&command.try_get_matches_from(given).ok()?).ok()
     }
 }
 
 /// The flags that nearly every command has.
-fn shared() -> Command {
+fn common_flags() -> Command {
     crate::kubeconfig::Target::augment_args(Command::new("flags"))
 }
 
@@ -77,14 +77,14 @@ mod tests {
     use crate::kubeconfig::Target;
     use clap::Subcommand;
 
-    fn line(text: &str) -> Line {
+    fn line(text: &str) -> CommandLine {
         let root = crate::Command::augment_subcommands(Command::new("x"));
-        Line::read(&root, &text.split(' ').map(str::to_owned).collect::<Vec<_>>())
+        CommandLine::parse(&root, &text.split(' ').map(str::to_owned).collect::<Vec<_>>())
     }
 
     #[test]
-    fn flags_and_their_values_are_no_names() {
-        for (text, verbs, words) in [
+    fn flags_and_values_are_not_positionals() {
+        for (text, subcommands, words) in [
             ("x get pods -o wide web", "get", "pods web"),
             ("x -n kube-system get -l a=b pods -A", "get", "pods"),
             ("x get --namespace=x --context c deploy", "get", "deploy"),
@@ -94,12 +94,16 @@ mod tests {
             ("x get --server-print pods", "get", "pods"),
         ] {
             let line = line(text);
-            assert_eq!((line.verbs.join(" ").as_str(), line.words.join(" ").as_str()), (verbs, words), "{text}");
+            assert_eq!(
+                (line.subcommands.join(" ").as_str(), line.positionals.join(" ").as_str()),
+                (subcommands, words),
+                "{text}"
+            );
         }
     }
 
     #[test]
-    fn the_flags_of_a_cluster_are_found_wherever_they_stand() {
+    fn finds_target_flags_in_any_position() {
         let target: Target = line("x -n web get pods -o wide --context=c --kubeconfig /k a").flags().unwrap();
         assert_eq!((target.namespace.as_deref(), target.context.as_deref()), (Some("web"), Some("c")));
         assert_eq!(target.kubeconfig, Some("/k".into()));

@@ -1,47 +1,57 @@
-//! What a cluster has that may stand in a command line.
+//! Completion candidates from the cluster: resource types, object names, containers and masters.
 
-use crate::completion::Line;
-use crate::connect::{Cluster, Failure};
-use crate::members::{PATH, rows};
+use crate::completion::CommandLine;
+use crate::connect::{ClientError, Cluster};
+use crate::members::{MEMBERS_PATH, parse_members};
 use crate::pods::pod_path;
 use crate::resources::{Catalog, Resource};
 use clap::Arg;
 use serde_json::Value;
 
-/// What may come next.
+/// The kind of value to complete.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Wanted {
-    /// Types, behind this beginning of a list: `rc,`.
+pub(super) enum CompletionQuery {
+    /// Resource types, appended to this prefix of a comma-separated list, such as `rc,`.
     Types(String),
-    /// Names of a type, each behind a beginning that says the type, but for those that are there already.
-    Names { word: String, before: String, but: Vec<String> },
+    /// Object names of a type, each with `prefix` (such as `pod/`), except those already typed.
+    Names { resource_type: String, prefix: String, exclude: Vec<String> },
     /// The containers of a pod.
     Containers(String),
-    /// Hosts that are masters.
+    /// Names of the masters.
     Masters,
 }
 
-impl Wanted {
-    /// By the argument and what stands before it; `None`: nothing that a cluster knows.
-    pub(super) fn of(arg: &Arg, line: &Line, current: &str) -> Option<Self> {
+impl CompletionQuery {
+    /// Derives the query from the argument and the preceding words. `None` if the cluster cannot complete the argument.
+    pub(super) fn for_arg(arg: &Arg, line: &CommandLine, current: &str) -> Option<Self> {
         let value = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
-        let names = |word: &str| Self::Names { word: word.to_owned(), before: String::new(), but: Vec::new() };
-        let typed = |word: &str| Self::Names { word: word.to_owned(), before: format!("{word}/"), but: Vec::new() };
-        let slash = current.split_once('/').map(|(word, _)| word);
-        let verb = line.verbs.first().map_or("", String::as_str);
+        let names = |resource_type: &str| Self::Names {
+            resource_type: resource_type.to_owned(),
+            prefix: String::new(),
+            exclude: Vec::new(),
+        };
+        let typed = |resource_type: &str| Self::Names {
+            resource_type: resource_type.to_owned(),
+            prefix: format!("{resource_type}/"),
+            exclude: Vec::new(),
+        };
+        let slash = current.split_once('/').map(|(resource_type, _)| resource_type);
+        let verb = line.subcommands.first().map_or("", String::as_str);
         match (arg.get_id().as_str(), value) {
             ("namespace", _) => Some(names("namespaces")),
-            (_, "TYPE NAME") => Some(match (slash, line.words.first()) {
-                (Some(word), _) => typed(word),
-                (None, Some(first)) if !first.contains('/') => {
-                    Self::Names { word: first.clone(), before: String::new(), but: line.words[1..].to_vec() }
-                }
+            (_, "TYPE NAME") => Some(match (slash, line.positionals.first()) {
+                (Some(resource_type), _) => typed(resource_type),
+                (None, Some(first)) if !first.contains('/') => Self::Names {
+                    resource_type: first.clone(),
+                    prefix: String::new(),
+                    exclude: line.positionals[1..].to_vec(),
+                },
                 _ => Self::Types(current.rsplit_once(',').map_or(String::new(), |(head, _)| format!("{head},"))),
             }),
-            ("container", _) => Some(Self::Containers(line.words.first()?.clone())),
-            (_, "POD CONTAINER") if !line.words.is_empty() => Some(Self::Containers(line.words[0].clone())),
+            ("container", _) => Some(Self::Containers(line.positionals.first()?.clone())),
+            (_, "POD CONTAINER") if !line.positionals.is_empty() => Some(Self::Containers(line.positionals[0].clone())),
             (_, "POD" | "POD CONTAINER") => Some(slash.map_or_else(|| names("pods"), typed)),
-            ("name", _) if verb == "top" => Some(names(line.verbs.get(1)?)),
+            ("name", _) if verb == "top" => Some(names(line.subcommands.get(1)?)),
             ("nodes", _) if verb == "check" => Some(names("nodes")),
             ("node", _) if verb == "logs" => Some(names("nodes")),
             ("master", _) if verb == "members" => Some(Self::Masters),
@@ -51,30 +61,36 @@ impl Wanted {
 
     pub(super) async fn find(&self, cluster: &Cluster) -> anyhow::Result<Vec<String>> {
         match self {
-            Self::Types(before) => {
+            Self::Types(prefix) => {
                 let catalog = Catalog::fetch(cluster).await?;
-                let listed = |resource: &&Resource| resource.verbs.iter().any(|verb| verb == "list");
+                let is_listable = |resource: &&Resource| resource.verbs.iter().any(|verb| verb == "list");
                 let types =
-                    catalog.resources.iter().filter(listed).map(|resource| format!("{before}{}", resource.plural));
+                    catalog.resources.iter().filter(is_listable).map(|resource| format!("{prefix}{}", resource.plural));
                 Ok(types.collect())
             }
-            Self::Names { word, before, but } => {
+            Self::Names { resource_type, prefix, exclude } => {
                 let catalog = Catalog::fetch(cluster).await?;
-                let all = listed(cluster, catalog.find(word)?).await?;
-                Ok(all.into_iter().filter(|name| !but.contains(name)).map(|name| format!("{before}{name}")).collect())
+                let all = list_names(cluster, catalog.find(resource_type)?).await?;
+                Ok(all
+                    .into_iter()
+                    .filter(|name| !exclude.contains(name))
+                    .map(|name| format!("{prefix}{name}"))
+                    .collect())
             }
             Self::Containers(pod) => {
                 let pod = cluster.read(&pod_path(cluster.namespace(), pod.trim_start_matches("pod/"))).await?;
                 let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
                 Ok(containers.filter_map(|container| container["name"].as_str().map(str::to_owned)).collect())
             }
-            Self::Masters => Ok(rows(&cluster.read(PATH).await?).into_iter().map(|row| row.name).collect()),
+            Self::Masters => {
+                Ok(parse_members(&cluster.read(MEMBERS_PATH).await?).into_iter().map(|row| row.name).collect())
+            }
         }
     }
 }
 
-async fn listed(cluster: &Cluster, resource: &Resource) -> Result<Vec<String>, Failure> {
-    let list = cluster.read(&resource.collection(Some(cluster.namespace()))).await?;
+async fn list_names(cluster: &Cluster, resource: &Resource) -> Result<Vec<String>, ClientError> {
+    let list = cluster.read(&resource.collection_path(Some(cluster.namespace()))).await?;
     let items = list["items"].as_array().into_iter().flatten();
     let names = items.filter_map(|item: &Value| item["metadata"]["name"].as_str());
     // Some kinds, such as roles, allow control characters in names, and the shell would print them.
@@ -85,18 +101,18 @@ async fn listed(cluster: &Cluster, resource: &Resource) -> Result<Vec<String>, F
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::connect::fake::{Answer, Fake};
+    use crate::connect::fake::{FakeCluster, FakeResponse};
     use clap::{Command, Subcommand};
     use serde_json::json;
 
-    /// What may follow a line whose last word is begun.
-    async fn next(cluster: &Cluster, text: &str) -> Option<Vec<String>> {
+    /// Completes the last word of `text`.
+    async fn candidates(cluster: &Cluster, text: &str) -> Option<Vec<String>> {
         let root = crate::Command::augment_subcommands(Command::new("x"));
         let mut words: Vec<String> = text.split(' ').map(str::to_owned).collect();
         let current = words.pop().unwrap();
-        let line = Line::read(&root, &words);
-        let command = line.verbs.iter().fold(&root, |command, verb| command.find_subcommand(verb).unwrap());
-        let flag = words.last().filter(|word| word.starts_with('-'));
+        let line = CommandLine::parse(&root, &words);
+        let command = line.subcommands.iter().fold(&root, |command, verb| command.find_subcommand(verb).unwrap());
+        let flag = words.last().filter(|resource_type| resource_type.starts_with('-'));
         let arg = match flag {
             Some(flag) => {
                 let shared = <crate::kubeconfig::Target as clap::Args>::augment_args(Command::new("flags"));
@@ -107,12 +123,12 @@ mod tests {
             }
             None => command.get_positionals().next().unwrap().clone(),
         };
-        Some(Wanted::of(&arg, &line, &current)?.find(cluster).await.unwrap())
+        Some(CompletionQuery::for_arg(&arg, &line, &current)?.find(cluster).await.unwrap())
     }
 
     #[tokio::test]
-    async fn types_names_pods_and_namespaces_are_proposed() {
-        let fake = Fake::new();
+    async fn completes_types_names_pods_and_namespaces() {
+        let fake = FakeCluster::new();
         let server = fake
             .server(|line| {
                 let resource = |plural: &str, kind: &str, namespaced: bool| {
@@ -132,11 +148,11 @@ mod tests {
                     _ if line.ends_with("/v1/namespaces") => named(&["default", "prod"]),
                     _ => Value::Null,
                 };
-                Answer::Json(200, body.to_string())
+                FakeResponse::Json(200, body.to_string())
             })
             .await;
         let cluster = fake.cluster(&[server.address]).await;
-        for (line, wanted) in [
+        for (line, expected) in [
             ("x get ", Some(&["pods", "namespaces"][..])),
             ("x get pods,n", Some(&["pods,pods", "pods,namespaces"])),
             ("x delete pod ", Some(&["web", "db"])),
@@ -149,8 +165,8 @@ mod tests {
             ("x get pods -n ", Some(&["default", "prod"])),
             ("x get pods -l ", None),
         ] {
-            let wanted = wanted.map(|wanted| wanted.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-            assert_eq!(next(&cluster, line).await, wanted, "{line}");
+            let expected = expected.map(|expected| expected.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
+            assert_eq!(candidates(&cluster, line).await, expected, "{line}");
         }
     }
 }

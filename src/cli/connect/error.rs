@@ -1,78 +1,52 @@
-//! What goes wrong between us and the masters, and how it reads.
+//! Client errors and their messages.
 
 use crate::masters::Quorum;
 use serde_json::Value;
 
-/// No answer from any master.
+/// A request got no response from any master.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConnectError {
-    /// None could be reached.
-    #[error("no master answers: {}; `raftsman up` starts a local cluster, `systemctl start raftsman` a master on its machine", .tried.join("; "))]
+    /// No master was reachable.
+    #[error("no master answers: {}; run `raftsman up` to start a local cluster, or `systemctl start raftsman` on a master's machine", .tried.join("; "))]
     Unreachable {
-        /// Each with its reason.
+        /// Each server with its error.
         tried: Vec<String>,
     },
-    /// Too few masters run.
+    /// Too few masters are running.
     #[error(
-        "{quorum}{}; `raftsman up` starts those of a local cluster, `systemctl start raftsman` one on its machine",
-        may_be_done(.writes)
+        "{quorum}{}; run `raftsman up` for a local cluster, or `systemctl start raftsman` on each stopped master",
+        pending_write_note(.is_write)
     )]
-    NoMajority {
-        /// Who answers, and who is needed.
-        quorum: Quorum,
-        /// The request would have changed something.
-        writes: bool,
-    },
-    /// The user's own patience is at its end.
+    NoQuorum { quorum: Quorum, is_write: bool },
+    /// `--request-timeout` expired.
     #[error("{what}: no answer within {} s (--request-timeout); a change may or may not have been made", .limit.as_secs_f64())]
-    Late {
-        /// What was asked.
-        what: String,
-        /// The patience.
-        limit: std::time::Duration,
-    },
-    /// A write was sent and its answer never came.
+    Timeout { what: String, limit: std::time::Duration },
+    /// A write was sent, but no response arrived.
     #[error(
-        "{server} went away while it handled {method} {path} ({reason}); it may or may not have been done: look with \
-         `raftsman get`, then repeat if needed"
+        "lost the connection to {server} during {method} {path} ({reason}); it may or may not have been done: check with `raftsman get`, then retry if needed"
     )]
-    Unknown {
-        /// Which master.
-        server: String,
-        /// HTTP method.
-        method: String,
-        /// Path.
-        path: String,
-        /// What broke.
-        reason: String,
-    },
+    OutcomeUnknown { server: String, method: String, path: String, reason: String },
 }
 
-fn may_be_done(writes: &bool) -> &'static str {
-    if *writes { "; what was asked for may still be done when they are back" } else { "" }
+fn pending_write_note(is_write: &bool) -> &'static str {
+    if *is_write { "; the request may still be done once they are back" } else { "" }
 }
 
-/// What a command can fail with.
+/// Error of an API request.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
-    /// No answer.
+pub enum ClientError {
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    /// The server refused (a `Status` of meta/v1).
+    /// The server returned an error (a meta/v1 `Status`).
     #[error("{}", status_text(.0))]
     Status(Box<Value>),
-    /// The server answered something else.
-    #[error("{what}: the answer makes no sense: {reason}")]
-    Answer {
-        /// What was asked.
-        what: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    /// The response could not be parsed.
+    #[error("{what}: invalid response: {reason}")]
+    InvalidResponse { what: String, reason: String },
 }
 
-impl Failure {
-    /// The HTTP code of a refusal.
+impl ClientError {
+    /// The HTTP status code, if the server returned an error.
     pub fn code(&self) -> Option<u64> {
         match self {
             Self::Status(status) => status["code"].as_u64(),
@@ -82,12 +56,12 @@ impl Failure {
 
     /// Whether the master works, but cannot reach the node that the request is for.
     pub fn is_node_unreachable(&self) -> bool {
-        self.code() == Some(503) && names_unreachable_node(&self.message())
+        self.code() == Some(503) && is_node_unreachable_message(&self.message())
     }
 
-    /// What was at the path is there no more.
+    /// A 404 error for an object that no longer exists at `path`.
     pub(crate) fn gone(path: &str) -> Self {
-        let message = format!("what was at {path} is gone");
+        let message = format!("the object at {path} no longer exists");
         Self::Status(Box::new(serde_json::json!({
             "kind": "Status", "code": 404, "reason": "NotFound", "message": message,
         })))
@@ -101,7 +75,7 @@ impl Failure {
         }
     }
 
-    /// The refusal's message, without our words around it.
+    /// The server's message without the "Error from server" prefix or hints.
     pub fn message(&self) -> String {
         match self {
             Self::Status(status) => status["message"].as_str().unwrap_or_default().to_owned(),
@@ -110,7 +84,7 @@ impl Failure {
     }
 }
 
-/// As kubectl words it, with each cause on its own line and what to do where we know it.
+/// Formats a `Status` as kubectl does, with one line per cause and a hint if there is one.
 fn status_text(status: &Value) -> String {
     let message = status["message"].as_str().unwrap_or("no message");
     let reason = status["reason"].as_str().unwrap_or_default();
@@ -120,10 +94,10 @@ fn status_text(status: &Value) -> String {
         _ => format!("Error from server ({reason}): {message}"),
     };
     for cause in status["details"]["causes"].as_array().into_iter().flatten() {
-        let what = cause["message"].as_str().unwrap_or_default();
-        if !what.is_empty() && !message.contains(what) {
+        let detail = cause["message"].as_str().unwrap_or_default();
+        if !detail.is_empty() && !message.contains(detail) {
             let field = cause["field"].as_str().unwrap_or_default();
-            text.push_str(&format!("\n  {field}{}{what}", if field.is_empty() { "" } else { ": " }));
+            text.push_str(&format!("\n  {field}{}{detail}", if field.is_empty() { "" } else { ": " }));
         }
     }
     if let Some(hint) = hint(reason, message) {
@@ -133,22 +107,22 @@ fn status_text(status: &Value) -> String {
 }
 
 /// Whether the message of a 503 is a master's report that it cannot reach a node.
-pub(super) fn names_unreachable_node(message: &str) -> bool {
+pub(super) fn is_node_unreachable_message(message: &str) -> bool {
     message.starts_with("node ") && message.contains(" cannot be reached")
 }
 
 fn hint(reason: &str, message: &str) -> Option<&'static str> {
     match reason {
         "Unauthorized" => {
-            Some("The kubeconfig's credentials are of another cluster or have expired; see `raftsman kubeconfig`.")
+            Some("The kubeconfig's credentials belong to another cluster or have expired; see `raftsman kubeconfig`.")
         }
         "Forbidden" => Some("Ask for a role that allows it, or use the admin kubeconfig."),
-        // Others are refusals, which say themselves what to do.
+        // Other conflicts carry their own advice in the message.
         "Conflict" if message.starts_with("Operation cannot be fulfilled") => {
-            Some("Someone else has changed it meanwhile: read it again and repeat.")
+            Some("The object was modified concurrently: read it again and retry.")
         }
-        "AlreadyExists" => Some("`raftsman apply` changes what exists."),
-        "ServiceUnavailable" if names_unreachable_node(message) => {
+        "AlreadyExists" => Some("Use `raftsman apply` to update an existing object."),
+        "ServiceUnavailable" if is_node_unreachable_message(message) => {
             Some("Is the node up? `raftsman get nodes` shows its state.")
         }
         "Timeout" | "ServiceUnavailable" => Some("Do the masters have a majority? `raftsman status` shows it."),
@@ -156,8 +130,8 @@ fn hint(reason: &str, message: &str) -> Option<&'static str> {
     }
 }
 
-/// The innermost causes in one line, without repetition.
-pub fn exit_text(error: &(dyn std::error::Error + 'static)) -> String {
+/// Joins an error and its sources into one line, skipping repeated text.
+pub fn error_chain_text(error: &(dyn std::error::Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(inner) = next {

@@ -1,62 +1,62 @@
 #![allow(clippy::unwrap_used)]
 
-use super::fake::{Answer, Fake};
+use super::fake::{FakeCluster, FakeResponse};
 use super::*;
 use crate::kubeconfig::Target;
 use http::Method;
 use serde_json::json;
 use std::time::Duration;
 
-fn ok(text: &str) -> impl Fn(&str) -> Answer + Send + Sync + 'static {
+fn ok(text: &str) -> impl Fn(&str) -> FakeResponse + Send + Sync + 'static {
     let text = json!({ "from": text }).to_string();
-    move |_| Answer::Json(200, text.clone())
+    move |_| FakeResponse::Json(200, text.clone())
 }
 
-/// An address on which nobody listens.
-async fn dead() -> std::net::SocketAddr {
+/// Returns an address with no listener.
+async fn closed_address() -> std::net::SocketAddr {
     tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
 }
 
 #[tokio::test]
-async fn a_dead_master_is_passed_over_for_reads_and_writes() {
-    let fake = Fake::new();
+async fn fails_over_from_dead_master() {
+    let fake = FakeCluster::new();
     let second = fake.server(ok("second")).await;
-    let cluster = fake.cluster(&[dead().await, second.address]).await;
-    let made = cluster.write(Method::POST, "/api/v1/namespaces", "application/json", &json!({})).await.unwrap();
-    assert_eq!(made["from"], "second");
+    let cluster = fake.cluster(&[closed_address().await, second.address]).await;
+    let created = cluster.write(Method::POST, "/api/v1/namespaces", "application/json", &json!({})).await.unwrap();
+    assert_eq!(created["from"], "second");
     assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
-    assert_eq!(second.asked.lock().unwrap().len(), 2);
+    assert_eq!(second.requests.lock().unwrap().len(), 2);
 }
 
 #[tokio::test]
-async fn a_read_whose_answer_never_came_is_asked_elsewhere_and_a_create_is_not() {
-    let fake = Fake::new();
-    let first = fake.server(|_| Answer::Nothing).await;
+async fn retries_unanswered_read_but_not_create() {
+    let fake = FakeCluster::new();
+    let first = fake.server(|_| FakeResponse::Disconnect).await;
     let second = fake.server(ok("second")).await;
     let cluster = fake.cluster(&[first.address, second.address]).await;
     assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
 
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let error = cluster.write(Method::POST, "/api/v1/pods", "application/json", &json!({})).await.unwrap_err();
-    assert!(matches!(error, Failure::Connect(ConnectError::Unknown { .. })), "{error}");
+    assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
     assert!(error.to_string().contains("may or may not have been done"), "{error}");
     let posts = |server: &super::fake::Server| {
-        server.asked.lock().unwrap().iter().filter(|line| line.starts_with("POST")).count()
+        server.requests.lock().unwrap().iter().filter(|line| line.starts_with("POST")).count()
     };
     assert_eq!((posts(&first), posts(&second)), (1, 0));
-    // And the next request goes elsewhere at once.
+    // The next request goes straight to the other master.
     assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
 }
 
 #[tokio::test]
-async fn a_master_that_cannot_is_passed_over_and_a_refusal_is_not() {
-    let fake = Fake::new();
+async fn fails_over_on_503_but_not_on_404() {
+    let fake = FakeCluster::new();
     let status = |code: u16, reason: &str| {
         json!({"kind": "Status", "code": code, "reason": reason, "message": "no"}).to_string()
     };
-    let (unready, refusal) = (status(503, "ServiceUnavailable"), status(404, "NotFound"));
-    let first = fake.server(move |_| Answer::Json(503, unready.clone())).await;
-    let second = fake.server(move |_| Answer::Json(404, refusal.clone())).await;
+    let (unready, not_found) = (status(503, "ServiceUnavailable"), status(404, "NotFound"));
+    let first = fake.server(move |_| FakeResponse::Json(503, unready.clone())).await;
+    let second = fake.server(move |_| FakeResponse::Json(404, not_found.clone())).await;
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let error = cluster.read("/api/v1/pods").await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (Some(404), "NotFound"));
@@ -64,18 +64,18 @@ async fn a_master_that_cannot_is_passed_over_and_a_refusal_is_not() {
 }
 
 #[tokio::test]
-async fn when_no_master_answers_each_is_named() {
-    let fake = Fake::new();
-    let (a, b) = (dead().await, dead().await);
+async fn unreachable_error_lists_every_master() {
+    let fake = FakeCluster::new();
+    let (a, b) = (closed_address().await, closed_address().await);
     let error = fake.cluster(&[a, b]).await.read("/version").await.unwrap_err().to_string();
     assert!(error.contains(&a.to_string()) && error.contains(&b.to_string()), "{error}");
     assert!(error.contains("refused") && error.contains("raftsman up"), "{error}");
 }
 
 #[tokio::test]
-async fn lines_end_in_an_error_when_the_master_dies_or_falls_silent() {
-    let fake = Fake::new();
-    let first = fake.server(|_| Answer::Broken("a\nb".to_owned())).await;
+async fn stream_fails_when_master_dies_or_stops_responding() {
+    let fake = FakeCluster::new();
+    let first = fake.server(|_| FakeResponse::Truncated("a\nb".to_owned())).await;
     let second = fake.server(ok("second")).await;
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
@@ -83,66 +83,68 @@ async fn lines_end_in_an_error_when_the_master_dies_or_falls_silent() {
     assert!(lines.next().await.unwrap_err().contains(&first.address.to_string()));
     assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
 
-    // The connection stays open, but the master no longer answers anything else.
-    let silent = fake
-        .server(|line| if line.contains("/watch") { Answer::Open("a\n".to_owned()) } else { Answer::Nothing })
+    // The connection stays open, but the master responds to no other request.
+    let silent =
+        fake.server(|line| {
+            if line.contains("/watch") { FakeResponse::Stream("a\n".to_owned()) } else { FakeResponse::Disconnect }
+        })
         .await;
     let cluster = fake.cluster(&[silent.address, second.address]).await;
     let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
     assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
-    assert!(lines.next().await.unwrap_err().contains("no longer answers"));
+    assert!(lines.next().await.unwrap_err().contains("stopped responding"));
 }
 
 #[tokio::test]
-async fn lines_end_in_an_error_when_their_address_has_moved_to_another_master() {
-    let fake = Fake::new();
+async fn stream_fails_when_address_moves_to_another_master() {
+    let fake = FakeCluster::new();
     let moved = fake
         .server(|line| {
             if line.contains("/watch") {
-                return Answer::By("m1", Box::new(Answer::Open("a\n".to_owned())));
+                return FakeResponse::FromMaster("m1", Box::new(FakeResponse::Stream("a\n".to_owned())));
             }
-            Answer::By("m2", Box::new(Answer::Json(200, "{}".to_owned())))
+            FakeResponse::FromMaster("m2", Box::new(FakeResponse::Json(200, "{}".to_owned())))
         })
         .await;
     let cluster = fake.cluster(&[moved.address]).await;
     let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
     assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
-    assert!(lines.next().await.unwrap_err().contains("no longer answers"));
+    assert!(lines.next().await.unwrap_err().contains("stopped responding"));
 }
 
-/// A server that answers a write's first attempt with nothing.
-fn lost() -> impl Fn(&str) -> Answer + Send + Sync + 'static {
-    |_| Answer::Nothing
+/// A handler that closes the connection without responding.
+fn drop_response() -> impl Fn(&str) -> FakeResponse + Send + Sync + 'static {
+    |_| FakeResponse::Disconnect
 }
 
 #[tokio::test]
-async fn a_delete_that_was_done_and_not_answered_is_success() {
-    let fake = Fake::new();
+async fn retried_delete_treats_not_found_as_success() {
+    let fake = FakeCluster::new();
     let missing = json!({"kind": "Status", "code": 404, "reason": "NotFound", "message": "no"}).to_string();
-    let first = fake.server(lost()).await;
-    let second = fake.server(move |_| Answer::Json(404, missing.clone())).await;
+    let first = fake.server(drop_response()).await;
+    let second = fake.server(move |_| FakeResponse::Json(404, missing.clone())).await;
     let delete = async |cluster: &Cluster| {
         cluster.write(Method::DELETE, "/api/v1/namespaces/default/pods/a", "application/json", &json!({})).await
     };
     let done = delete(&fake.cluster(&[first.address, second.address]).await).await.unwrap();
     assert_eq!(done["status"], "Success");
-    // Who was never asked cannot have done it: nobody of that name was there.
-    let never = delete(&fake.cluster(&[dead().await, second.address]).await).await.unwrap_err();
+    // The first master never received the request, so the 404 is genuine.
+    let never = delete(&fake.cluster(&[closed_address().await, second.address]).await).await.unwrap_err();
     assert_eq!(never.code(), Some(404));
 }
 
 #[tokio::test]
-async fn a_delete_of_one_object_is_success_where_another_has_its_name() {
-    let fake = Fake::new();
-    let first = fake.server(lost()).await;
+async fn retried_delete_succeeds_if_name_has_new_uid() {
+    let fake = FakeCluster::new();
+    let first = fake.server(drop_response()).await;
     let second = fake
         .server(|line| {
             let conflict = json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "no"});
             let successor = json!({"metadata": {"name": "a", "uid": "new"}});
             if line.starts_with("GET") {
-                Answer::Json(200, successor.to_string())
+                FakeResponse::Json(200, successor.to_string())
             } else {
-                Answer::Json(409, conflict.to_string())
+                FakeResponse::Json(409, conflict.to_string())
             }
         })
         .await;
@@ -153,23 +155,23 @@ async fn a_delete_of_one_object_is_success_where_another_has_its_name() {
         cluster.write(Method::DELETE, "/api/v1/namespaces/default/pods/a", "application/json", &body).await
     };
     assert_eq!(delete("old").await.unwrap()["status"], "Success");
-    // It is there still: something else was in the way.
+    // The object still exists, so the conflict had another cause.
     let error = delete("new").await.unwrap_err();
-    assert!(matches!(error, Failure::Connect(ConnectError::Unknown { .. })), "{error}");
+    assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
 }
 
 #[tokio::test]
-async fn a_conflict_with_our_own_change_is_success_and_with_another_the_outcome_is_unknown() {
-    let fake = Fake::new();
-    let first = fake.server(lost()).await;
+async fn retried_update_succeeds_only_on_conflict_with_own_write() {
+    let fake = FakeCluster::new();
+    let first = fake.server(drop_response()).await;
     let second = fake
         .server(|line| {
             let conflict = json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "no"});
             let object = json!({"metadata": {"name": "a", "resourceVersion": "9"}, "data": {"k": "ours"}});
             if line.starts_with("GET") {
-                Answer::Json(200, object.to_string())
+                FakeResponse::Json(200, object.to_string())
             } else {
-                Answer::Json(409, conflict.to_string())
+                FakeResponse::Json(409, conflict.to_string())
             }
         })
         .await;
@@ -181,16 +183,16 @@ async fn a_conflict_with_our_own_change_is_success_and_with_another_the_outcome_
     let both = [first.address, second.address];
     assert_eq!(put(&both, "ours").await.unwrap()["metadata"]["resourceVersion"], "9");
     let error = put(&both, "another").await.unwrap_err();
-    assert!(matches!(error, Failure::Connect(ConnectError::Unknown { .. })), "{error}");
+    assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
     let error = put(&[second.address], "ours").await.unwrap_err();
-    assert_eq!(error.code(), Some(409), "at the first attempt a conflict is one");
+    assert_eq!(error.code(), Some(409), "a conflict on the first attempt is returned as is");
 }
 
 #[tokio::test]
-async fn nobody_waits_longer_than_asked() {
-    let fake = Fake::new();
-    for answer in [Answer::Open(String::new()), Answer::Open("{".to_owned())] {
-        let server = fake.server(move |_| answer.clone()).await;
+async fn honors_request_timeout() {
+    let fake = FakeCluster::new();
+    for response in [FakeResponse::Stream(String::new()), FakeResponse::Stream("{".to_owned())] {
+        let server = fake.server(move |_| response.clone()).await;
         let target = Target { request_timeout: Some(Duration::from_millis(200)), ..fake.target(&[server.address]) };
         let cluster = Cluster::open(&target).await.unwrap();
         let read = tokio::time::timeout(Duration::from_secs(5), cluster.read("/version")).await.unwrap();
@@ -199,15 +201,15 @@ async fn nobody_waits_longer_than_asked() {
 }
 
 #[tokio::test]
-async fn a_write_that_nobody_answered_may_have_been_done() {
-    let fake = Fake::new();
-    let first = fake.server(lost()).await;
+async fn unanswered_write_has_unknown_outcome() {
+    let fake = FakeCluster::new();
+    let first = fake.server(drop_response()).await;
     let unready = json!({"kind": "Status", "code": 503, "reason": "ServiceUnavailable", "message": "no"}).to_string();
-    let second = fake.server(move |_| Answer::Json(503, unready.clone())).await;
-    let half = fake.server(|_| Answer::Broken("{".to_owned())).await;
+    let second = fake.server(move |_| FakeResponse::Json(503, unready.clone())).await;
+    let half = fake.server(|_| FakeResponse::Truncated("{".to_owned())).await;
     for servers in [vec![first.address], vec![first.address, second.address], vec![half.address]] {
         let cluster = fake.cluster(&servers).await;
         let error = cluster.write(Method::PUT, "/api/v1/nodes/a", "application/json", &json!({})).await.unwrap_err();
-        assert!(matches!(error, Failure::Connect(ConnectError::Unknown { .. })), "{servers:?}: {error}");
+        assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{servers:?}: {error}");
     }
 }

@@ -1,11 +1,11 @@
-//! HTTPS servers for tests: each answers as its script says, and can be shut like a process that is killed.
+//! Scripted HTTPS servers for tests. Dropping a server simulates a killed process.
 
 #![allow(clippy::unwrap_used)]
 
 use crate::connect::Cluster;
 use crate::kubeconfig::{Access, Target, admin_kubeconfig};
 use raftsman_api::config::Role;
-use raftsman_pki::{Authority, HostProfile};
+use raftsman_pki::{CertificateAuthority, HostProfile};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
@@ -15,31 +15,31 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// What a server does with a request.
+/// How a fake server responds to a request.
 #[derive(Clone)]
-pub(crate) enum Answer {
-    /// A whole answer.
+pub(crate) enum FakeResponse {
+    /// A complete response.
     Json(u16, String),
-    /// The beginning of a chunked answer; then the connection stays open.
-    Open(String),
-    /// The beginning of a chunked answer; then the connection breaks.
-    Broken(String),
-    /// Nothing, while the connection stays open.
-    Silence,
-    /// The connection breaks without an answer.
-    Nothing,
-    /// One of the above, with the name of a master.
-    By(&'static str, Box<Answer>),
+    /// Starts a chunked response and keeps the connection open.
+    Stream(String),
+    /// Starts a chunked response, then closes the connection.
+    Truncated(String),
+    /// Sends nothing and keeps the connection open.
+    Hang,
+    /// Closes the connection without a response.
+    Disconnect,
+    /// Adds the header with the master's name to the inner response.
+    FromMaster(&'static str, Box<FakeResponse>),
 }
 
-type Script = dyn Fn(&str) -> Answer + Send + Sync;
+type Handler = dyn Fn(&str) -> FakeResponse + Send + Sync;
 
-/// A server. It dies when dropped.
+/// A fake server that stops when dropped.
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     /// Request lines, in order.
-    pub(crate) asked: Arc<Mutex<Vec<String>>>,
-    /// What came with them, where something came.
+    pub(crate) requests: Arc<Mutex<Vec<String>>>,
+    /// JSON bodies of the requests that had one.
     pub(crate) bodies: Arc<Mutex<Vec<Value>>>,
     task: tokio::task::JoinHandle<()>,
 }
@@ -50,62 +50,63 @@ impl Drop for Server {
     }
 }
 
-/// Servers under one authority, and a cluster of them all.
-pub(crate) struct Fake {
-    authority: Authority,
-    /// Kubeconfigs that go with us.
+/// Creates servers that share one CA, and clients for them.
+pub(crate) struct FakeCluster {
+    ca: CertificateAuthority,
+    /// Temporary kubeconfigs, deleted on drop.
     files: Mutex<Vec<tempfile::NamedTempFile>>,
 }
 
-impl Fake {
+impl FakeCluster {
     pub(crate) fn new() -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        Self { authority: Authority::generate("fake").unwrap(), files: Mutex::default() }
+        Self { ca: CertificateAuthority::generate("fake").unwrap(), files: Mutex::default() }
     }
 
-    pub(crate) fn authority_pem(&self) -> String {
-        self.authority.certificate().to_owned()
+    pub(crate) fn ca_pem(&self) -> String {
+        self.ca.certificate().to_owned()
     }
 
     pub(crate) fn pin(&self) -> String {
-        raftsman_pki::pin(self.authority.certificate()).unwrap()
+        raftsman_pki::pin(self.ca.certificate()).unwrap()
     }
 
-    pub(crate) async fn server(&self, script: impl Fn(&str) -> Answer + Send + Sync + 'static) -> Server {
+    pub(crate) async fn server(&self, handler: impl Fn(&str) -> FakeResponse + Send + Sync + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let profile = HostProfile {
             name: "m1".to_owned(),
             roles: vec![Role::Master],
             addresses: vec![address.ip()],
-            kubernetes: None,
+            kubernetes_service_ip: None,
             domain: "cluster.local".to_owned(),
-            extra: Vec::new(),
+            extra_sans: Vec::new(),
         };
-        let issued = self.authority.issue_host(&profile).unwrap();
+        let issued = self.ca.issue_host(&profile).unwrap();
         let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
         let config =
             rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key).unwrap();
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        let asked: Arc<Mutex<Vec<String>>> = Arc::default();
+        let requests: Arc<Mutex<Vec<String>>> = Arc::default();
         let bodies: Arc<Mutex<Vec<Value>>> = Arc::default();
-        let sent = Arc::clone(&bodies);
-        let script: Arc<Script> = Arc::new(script);
-        let seen = Arc::clone(&asked);
+        let recorded_bodies = Arc::clone(&bodies);
+        let handler: Arc<Handler> = Arc::new(handler);
+        let recorded_requests = Arc::clone(&requests);
         let task = tokio::spawn(async move {
-            // Dropped with the task: its connections break.
+            // Dropped with the task, which closes all connections.
             let mut connections = tokio::task::JoinSet::new();
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (acceptor, script) = (acceptor.clone(), Arc::clone(&script));
-                let (seen, sent) = (Arc::clone(&seen), Arc::clone(&sent));
+                let (acceptor, handler) = (acceptor.clone(), Arc::clone(&handler));
+                let (recorded_requests, recorded_bodies) =
+                    (Arc::clone(&recorded_requests), Arc::clone(&recorded_bodies));
                 connections.spawn(async move {
                     if let Ok(mut stream) = acceptor.accept(stream).await {
-                        while let Some((line, body)) = request(&mut stream).await {
-                            sent.lock().unwrap().extend(serde_json::from_slice(&body));
-                            seen.lock().unwrap().push(line.clone());
-                            if !reply(&mut stream, script(&line)).await {
+                        while let Some((line, body)) = read_request(&mut stream).await {
+                            recorded_bodies.lock().unwrap().extend(serde_json::from_slice(&body));
+                            recorded_requests.lock().unwrap().push(line.clone());
+                            if !write_response(&mut stream, handler(&line)).await {
                                 break;
                             }
                         }
@@ -113,7 +114,7 @@ impl Fake {
                 });
             }
         });
-        Server { address, asked, bodies, task }
+        Server { address, requests, bodies, task }
     }
 
     /// Flags that name a kubeconfig with these servers in this order.
@@ -128,19 +129,22 @@ impl Fake {
     /// A cluster whose kubeconfig lists these servers in this order.
     pub(crate) async fn cluster(&self, servers: &[SocketAddr]) -> Cluster {
         let kubeconfig = serde_json::from_value(self.kubeconfig(servers)).unwrap();
-        Cluster::of(&Access::of(kubeconfig, &Target::default(), "test").await.unwrap()).unwrap()
+        Cluster::from_access(&Access::from_kubeconfig(kubeconfig, &Target::default(), "test").await.unwrap()).unwrap()
     }
 
     fn kubeconfig(&self, servers: &[SocketAddr]) -> Value {
-        let admin = self.authority.issue_client("kubernetes-admin", &["system:masters"]).unwrap();
-        let urls: Vec<(String, String)> =
-            servers.iter().enumerate().map(|(at, address)| (format!("m{at}"), format!("https://{address}"))).collect();
-        admin_kubeconfig("fake", None, &urls, self.authority.certificate(), &admin)
+        let admin = self.ca.issue_client("kubernetes-admin", &["system:masters"]).unwrap();
+        let urls: Vec<(String, String)> = servers
+            .iter()
+            .enumerate()
+            .map(|(index, address)| (format!("m{index}"), format!("https://{address}")))
+            .collect();
+        admin_kubeconfig("fake", None, &urls, self.ca.certificate(), &admin)
     }
 }
 
-/// Answers to questions for what a server serves: pods, deployments with a scale, and what `create` makes.
-pub(crate) fn catalog(line: &str) -> Option<Answer> {
+/// Serves discovery for pods, config maps, namespaces and deployments (with `scale`). `None` for other requests.
+pub(crate) fn discovery_response(line: &str) -> Option<FakeResponse> {
     let resource = |plural: &str, singular: &str, kind: &str, namespaced: bool| {
         json!({
             "resource": plural, "singularResource": singular, "responseKind": {"kind": kind},
@@ -153,7 +157,7 @@ pub(crate) fn catalog(line: &str) -> Option<Answer> {
         json!({"kind": "APIGroupDiscoveryList", "items": [group]}).to_string()
     };
     match line {
-        "GET /api" => Some(Answer::Json(
+        "GET /api" => Some(FakeResponse::Json(
             200,
             groups(
                 "",
@@ -164,15 +168,16 @@ pub(crate) fn catalog(line: &str) -> Option<Answer> {
                 ]),
             ),
         )),
-        "GET /apis" => {
-            Some(Answer::Json(200, groups("apps", json!([resource("deployments", "deployment", "Deployment", true),]))))
-        }
+        "GET /apis" => Some(FakeResponse::Json(
+            200,
+            groups("apps", json!([resource("deployments", "deployment", "Deployment", true),])),
+        )),
         _ => None,
     }
 }
 
-/// Reads a request; its first line without the version, and its body.
-async fn request(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<(String, Vec<u8>)> {
+/// Returns the request line without the HTTP version, and the body.
+async fn read_request(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<(String, Vec<u8>)> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.ok()?);
@@ -185,36 +190,40 @@ async fn request(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<(String, Ve
     Some((line.trim_end_matches(" HTTP/1.1").to_owned(), body))
 }
 
-/// False: the connection ends.
-async fn reply(stream: &mut (impl AsyncWriteExt + Unpin), answer: Answer) -> bool {
-    let (by, answer) = match answer {
-        Answer::By(name, answer) => (format!("{}: {name}\r\n", crate::connect::masters::MASTER), *answer),
-        answer => (String::new(), answer),
+/// Returns `false` if the connection should be closed.
+async fn write_response(stream: &mut (impl AsyncWriteExt + Unpin), response: FakeResponse) -> bool {
+    let (master_header, response) = match response {
+        FakeResponse::FromMaster(name, response) => {
+            (format!("{}: {name}\r\n", crate::connect::masters::MASTER_HEADER), *response)
+        }
+        response => (String::new(), response),
     };
-    let open = format!("HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n{by}transfer-encoding: chunked\r\n\r\n");
+    let open = format!(
+        "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n{master_header}transfer-encoding: chunked\r\n\r\n"
+    );
     let chunk = |text: &str| {
         if text.is_empty() { String::new() } else { format!("{:x}\r\n{text}\r\n", text.len()) }
     };
-    match answer {
-        Answer::Json(code, body) => {
+    match response {
+        FakeResponse::Json(code, body) => {
             let text = format!(
-                "HTTP/1.1 {code} Code\r\ncontent-type: application/json\r\n{by}content-length: {}\r\n\r\n{body}",
+                "HTTP/1.1 {code} Code\r\ncontent-type: application/json\r\n{master_header}content-length: {}\r\n\r\n{body}",
                 body.len()
             );
             stream.write_all(text.as_bytes()).await.is_ok() && stream.flush().await.is_ok()
         }
-        Answer::Open(text) => {
+        FakeResponse::Stream(text) => {
             let _ = stream.write_all(format!("{open}{}", chunk(&text)).as_bytes()).await;
             let _ = stream.flush().await;
             std::future::pending::<()>().await;
             false
         }
-        Answer::Broken(text) => {
+        FakeResponse::Truncated(text) => {
             let _ = stream.write_all(format!("{open}{}", chunk(&text)).as_bytes()).await;
             let _ = stream.flush().await;
             false
         }
-        Answer::Silence => std::future::pending().await,
-        Answer::Nothing | Answer::By(..) => false,
+        FakeResponse::Hang => std::future::pending().await,
+        FakeResponse::Disconnect | FakeResponse::FromMaster(..) => false,
     }
 }

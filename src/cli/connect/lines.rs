@@ -1,6 +1,6 @@
-//! A long answer, read line by line, that notices when its master is gone without a word.
+//! Reads a streaming response line by line, and detects a master that has died without closing the connection.
 
-use crate::connect::masters::{MASTER, Masters, ServedBy};
+use crate::connect::masters::{MASTER_HEADER, Masters, ServedBy};
 use bytes::{Buf, Bytes, BytesMut};
 use http::{HeaderValue, Response};
 use http_body_util::BodyExt as _;
@@ -8,8 +8,8 @@ use kube::client::Body;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// After so long without a byte we ask whether the master still answers.
-const SILENCE: Duration = Duration::from_secs(3);
+/// After this long without data, probe the master.
+const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Lines of a watch or of a log.
 pub struct Lines {
@@ -18,26 +18,34 @@ pub struct Lines {
     scanned: usize,
     ended: bool,
     masters: Arc<Masters>,
-    served: ServedBy,
-    /// Who that was, should its address move to another.
-    who: Option<HeaderValue>,
+    served_by: ServedBy,
+    /// Name of the serving master, to detect that a virtual IP has moved to another.
+    master_name: Option<HeaderValue>,
 }
 
 impl Lines {
-    pub(super) fn new(answer: Response<Body>, masters: Arc<Masters>) -> Self {
-        let served = answer.extensions().get::<ServedBy>().copied().unwrap_or(ServedBy(0));
-        let who = answer.headers().get(MASTER).cloned();
-        Self { body: answer.into_body(), buffer: BytesMut::new(), scanned: 0, ended: false, masters, served, who }
+    pub(super) fn new(response: Response<Body>, masters: Arc<Masters>) -> Self {
+        let served_by = response.extensions().get::<ServedBy>().copied().unwrap_or(ServedBy(0));
+        let master_name = response.headers().get(MASTER_HEADER).cloned();
+        Self {
+            body: response.into_body(),
+            buffer: BytesMut::new(),
+            scanned: 0,
+            ended: false,
+            masters,
+            served_by,
+            master_name,
+        }
     }
 
-    /// The next line, with its end if it has one; `None` at the end of the answer.
+    /// Returns the next line, including its newline if any, or `None` at the end of the response.
     ///
     /// # Errors
-    /// The connection broke, or the master no longer answers: the next request goes to another one.
+    /// Fails if the connection broke or the master stopped responding. The next request then goes to another master.
     pub async fn next(&mut self) -> Result<Option<Bytes>, String> {
         loop {
-            if let Some(at) = self.buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
-                let line = self.buffer.split_to(self.scanned + at + 1).freeze();
+            if let Some(offset) = self.buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
+                let line = self.buffer.split_to(self.scanned + offset + 1).freeze();
                 self.scanned = 0;
                 return Ok(Some(line));
             }
@@ -47,24 +55,24 @@ impl Lines {
                 let rest = self.buffer.copy_to_bytes(self.buffer.len());
                 return Ok((!rest.is_empty()).then_some(rest));
             }
-            // Who the masters are changes while we read.
-            self.masters.learn(self.served.0);
-            match tokio::time::timeout(SILENCE, self.body.frame()).await {
+            // Membership can change during a long stream.
+            self.masters.discover_in_background(self.served_by.0);
+            match tokio::time::timeout(IDLE_PROBE_INTERVAL, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
                     if let Ok(data) = frame.into_data() {
                         self.buffer.extend_from_slice(&data);
                     }
                 }
-                Ok(Some(Err(error))) => return Err(self.lost(&error.to_string())),
+                Ok(Some(Err(error))) => return Err(self.connection_lost(&error.to_string())),
                 Ok(None) => self.ended = true,
-                Err(_) if self.masters.probe(self.served.0, self.who.as_ref()).await => {}
-                Err(_) => return Err(self.lost("it no longer answers")),
+                Err(_) if self.masters.probe(self.served_by.0, self.master_name.as_ref()).await => {}
+                Err(_) => return Err(self.connection_lost("stopped responding")),
             }
         }
     }
 
-    fn lost(&self, reason: &str) -> String {
-        self.masters.avoid(self.served.0);
-        format!("{}: {reason}", self.masters.name(self.served.0))
+    fn connection_lost(&self, reason: &str) -> String {
+        self.masters.avoid(self.served_by.0);
+        format!("{}: {reason}", self.masters.name(self.served_by.0))
     }
 }

@@ -1,10 +1,10 @@
-//! The failover layer: a request goes to the master that answered last, and on to the next when that one is down.
+//! Failover: a request goes to the master that responded last, and to the next one if that master is down.
 //!
-//! A request that was never sent (no connection) goes on whatever it is. One that was sent and got no answer goes on only if
-//! repeating it does no harm; otherwise the caller gets [`ConnectError::Unknown`].
+//! A request that was never sent (no connection) is always retried. One that was sent but got no response is retried
+//! only if it is idempotent; otherwise the caller gets [`ConnectError::OutcomeUnknown`].
 
-use crate::connect::error::{ConnectError, exit_text, names_unreachable_node};
-use crate::connect::unanswered::Unanswered;
+use crate::connect::error::{ConnectError, error_chain_text, is_node_unreachable_message};
+use crate::connect::no_response::NoResponse;
 use crate::kubeconfig::Access;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -18,301 +18,296 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tower::{BoxError, Service};
 
-/// How often all masters are tried before we give up.
-const ROUNDS: u32 = 3;
-/// A node that so many masters cannot reach is taken to be down. Each attempt may cost a connect timeout.
-const NODE_ATTEMPTS: u32 = 2;
-const PAUSE: Duration = Duration::from_millis(300);
-/// Until the head of an answer to something that may be repeated.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Until the head of an answer to something that may not.
-const LONG_PATIENCE: Duration = Duration::from_secs(60);
-const PROBE: Duration = Duration::from_secs(2);
-/// Until one master's whole answer: longer than it may wait for a leader.
-const ONE: Duration = Duration::from_secs(3);
+/// How many times all masters are tried before giving up.
+const MAX_ROUNDS: u32 = 3;
+/// A node is considered down once this many masters cannot reach it. Each attempt may cost a connect timeout.
+const MAX_NODE_ATTEMPTS: u32 = 2;
+const RETRY_DELAY: Duration = Duration::from_millis(300);
+/// Time until the response headers of an idempotent request.
+const IDEMPOTENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time until the response headers of a non-idempotent request.
+const NON_IDEMPOTENT_TIMEOUT: Duration = Duration::from_secs(60);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for one master's whole response. Longer than a master may wait for a leader.
+const DIRECT_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The header by which a master says who it is: behind a virtual address that is another one from time to time.
-pub(super) const MASTER: &str = "raftsman-master";
+/// Response header with the master's name. Behind a virtual IP, the master changes over time.
+pub(super) const MASTER_HEADER: &str = "raftsman-master";
 
-/// Which master answered; an extension of every response.
+/// Index of the master that served a response. Attached to every response as an extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ServedBy(pub usize);
 
-/// All masters that we know.
+/// All known masters, addressed by index.
 pub struct Masters {
-    /// The kubeconfig's.
-    each: Vec<Peer>,
-    /// Those that the cluster told of; behind the others, and none is ever taken out.
-    learnt: RwLock<Vec<Peer>>,
-    /// To reach those.
+    /// Servers from the kubeconfig.
+    configured: Vec<Peer>,
+    /// Masters discovered from the cluster. Indexed after `configured`, and never removed.
+    discovered: RwLock<Vec<Peer>>,
+    /// Template for the clients of discovered masters.
     config: Config,
-    /// They are asked for as time goes by.
-    learns: bool,
-    /// The last time that all were asked whether they are well.
-    pub(super) inquiry: Mutex<Option<super::majority::Inquiry>>,
-    /// When we last asked.
-    pub(super) looked: Mutex<Option<Instant>>,
+    /// Whether masters are discovered periodically.
+    discovery_enabled: bool,
+    pub(super) last_health_round: Mutex<Option<super::quorum_check::HealthRound>>,
+    pub(super) last_discovery: Mutex<Option<Instant>>,
     current: AtomicUsize,
-    /// That one has answered, and nothing has failed there since.
-    proven: AtomicBool,
-    /// Until the head of an answer, whoever gives it.
-    limit: Option<Duration>,
+    /// The `current` master has responded and has not failed since.
+    is_current_healthy: AtomicBool,
+    /// `--request-timeout`: time until the response headers, across all masters.
+    request_timeout: Option<Duration>,
 }
 
 type Peer = (Uri, Client);
 
-enum Outcome {
-    Answer(Response<Body>),
+enum Attempt {
+    Response(Response<Body>),
     /// No connection was made.
     NeverSent(String),
-    /// It was sent; what became of it is not known.
+    /// The request was sent, but its outcome is unknown.
     Lost(String),
 }
 
 impl Masters {
     /// One client per server, all with the same credentials.
     pub fn new(access: &Access) -> Result<Self, kube::Error> {
-        let each = access.servers.iter().map(|server| peer(&access.config, server)).collect::<Result<_, _>>()?;
+        let configured =
+            access.servers.iter().map(|server| new_peer(&access.config, server)).collect::<Result<_, _>>()?;
         Ok(Self {
-            each,
-            learnt: RwLock::default(),
+            configured,
+            discovered: RwLock::default(),
             config: access.config.clone(),
-            learns: access.learns,
-            inquiry: Mutex::default(),
-            looked: Mutex::default(),
+            discovery_enabled: access.discovery_enabled,
+            last_health_round: Mutex::default(),
+            last_discovery: Mutex::default(),
             current: AtomicUsize::new(0),
-            proven: AtomicBool::new(false),
-            limit: access.limit,
+            is_current_healthy: AtomicBool::new(false),
+            request_timeout: access.request_timeout,
         })
     }
 
-    /// The URLs of those that the kubeconfig has.
+    /// URLs of the kubeconfig's servers.
     pub fn servers(&self) -> impl Iterator<Item = &Uri> {
-        self.each.iter().map(|(uri, _)| uri)
+        self.configured.iter().map(|(uri, _)| uri)
     }
 
-    /// How many there are, with those that the cluster told of.
-    pub fn known(&self) -> usize {
-        self.each.len() + self.learnt.read().unwrap_or_else(PoisonError::into_inner).len()
+    /// Number of masters, including discovered ones.
+    pub fn count(&self) -> usize {
+        self.configured.len() + self.discovered.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Until the head of an answer.
-    pub(super) fn limit(&self) -> Option<Duration> {
-        self.limit
+    pub(super) fn request_timeout(&self) -> Option<Duration> {
+        self.request_timeout
     }
 
-    /// Others may be asked for.
-    pub(super) fn learns(&self) -> bool {
-        self.learns
+    pub(super) fn discovery_enabled(&self) -> bool {
+        self.discovery_enabled
     }
 
-    /// Another one, unless it is known; its place.
+    /// Adds a master unless it is already known, and returns its index.
     pub(crate) fn add(&self, server: Uri) -> Option<usize> {
-        let mut learnt = self.learnt.write().unwrap_or_else(PoisonError::into_inner);
-        let mut all = self.each.iter().chain(learnt.iter());
-        if let Some(at) = all.position(|(known, _)| known.authority() == server.authority()) {
-            return Some(at);
+        let mut discovered = self.discovered.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.configured.iter().chain(discovered.iter());
+        if let Some(index) = all.position(|(known, _)| known.authority() == server.authority()) {
+            return Some(index);
         }
-        match peer(&self.config, &server) {
+        match new_peer(&self.config, &server) {
             Ok(peer) => {
-                learnt.push(peer);
-                Some(self.each.len() + learnt.len() - 1)
+                discovered.push(peer);
+                Some(self.configured.len() + discovered.len() - 1)
             }
             Err(error) => {
-                tracing::debug!(%error, %server, "a master that cannot be reached");
+                tracing::debug!(%error, %server, "failed to create a client for a master");
                 None
             }
         }
     }
 
-    /// The masters may have changed.
-    pub(super) fn look_again(&self) {
-        *self.looked.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    /// Makes the next request rediscover the masters.
+    pub(super) fn expire_discovery(&self) {
+        *self.last_discovery.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    fn peer(&self, at: usize) -> Option<Peer> {
-        let learnt = || {
-            let learnt = self.learnt.read().unwrap_or_else(PoisonError::into_inner);
-            learnt.get(at.checked_sub(self.each.len())?).cloned()
+    fn peer(&self, index: usize) -> Option<Peer> {
+        let discovered = || {
+            let discovered = self.discovered.read().unwrap_or_else(PoisonError::into_inner);
+            discovered.get(index.checked_sub(self.configured.len())?).cloned()
         };
-        self.each.get(at).cloned().or_else(learnt)
+        self.configured.get(index).cloned().or_else(discovered)
     }
 
-    /// The client of one of the kubeconfig's, without failover.
-    pub fn client(&self, at: usize) -> Option<&Client> {
-        self.each.get(at).map(|(_, client)| client)
+    /// The client for one of the kubeconfig's servers, without failover.
+    pub fn client(&self, index: usize) -> Option<&Client> {
+        self.configured.get(index).map(|(_, client)| client)
     }
 
-    /// Where one is.
-    pub(super) fn uri(&self, at: usize) -> Option<Uri> {
-        self.peer(at).map(|(uri, _)| uri)
+    pub(super) fn uri(&self, index: usize) -> Option<Uri> {
+        self.peer(index).map(|(uri, _)| uri)
     }
 
-    /// The URL of one.
-    pub fn name(&self, at: usize) -> String {
-        self.uri(at).map(|uri| uri.to_string().trim_end_matches('/').to_owned()).unwrap_or_default()
+    pub fn name(&self, index: usize) -> String {
+        self.uri(index).map(|uri| uri.to_string().trim_end_matches('/').to_owned()).unwrap_or_default()
     }
 
-    /// The next request goes to another one first.
-    pub fn avoid(&self, at: usize) {
-        let known = self.known();
-        if known > 1 {
-            let next = (at + 1) % known;
-            self.proven.store(false, Ordering::Relaxed);
-            // Someone else may have moved on already.
-            let _ = self.current.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
+    /// Makes the next request try another master first.
+    pub fn avoid(&self, index: usize) {
+        let count = self.count();
+        if count > 1 {
+            let next = (index + 1) % count;
+            self.is_current_healthy.store(false, Ordering::Relaxed);
+            // A concurrent request may have switched already.
+            let _ = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 
-    /// It answers, whatever it says, and is still the one that said it was `who`.
-    pub(super) async fn probe(&self, at: usize, who: Option<&HeaderValue>) -> bool {
-        let Some((_, client)) = self.peer(at) else {
+    /// Whether the master responds, with any status, and is still the one named `master_name`.
+    pub(super) async fn probe(&self, index: usize, master_name: Option<&HeaderValue>) -> bool {
+        let Some((_, client)) = self.peer(index) else {
             return false;
         };
         let Ok(request) = Request::get("/livez").body(Body::empty()) else {
             return false;
         };
-        let Ok(Ok(answer)) = tokio::time::timeout(PROBE, client.send(request)).await else {
+        let Ok(Ok(response)) = tokio::time::timeout(PROBE_TIMEOUT, client.send(request)).await else {
             return false;
         };
-        who.is_none_or(|who| answer.headers().get(MASTER).is_none_or(|now| now == who))
+        master_name.is_none_or(|master_name| response.headers().get(MASTER_HEADER).is_none_or(|now| now == master_name))
     }
 
-    /// Reads a path of one, without failover: the code and the body.
+    /// Gets `path` from one master, without failover. Returns the status code and body.
     ///
     /// # Errors
-    /// Why nothing came back.
-    pub async fn ask(&self, at: usize, path: &str) -> Result<(u16, Vec<u8>), Unanswered> {
-        let request = Request::get(path).body(Body::empty()).map_err(|error| Unanswered::Other(error.to_string()))?;
-        self.tell(at, request).await
+    /// Fails if there is no response.
+    pub async fn get_from(&self, index: usize, path: &str) -> Result<(u16, Vec<u8>), NoResponse> {
+        let request = Request::get(path).body(Body::empty()).map_err(|error| NoResponse::Other(error.to_string()))?;
+        self.send_to(index, request).await
     }
 
-    /// Sends a request to one, without failover: the code and the body.
+    /// Sends a request to one master, without failover. Returns the status code and body.
     ///
     /// # Errors
-    /// Why nothing came back.
-    pub async fn tell(&self, at: usize, request: Request<Body>) -> Result<(u16, Vec<u8>), Unanswered> {
-        let Some((_, client)) = self.peer(at) else {
-            return Err(Unanswered::Other("unknown master".to_owned()));
+    /// Fails if there is no response.
+    pub async fn send_to(&self, index: usize, request: Request<Body>) -> Result<(u16, Vec<u8>), NoResponse> {
+        let Some((_, client)) = self.peer(index) else {
+            return Err(NoResponse::Other("unknown master".to_owned()));
         };
-        let answer = async {
-            let answer = client.send(request).await.map_err(|error| Unanswered::of(&error))?;
-            let code = answer.status().as_u16();
-            let body = answer.into_body().collect_bytes().await.map_err(|error| Unanswered::of(&error))?;
+        let response = async {
+            let response = client.send(request).await.map_err(|error| NoResponse::from_error(&error))?;
+            let code = response.status().as_u16();
+            let body = response.into_body().collect_bytes().await.map_err(|error| NoResponse::from_error(&error))?;
             Ok((code, body.to_vec()))
         };
-        tokio::time::timeout(ONE, answer).await.unwrap_or(Err(Unanswered::Silent))
+        tokio::time::timeout(DIRECT_REQUEST_TIMEOUT, response).await.unwrap_or(Err(NoResponse::TimedOut))
     }
 
     async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let Some(limit) = self.limit else {
+        let Some(request_timeout) = self.request_timeout else {
             let (method, headers) = (request.method(), request.headers());
-            let reads = matches!(*method, Method::GET | Method::HEAD) && is_repeatable(method, headers);
+            let is_read = matches!(*method, Method::GET | Method::HEAD) && is_idempotent(method, headers);
             let masters = Arc::clone(&self);
             return tokio::select! {
-                answer = self.send_on(request) => answer,
-                reason = masters.cannot_serve(!reads) => Err(reason.into()),
+                response = self.send_with_failover(request) => response,
+                reason = masters.wait_for_outage(!is_read) => Err(reason.into()),
             };
         };
-        let what = format!("{} {}", request.method(), request.uri().path());
-        let late = || Err(Box::new(ConnectError::Late { what, limit }).into());
-        tokio::time::timeout(limit, self.send_on(request)).await.unwrap_or_else(|_| late())
+        let operation = format!("{} {}", request.method(), request.uri().path());
+        let timed_out = || Err(Box::new(ConnectError::Timeout { what: operation, limit: request_timeout }).into());
+        tokio::time::timeout(request_timeout, self.send_with_failover(request)).await.unwrap_or_else(|_| timed_out())
     }
 
-    async fn send_on(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    async fn send_with_failover(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (parts, body) = request.into_parts();
         let body = body.collect_bytes().await?;
-        let repeatable = is_repeatable(&parts.method, &parts.headers);
+        let idempotent = is_idempotent(&parts.method, &parts.headers);
         let mut tried: Vec<String> = Vec::new();
-        let mut refusal = None;
+        let mut error_response = None;
         let mut node_attempts = 0;
-        // Where and why an attempt that may have been carried out got no answer.
+        // Master and reason of the first attempt that got no response and may have been applied.
         let mut lost: Option<(usize, String)> = None;
-        for round in 0..ROUNDS {
+        for round in 0..MAX_ROUNDS {
             if round > 0 {
-                tokio::time::sleep(PAUSE * round).await;
+                tokio::time::sleep(RETRY_DELAY * round).await;
             }
             tried.clear();
-            let known = self.known();
+            let count = self.count();
             let mut first = self.current.load(Ordering::Relaxed);
-            // A proxy takes connections for all of them.
-            if known > 1 && self.config.proxy_url.is_none() && !self.proven.load(Ordering::Relaxed) {
-                first = self.nearest(first).await;
+            // A proxy accepts connections for any master, so a connect probe would show nothing.
+            if count > 1 && self.config.proxy_url.is_none() && !self.is_current_healthy.load(Ordering::Relaxed) {
+                first = self.first_reachable(first).await;
             }
-            for step in 0..known {
-                let at = (first + step) % known;
-                let outcome = self.try_one(at, &parts, &body, repeatable).await;
-                self.proven.store(matches!(outcome, Outcome::Answer(_)), Ordering::Relaxed);
+            for step in 0..count {
+                let index = (first + step) % count;
+                let outcome = self.try_one(index, &parts, &body, idempotent).await;
+                self.is_current_healthy.store(matches!(outcome, Attempt::Response(_)), Ordering::Relaxed);
                 match outcome {
-                    Outcome::Answer(mut answer) => {
-                        answer.extensions_mut().insert(ServedBy(at));
-                        // It lives, but cannot: another one may.
-                        if repeatable && is_elsewhere(answer.status()) && known > 1 {
-                            tried.push(format!("{}: {}", self.name(at), answer.status()));
-                            let (answer, blames_node) = inspect(answer).await;
+                    Attempt::Response(mut response) => {
+                        response.extensions_mut().insert(ServedBy(index));
+                        // This master is up but unavailable; try another.
+                        if idempotent && should_fail_over(response.status()) && count > 1 {
+                            tried.push(format!("{}: {}", self.name(index), response.status()));
+                            let (response, blames_node) = inspect_error(response).await;
                             node_attempts += u32::from(blames_node);
-                            if node_attempts == NODE_ATTEMPTS {
-                                return Ok(answer);
+                            if node_attempts == MAX_NODE_ATTEMPTS {
+                                return Ok(response);
                             }
-                            refusal = Some(answer);
+                            error_response = Some(response);
                             continue;
                         }
-                        if self.current.swap(at, Ordering::Relaxed) != at {
-                            self.look_again();
+                        if self.current.swap(index, Ordering::Relaxed) != index {
+                            self.expire_discovery();
                         }
-                        self.learn(at);
+                        self.discover_in_background(index);
                         return match lost {
-                            Some(lost) => self.judged(answer, lost, &parts, &body).await,
-                            None => Ok(answer),
+                            Some(lost) => self.resolve_retry(response, lost, &parts, &body).await,
+                            None => Ok(response),
                         };
                     }
-                    Outcome::NeverSent(reason) => tried.push(format!("{}: {reason}", self.name(at))),
-                    Outcome::Lost(reason) if repeatable => {
-                        tried.push(format!("{}: {reason}", self.name(at)));
-                        lost = lost.or(Some((at, reason)));
+                    Attempt::NeverSent(reason) => tried.push(format!("{}: {reason}", self.name(index))),
+                    Attempt::Lost(reason) if idempotent => {
+                        tried.push(format!("{}: {reason}", self.name(index)));
+                        lost = lost.or(Some((index, reason)));
                     }
-                    Outcome::Lost(reason) => {
-                        self.avoid(at);
-                        return Err(self.unknown(&parts, at, reason));
+                    Attempt::Lost(reason) => {
+                        self.avoid(index);
+                        return Err(self.outcome_unknown(&parts, index, reason));
                     }
                 }
             }
         }
-        let reads = parts.method == Method::GET || parts.method == Method::HEAD;
-        match (lost.filter(|_| !reads), refusal) {
-            // Some master may have done it, whatever the others say.
-            (Some((at, reason)), _) => Err(self.unknown(&parts, at, reason)),
-            (None, Some(answer)) => Ok(answer),
+        let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
+        match (lost.filter(|_| !is_read), error_response) {
+            // The write may have been applied, whatever the other masters returned.
+            (Some((index, reason)), _) => Err(self.outcome_unknown(&parts, index, reason)),
+            (None, Some(response)) => Ok(response),
             (None, None) => Err(Box::new(ConnectError::Unreachable { tried })),
         }
     }
 
-    async fn try_one(&self, at: usize, parts: &http::request::Parts, body: &Bytes, repeatable: bool) -> Outcome {
-        let Some((_, client)) = self.peer(at) else {
-            return Outcome::NeverSent("unknown master".to_owned());
+    async fn try_one(&self, index: usize, parts: &http::request::Parts, body: &Bytes, idempotent: bool) -> Attempt {
+        let Some((_, client)) = self.peer(index) else {
+            return Attempt::NeverSent("unknown master".to_owned());
         };
         let mut request = Request::new(Body::from(body.clone()));
         *request.method_mut() = parts.method.clone();
         *request.uri_mut() = parts.uri.clone();
         *request.headers_mut() = parts.headers.clone();
-        let patience = if repeatable { PATIENCE } else { LONG_PATIENCE };
-        match tokio::time::timeout(patience, client.send(request)).await {
-            Ok(Ok(answer)) => Outcome::Answer(answer),
-            Ok(Err(error)) if never_sent(&error) => Outcome::NeverSent(short(&error)),
-            Ok(Err(error)) => Outcome::Lost(short(&error)),
-            Err(_) => Outcome::Lost(format!("no answer within {} s", patience.as_secs())),
+        let timeout = if idempotent { IDEMPOTENT_TIMEOUT } else { NON_IDEMPOTENT_TIMEOUT };
+        match tokio::time::timeout(timeout, client.send(request)).await {
+            Ok(Ok(response)) => Attempt::Response(response),
+            Ok(Err(error)) if never_sent(&error) => Attempt::NeverSent(root_cause(&error)),
+            Ok(Err(error)) => Attempt::Lost(root_cause(&error)),
+            Err(_) => Attempt::Lost(format!("no answer within {} s", timeout.as_secs())),
         }
     }
 }
 
-fn peer(config: &Config, server: &Uri) -> Result<Peer, kube::Error> {
-    let mut own = config.clone();
-    own.cluster_url = server.clone();
-    Ok((server.clone(), ClientBuilder::try_from(own)?.build()))
+fn new_peer(config: &Config, server: &Uri) -> Result<Peer, kube::Error> {
+    let mut server_config = config.clone();
+    server_config.cluster_url = server.clone();
+    Ok((server.clone(), ClientBuilder::try_from(server_config)?.build()))
 }
 
-/// Repeating it does no harm. An upgrade (exec) is a GET that does things; a JSON patch may append twice.
-fn is_repeatable(method: &Method, headers: &http::HeaderMap) -> bool {
+/// Whether a retry is safe. An upgrade (exec) is a GET with side effects; a JSON patch may append twice.
+fn is_idempotent(method: &Method, headers: &http::HeaderMap) -> bool {
     if headers.contains_key(http::header::UPGRADE) {
         return false;
     }
@@ -325,20 +320,21 @@ fn is_repeatable(method: &Method, headers: &http::HeaderMap) -> bool {
     }
 }
 
-/// This master cannot now; another one may.
-fn is_elsewhere(status: StatusCode) -> bool {
+/// Whether another master might be able to serve the request.
+fn should_fail_over(status: StatusCode) -> bool {
     matches!(status, StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE)
 }
 
 /// Buffers an error response, and tells whether it reports an unreachable node rather than a problem of the master.
-async fn inspect(response: Response<Body>) -> (Response<Body>, bool) {
+async fn inspect_error(response: Response<Body>) -> (Response<Body>, bool) {
     let (head, body) = response.into_parts();
-    let body = tokio::time::timeout(PROBE, body.collect_bytes()).await.ok().and_then(Result::ok).unwrap_or_default();
+    let body =
+        tokio::time::timeout(PROBE_TIMEOUT, body.collect_bytes()).await.ok().and_then(Result::ok).unwrap_or_default();
     let status: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-    (Response::from_parts(head, Body::from(body)), status["message"].as_str().is_some_and(names_unreachable_node))
+    (Response::from_parts(head, Body::from(body)), status["message"].as_str().is_some_and(is_node_unreachable_message))
 }
 
-/// The connection was never made.
+/// Whether the error occurred while connecting.
 fn never_sent(error: &(dyn std::error::Error + 'static)) -> bool {
     let mut next = Some(error);
     while let Some(error) = next {
@@ -350,17 +346,17 @@ fn never_sent(error: &(dyn std::error::Error + 'static)) -> bool {
     false
 }
 
-/// The last cause: `Connection refused (os error 111)` rather than five layers above it.
-fn short(error: &(dyn std::error::Error + 'static)) -> String {
+/// The innermost cause, such as `Connection refused (os error 111)`.
+fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut last = error;
     while let Some(inner) = last.source() {
         last = inner;
     }
     let text = last.to_string();
-    if text.is_empty() { exit_text(error) } else { text }
+    if text.is_empty() { error_chain_text(error) } else { text }
 }
 
-/// [`Masters`] as the service below a [`Client`].
+/// Adapts [`Masters`] to the tower service beneath a [`Client`].
 #[derive(Clone)]
 pub(super) struct Failover(pub(super) Arc<Masters>);
 

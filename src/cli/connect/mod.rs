@@ -1,20 +1,20 @@
-//! Talking to the masters: one of them at a time, moving on when it is down.
+//! API client with failover: talks to one master at a time and switches to another when it is down.
 
 mod cluster;
+mod connect_race;
 mod error;
-mod learn;
 mod lines;
-mod majority;
+mod master_discovery;
 mod masters;
-mod nearest;
-mod repeat;
-mod unanswered;
+mod no_response;
+mod quorum_check;
+mod retry;
 
-pub use cluster::{Cluster, TABLE, alone};
-pub use error::{ConnectError, Failure, exit_text};
+pub use cluster::{ACCEPT_TABLE, Cluster, single_server_client};
+pub use error::{ClientError, ConnectError, error_chain_text};
 pub use lines::Lines;
 pub use masters::{Masters, ServedBy};
-pub use unanswered::Unanswered;
+pub use no_response::NoResponse;
 
 #[cfg(test)]
 mod failover_tests;

@@ -1,13 +1,13 @@
-//! Creates all objects; a broken one does not stop the rest.
+//! Runs `raftsman create`. A failed object does not stop the others.
 
-use crate::apply::{LAST_APPLIED, namespace_of, with_note};
+use crate::apply::{LAST_APPLIED, namespace_of, with_last_applied};
 use crate::connect::Cluster;
-use crate::create::edit::{Editor, Saved, keep};
+use crate::create::edit::{EditResult, Editor, keep_file};
 use crate::create::generator::Generator;
 use crate::flags::{DryRun, Validate};
 use crate::kubeconfig::Target;
-use crate::manifest::{self, Document, Sources};
-use crate::output::{Finish, Objects, Printing};
+use crate::manifest::{self, Document, ManifestSources};
+use crate::output::{ErrorReporter, ObjectPrinter, PrintFlags};
 use crate::raw;
 use crate::resources::{Catalog, query};
 use anyhow::{Context, bail};
@@ -22,68 +22,67 @@ pub struct CreateOptions {
     #[command(flatten)]
     pub(super) target: Target,
     #[command(flatten)]
-    sources: Sources,
-    /// Of the manifests only the objects with these labels
+    sources: ManifestSources,
+    /// Only create the objects in the manifests that match this label selector
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     selector: Option<String>,
-    /// Edit each object before it is made, in the editor that KUBE_EDITOR or EDITOR names
+    /// Edit each object before creating it, with the editor in KUBE_EDITOR or EDITOR
     #[arg(long)]
     edit: bool,
-    /// With --edit: end lines as on Windows
+    /// With --edit, use Windows line endings
     #[arg(long)]
     windows_line_endings: bool,
-    /// Post what -f names to this path, as it is
+    /// POST the file given by -f to this path, unmodified
     #[arg(long, value_name = "PATH", conflicts_with_all = ["edit", "output", "selector", "recursive", "kustomize"])]
     raw: Option<String>,
     #[command(flatten)]
-    printing: Printing,
-    /// Try it without storing
+    printing: PrintFlags,
+    /// Simulate the request without persisting anything
     #[arg(long, value_enum, default_value_t = DryRun::None, num_args = 0..=1, require_equals = true, default_missing_value = "client", global = true)]
     dry_run: DryRun,
-    /// What becomes of fields that the server does not know
+    /// How to handle unknown fields
     #[arg(long, value_enum, default_value_t = Validate::Strict, num_args = 0..=1, require_equals = true, default_missing_value = "strict", global = true)]
     validate: Validate,
-    /// Who changes the fields
+    /// Name of the manager used to track field ownership
     #[arg(long, default_value = "raftsman-create", value_name = "NAME", global = true)]
     field_manager: String,
-    /// Note in the object what was asked for, so that `apply` can go on from it
+    /// Save the configuration in an annotation of the object, for a later `apply`
     #[arg(long, global = true)]
     save_config: bool,
     #[command(subcommand)]
     generator: Option<Generator>,
 }
 
-/// Creates.
 pub async fn run(options: &CreateOptions) -> anyhow::Result<ExitCode> {
-    let mut printer = Printer { options, objects: options.printing.objects()? };
+    let mut printer = Printer { options, objects: options.printing.printer()? };
     let Some(generator) = &options.generator else {
         return from_manifests(options, &mut printer).await;
     };
-    if options.sources.given() || options.edit || options.raw.is_some() {
-        bail!("-f, --edit and --raw do not go with {:?}: they are for manifests", generator.word());
+    if options.sources.is_specified() || options.edit || options.raw.is_some() {
+        bail!("-f, --edit and --raw cannot be used with {:?}: they apply to manifests", generator.subcommand_name());
     }
     let mut value = generator.object()?;
     if let Some(namespace) = options.target.namespace().filter(|_| generator.is_namespaced()) {
         value["metadata"]["namespace"] = namespace.into();
     }
-    let mut documents = manifest::parse(generator.word(), &value.to_string());
-    let document = documents.pop().context("an object")??;
+    let mut documents = manifest::parse(generator.subcommand_name(), &value.to_string());
+    let document = documents.pop().context("no object was generated")??;
     if options.dry_run == DryRun::Client {
-        // Nothing that needs a cluster: what is printed may be for one that does not run yet.
-        let qualified = generator.qualified(&document.name);
-        return printer.print(&qualified, &noted(options, &document.value)).map(|()| ExitCode::SUCCESS);
+        // Do not connect: the output may be for a cluster that is not running yet.
+        let qualified = generator.qualified_name(&document.name);
+        return printer.print(&qualified, &request_body(options, &document.value)).map(|()| ExitCode::SUCCESS);
     }
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let (qualified, made) = create(&cluster, &catalog, options, &document).await?;
-    printer.print(&qualified, &made)?;
+    let (qualified, created) = create(&cluster, &catalog, options, &document).await?;
+    printer.print(&qualified, &created)?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn from_manifests(options: &CreateOptions, printer: &mut Printer<'_>) -> anyhow::Result<ExitCode> {
-    if !options.sources.given() {
+    if !options.sources.is_specified() {
         bail!(
-            "say what to create: -f FILE, -f DIR, -f - for standard input, or for example `deployment NAME --image IMAGE`"
+            "specify what to create: -f FILE, -f DIR, -f - for standard input, or for example `deployment NAME --image IMAGE`"
         );
     }
     if let Some(path) = &options.raw {
@@ -95,46 +94,46 @@ async fn from_manifests(options: &CreateOptions, printer: &mut Printer<'_>) -> a
     let documents = manifest::read_selected(&options.sources, options.selector.as_deref())?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let editor = options.edit.then(|| Editor::of_the_user(options.printing.is_json(), options.windows_line_endings));
-    let mut finish = Finish::default();
+    let editor = options.edit.then(|| Editor::from_env(options.printing.is_json(), options.windows_line_endings));
+    let mut finish = ErrorReporter::default();
     for document in documents {
-        let saved = document.map_err(anyhow::Error::from).and_then(|document| edited(editor.as_ref(), document));
-        let Saved { documents, file } = match saved {
+        let saved = document.map_err(anyhow::Error::from).and_then(|document| maybe_edit(editor.as_ref(), document));
+        let EditResult { documents, file } = match saved {
             Ok(saved) => saved,
             Err(error) => {
-                finish.error(&error);
+                finish.report(&error);
                 continue;
             }
         };
         let mut failed = false;
         for document in &documents {
-            let made = create(&cluster, &catalog, options, document).await;
-            match made.with_context(|| format!("{}, {} {:?}", document.place, document.kind, document.name)) {
+            let created = create(&cluster, &catalog, options, document).await;
+            match created.with_context(|| format!("{}, {} {:?}", document.location, document.kind, document.name)) {
                 Ok((qualified, value)) => printer.print(&qualified, &value)?,
                 Err(error) => {
-                    finish.error(&error);
+                    finish.report(&error);
                     failed = true;
                 }
             }
         }
         if let (true, Some(file)) = (failed, file) {
-            eprintln!("{}", keep(file));
+            eprintln!("{}", keep_file(file));
         }
     }
-    Ok(finish.code())
+    Ok(finish.exit_code())
 }
 
-/// What the user makes of a document; where it is not to be edited, the document itself.
-fn edited(editor: Option<&Editor>, document: Document) -> anyhow::Result<Saved> {
+/// Opens the document in the editor, if there is one.
+fn maybe_edit(editor: Option<&Editor>, document: Document) -> anyhow::Result<EditResult> {
     match editor {
-        Some(editor) => editor.edit(&document).context(document.place),
-        None => Ok(Saved { documents: vec![document], file: None }),
+        Some(editor) => editor.edit(&document).context(document.location),
+        None => Ok(EditResult { documents: vec![document], file: None }),
     }
 }
 
 struct Printer<'a> {
     options: &'a CreateOptions,
-    objects: Option<Objects>,
+    objects: Option<ObjectPrinter>,
 }
 
 impl Printer<'_> {
@@ -147,10 +146,10 @@ impl Printer<'_> {
     }
 }
 
-/// What is sent.
-fn noted(options: &CreateOptions, value: &Value) -> Value {
-    let has = !value["metadata"]["annotations"][LAST_APPLIED].is_null();
-    if options.save_config || has { with_note(value) } else { value.clone() }
+/// The object to send, with the last-applied annotation if requested or already present.
+fn request_body(options: &CreateOptions, value: &Value) -> Value {
+    let has_annotation = !value["metadata"]["annotations"][LAST_APPLIED].is_null();
+    if options.save_config || has_annotation { with_last_applied(value) } else { value.clone() }
 }
 
 async fn create(
@@ -159,9 +158,9 @@ async fn create(
     options: &CreateOptions,
     document: &Document,
 ) -> anyhow::Result<(String, Value)> {
-    let resource = catalog.of_kind(&document.api_version, &document.kind)?;
+    let resource = catalog.find_by_kind(&document.api_version, &document.kind)?;
     let namespace = namespace_of(cluster, &options.target, document)?;
-    let value = noted(options, &document.value);
+    let value = request_body(options, &document.value);
     if options.dry_run == DryRun::Client {
         return Ok((resource.qualified(&document.name), value));
     }
@@ -170,8 +169,8 @@ async fn create(
         ("fieldValidation", options.validate.parameter()),
         ("dryRun", options.dry_run.parameter()),
     ]);
-    let path = format!("{}{parameters}", resource.collection(Some(&namespace)));
-    let made = cluster.write(Method::POST, &path, "application/json", &value).await?;
-    let name = made["metadata"]["name"].as_str().unwrap_or(&document.name);
-    Ok((resource.qualified(name), made))
+    let path = format!("{}{parameters}", resource.collection_path(Some(&namespace)));
+    let created = cluster.write(Method::POST, &path, "application/json", &value).await?;
+    let name = created["metadata"]["name"].as_str().unwrap_or(&document.name);
+    Ok((resource.qualified(name), created))
 }

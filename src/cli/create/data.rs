@@ -1,6 +1,6 @@
-//! Config maps, and what secrets have with them: keys with values from flags, files and files of variables.
+//! `create configmap`, and the data sources it shares with secrets: literals, files and env files.
 
-use crate::create::hash::Named;
+use crate::create::hash::HashedName;
 use anyhow::{Context, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,42 +9,44 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Where keys and values come from.
+/// Sources of keys and values.
 #[derive(Debug, Default, Args)]
-pub(super) struct Data {
-    /// A key and its value
+pub(super) struct DataSources {
+    /// A key and a literal value
     #[arg(long, value_name = "KEY=VALUE")]
     from_literal: Vec<String>,
-    /// A file, by its name or under a key; or a directory, each of whose files is a key
+    /// A file, with its name or KEY as the key; or a directory, with one key for each file
     #[arg(long, value_name = "[KEY=]FILE", value_delimiter = ',')]
     from_file: Vec<String>,
-    /// A file of lines KEY=VALUE
+    /// A file of KEY=VALUE lines
     #[arg(long, value_name = "FILE", value_delimiter = ',')]
     from_env_file: Vec<PathBuf>,
 }
 
-impl Data {
+impl DataSources {
     pub(super) fn read(&self) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
-        let others = !self.from_file.is_empty() || !self.from_literal.is_empty();
-        if others && !self.from_env_file.is_empty() {
-            bail!("--from-env-file goes with neither --from-file nor --from-literal");
+        let has_other_sources = !self.from_file.is_empty() || !self.from_literal.is_empty();
+        if has_other_sources && !self.from_env_file.is_empty() {
+            bail!("--from-env-file cannot be combined with --from-file or --from-literal");
         }
         let mut data = BTreeMap::new();
         for literal in &self.from_literal {
             let pair = literal.split_once('=').filter(|(key, _)| !key.is_empty());
-            let (key, value) = pair.with_context(|| format!("--from-literal {literal:?}: is not KEY=VALUE"))?;
+            let (key, value) = pair.with_context(|| format!("--from-literal {literal:?}: expected KEY=VALUE"))?;
             add(&mut data, key, value.as_bytes().to_vec())?;
         }
         for source in &self.from_file {
             match source.split_once('=') {
-                Some((key, path)) if !key.is_empty() && !path.is_empty() => add(&mut data, key, bytes(path.as_ref())?)?,
-                Some(_) => bail!("--from-file {source:?}: is not [KEY=]FILE"),
-                None => files(&mut data, source.as_ref())?,
+                Some((key, path)) if !key.is_empty() && !path.is_empty() => {
+                    add(&mut data, key, read_bytes(path.as_ref())?)?
+                }
+                Some(_) => bail!("--from-file {source:?}: expected [KEY=]FILE"),
+                None => add_files(&mut data, source.as_ref())?,
             }
         }
         for path in &self.from_env_file {
             let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
-            for (key, value) in variables(&text, |name| std::env::var(name).ok()) {
+            for (key, value) in parse_env_file(&text, |name| std::env::var(name).ok()) {
                 add(&mut data, &key, value.into_bytes())?;
             }
         }
@@ -52,48 +54,48 @@ impl Data {
     }
 }
 
-pub(super) fn bytes(path: &Path) -> anyhow::Result<Vec<u8>> {
+pub(super) fn read_bytes(path: &Path) -> anyhow::Result<Vec<u8>> {
     std::fs::read(path).with_context(|| path.display().to_string())
 }
 
-/// A file under its name, or the files right in a directory.
-pub(super) fn files(data: &mut BTreeMap<String, Vec<u8>>, path: &Path) -> anyhow::Result<()> {
+/// Adds a file, or the files directly in a directory, keyed by file name.
+pub(super) fn add_files(data: &mut BTreeMap<String, Vec<u8>>, path: &Path) -> anyhow::Result<()> {
     let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     if !path.is_dir() {
-        return add(data, &name(path), bytes(path)?);
+        return add(data, &name(path), read_bytes(path)?);
     }
     for entry in std::fs::read_dir(path).with_context(|| path.display().to_string())? {
         let file = entry.with_context(|| path.display().to_string())?.path();
-        // As kubectl: no directories below, and no files whose name is no key.
-        if file.is_file() && is_key(&name(&file)) {
-            add(data, &name(&file), bytes(&file)?)?;
+        // As in kubectl, skip subdirectories and files whose name is not a valid key.
+        if file.is_file() && is_valid_key(&name(&file)) {
+            add(data, &name(&file), read_bytes(&file)?)?;
         }
     }
     Ok(())
 }
 
-fn is_key(name: &str) -> bool {
+fn is_valid_key(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
 pub(super) fn add(data: &mut BTreeMap<String, Vec<u8>>, key: &str, value: Vec<u8>) -> anyhow::Result<()> {
-    if !is_key(key) {
-        bail!("{key:?} is no key: letters, digits, '-', '_' and '.' are");
+    if !is_valid_key(key) {
+        bail!("{key:?} is not a valid key: use letters, digits, '-', '_' and '.'");
     }
     if data.insert(key.to_owned(), value).is_some() {
-        bail!("cannot add key {key}: another key by that name is there already");
+        bail!("cannot add key {key}: another key by that name already exists");
     }
     Ok(())
 }
 
-/// `KEY=VALUE` a line; a KEY alone takes the variable's value of our own.
-fn variables(text: &str, own: impl Fn(&str) -> Option<String>) -> Vec<(String, String)> {
+/// Parses one `KEY=VALUE` per line. A bare `KEY` takes its value from `getenv`.
+fn parse_env_file(text: &str, getenv: impl Fn(&str) -> Option<String>) -> Vec<(String, String)> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let lines = text.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines
         .filter_map(|line| match line.split_once('=') {
             Some((key, value)) => Some((key.to_owned(), value.to_owned())),
-            None => Some((line.to_owned(), own(line)?)),
+            None => Some((line.to_owned(), getenv(line)?)),
         })
         .collect()
 }
@@ -102,9 +104,9 @@ fn variables(text: &str, own: impl Fn(&str) -> Option<String>) -> Vec<(String, S
 #[derive(Debug, Args)]
 pub(super) struct ConfigMap {
     #[command(flatten)]
-    name: Named,
+    name: HashedName,
     #[command(flatten)]
-    data: Data,
+    data: DataSources,
 }
 
 impl ConfigMap {
@@ -122,7 +124,7 @@ impl ConfigMap {
                 object[field] = map.into();
             }
         }
-        Ok(self.name.name(object))
+        Ok(self.name.set_on(object))
     }
 }
 
@@ -131,9 +133,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_variables_are_read_as_kubectl_reads_them() {
-        let own = |name: &str| (name == "HOME").then(|| "/root".to_owned());
-        let read = variables("# words\nA=b=c\n\n  B=\nHOME\nNONE\n", own);
+    fn parses_env_files_like_kubectl() {
+        let getenv = |name: &str| (name == "HOME").then(|| "/root".to_owned());
+        let read = parse_env_file("# words\nA=b=c\n\n  B=\nHOME\nNONE\n", getenv);
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         assert_eq!(read, [pair("A", "b=c"), pair("B", ""), pair("HOME", "/root")]);
     }

@@ -1,4 +1,4 @@
-//! `--edit`: an object goes through the user's editor before it is made.
+//! `create --edit`: opens each object in the user's editor before creating it.
 
 use crate::manifest::{self, Document};
 use crate::yaml;
@@ -9,84 +9,81 @@ use std::path::Path;
 use std::process::Command;
 use tempfile::NamedTempFile;
 
-const HEAD: &str = "\
-# Change the object below and save it, and it will be made. Lines that begin with # do not count; where there is no
-# other line, nothing is made. If it cannot be read, this file comes back and says why.
-#
-";
+const HEADER: &str = "# Edit the object below and save it to create it. Lines beginning with # are ignored, and an empty file\n# creates nothing. If the file is invalid, it is reopened with the error.\n#\n";
 
-/// The user's editor, and the form in which it gets objects.
+/// The user's editor and the format in which it receives objects.
 pub(super) struct Editor {
-    /// A shell's line, behind which the file's path goes.
+    /// Shell command; the file's path is appended.
     pub(super) command: String,
     pub(super) json: bool,
-    /// Lines end as on Windows.
+    /// Use Windows line endings.
     pub(super) crlf: bool,
 }
 
-/// What the user wants to be made.
-pub(super) struct Saved {
-    /// None: nothing.
+pub(super) struct EditResult {
+    /// The objects to create. Empty if the edit was cancelled.
     pub(super) documents: Vec<Document>,
-    /// With their text, for when they cannot be made.
+    /// The edited file, to keep if creation fails.
     pub(super) file: Option<NamedTempFile>,
 }
 
 impl Editor {
-    /// The one that `KUBE_EDITOR` or `EDITOR` names, else vi.
-    pub(super) fn of_the_user(json: bool, crlf: bool) -> Self {
-        let mut named = ["KUBE_EDITOR", "EDITOR"].into_iter().filter_map(|name| std::env::var(name).ok());
-        let command = named.find(|command| !command.trim().is_empty()).unwrap_or_else(|| "vi".to_owned());
+    /// Uses `KUBE_EDITOR`, then `EDITOR`, then vi.
+    pub(super) fn from_env(json: bool, crlf: bool) -> Self {
+        let mut candidates = ["KUBE_EDITOR", "EDITOR"].into_iter().filter_map(|name| std::env::var(name).ok());
+        let command = candidates.find(|command| !command.trim().is_empty()).unwrap_or_else(|| "vi".to_owned());
         Self { command, json, crlf }
     }
 
-    /// Opens the editor with the object, again and again until what is saved can be read.
+    /// Opens the object in the editor, repeatedly until the saved file parses.
     ///
     /// # Errors
-    /// The editor fails, or what cannot be read comes back unchanged.
-    pub(super) fn edit(&self, document: &Document) -> anyhow::Result<Saved> {
-        let mut text = self.written(&document.value)?;
-        let mut wrong: Option<String> = None;
+    /// Fails if the editor fails, or an invalid file is saved again unchanged.
+    pub(super) fn edit(&self, document: &Document) -> anyhow::Result<EditResult> {
+        let mut text = self.serialize(&document.value)?;
+        let mut last_error: Option<String> = None;
         loop {
-            let file = self.open(&text, wrong.as_deref())?;
-            let saved = std::fs::read_to_string(file.path()).context("what the editor saved")?.replace("\r\n", "\n");
+            let file = self.open(&text, last_error.as_deref())?;
+            let saved =
+                std::fs::read_to_string(file.path()).context("failed to read the edited file")?.replace("\r\n", "\n");
             let found: Result<Vec<Document>, _> = manifest::parse("the edited file", &saved).into_iter().collect();
             match found {
                 Ok(documents) => {
                     let cancelled = match &documents[..] {
                         [] => "saved file was empty",
                         [same] if same.value == document.value => "no changes made",
-                        _ => return Ok(Saved { documents, file: Some(file) }),
+                        _ => return Ok(EditResult { documents, file: Some(file) }),
                     };
                     eprintln!("Edit cancelled, {cancelled}.");
-                    return Ok(Saved { documents: Vec::new(), file: None });
+                    return Ok(EditResult { documents: Vec::new(), file: None });
                 }
                 Err(error) => {
                     let rest: String = saved.split_inclusive('\n').skip_while(|line| line.starts_with('#')).collect();
-                    if wrong.is_some() && rest == text {
-                        bail!("Edit cancelled, no valid changes were saved: {error}\n{}", keep(file));
+                    if last_error.is_some() && rest == text {
+                        bail!("Edit cancelled, no valid changes were saved: {error}\n{}", keep_file(file));
                     }
                     eprintln!("error: {}", crate::output::escape(&error.to_string()));
-                    (text, wrong) = (rest, Some(error.to_string()));
+                    (text, last_error) = (rest, Some(error.to_string()));
                 }
             }
         }
     }
 
-    fn written(&self, value: &Value) -> anyhow::Result<String> {
+    fn serialize(&self, value: &Value) -> anyhow::Result<String> {
         Ok(if self.json { format!("{}\n", serde_json::to_string_pretty(value)?) } else { yaml::write(value) })
     }
 
-    /// The file as the user has left it.
-    fn open(&self, text: &str, wrong: Option<&str>) -> anyhow::Result<NamedTempFile> {
+    /// Writes `text` to a temporary file, runs the editor on it, and returns the file.
+    fn open(&self, text: &str, last_error: Option<&str>) -> anyhow::Result<NamedTempFile> {
         let suffix = if self.json { ".json" } else { ".yaml" };
         let file = tempfile::Builder::new().prefix("raftsman-edit-").suffix(suffix).tempfile();
-        let mut file = file.context("a file for the editor")?;
+        let mut file = file.context("failed to create a temporary file for the editor")?;
         // JSON has no comments.
-        let head = if self.json { String::new() } else { HEAD.to_owned() + &wrong.map(comment).unwrap_or_default() };
-        let whole = head + text;
-        let whole = if self.crlf { whole.replace('\n', "\r\n") } else { whole };
-        file.write_all(whole.as_bytes()).with_context(|| file.path().display().to_string())?;
+        let header =
+            if self.json { String::new() } else { HEADER.to_owned() + &last_error.map(comment).unwrap_or_default() };
+        let content = header + text;
+        let content = if self.crlf { content.replace('\n', "\r\n") } else { content };
+        file.write_all(content.as_bytes()).with_context(|| file.path().display().to_string())?;
         self.launch(file.path())?;
         Ok(file)
     }
@@ -94,22 +91,22 @@ impl Editor {
     fn launch(&self, path: &Path) -> anyhow::Result<()> {
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(format!("{} \"$1\"", self.command)).arg("sh").arg(path);
-        // Our own input may have been the manifest.
+        // Standard input may have been used for the manifest.
         if !std::io::stdin().is_terminal()
             && let Ok(terminal) = std::fs::File::open("/dev/tty")
         {
             shell.stdin(terminal);
         }
-        let status = shell.status().context("sh, to start the editor")?;
+        let status = shell.status().context("failed to run sh to start the editor")?;
         if !status.success() {
-            bail!("the editor {:?} failed ({status}): KUBE_EDITOR or EDITOR can name another one", self.command);
+            bail!("the editor {:?} failed ({status}): set KUBE_EDITOR or EDITOR to use another one", self.command);
         }
         Ok(())
     }
 }
 
-/// Leaves the file where it is; where that is.
-pub(super) fn keep(file: NamedTempFile) -> String {
+/// Persists the temporary file and returns a message with its path.
+pub(super) fn keep_file(file: NamedTempFile) -> String {
     match file.keep() {
         Ok((_, path)) => format!("A copy of your changes has been stored to {}", path.display()),
         Err(error) => format!("Your changes could not be kept: {error}"),
@@ -125,8 +122,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// What comes of an editor that runs this on the file.
-    fn edited(command: &str, json: bool, crlf: bool) -> anyhow::Result<Vec<Value>> {
+    /// Edits a config map with `command` as the editor.
+    fn run_editor(command: &str, json: bool, crlf: bool) -> anyhow::Result<Vec<Value>> {
         let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: one}\n";
         let document = manifest::parse("x", text).remove(0).unwrap();
         let editor = Editor { command: command.to_owned(), json, crlf };
@@ -134,36 +131,36 @@ mod tests {
     }
 
     #[test]
-    fn what_is_saved_is_made() {
+    fn returns_saved_objects() {
         for (json, crlf) in [(false, false), (true, false), (false, true)] {
-            let changed = edited("sed -i s/one/two/", json, crlf).unwrap();
+            let changed = run_editor("sed -i s/one/two/", json, crlf).unwrap();
             assert_eq!((changed.len(), &changed[0]["data"]["k"]), (1, &"two".into()), "{json} {crlf}");
         }
         let twice = "f() { sed s/one/two/ \"$1\" >\"$1.x\"; echo --- | cat - \"$1.x\" >>\"$1\"; rm \"$1.x\"; }; f";
-        let twice = edited(twice, false, false);
+        let twice = run_editor(twice, false, false);
         assert_eq!(twice.unwrap().len(), 2);
         let has_returns = "grep -q \"$(printf '\\r')\"";
-        assert!(edited(has_returns, false, true).is_ok() && edited(has_returns, false, false).is_err());
+        assert!(run_editor(has_returns, false, true).is_ok() && run_editor(has_returns, false, false).is_err());
     }
 
     #[test]
-    fn who_changes_nothing_or_empties_the_file_makes_nothing() {
+    fn unchanged_or_empty_file_cancels() {
         for command in ["true", "sed -i s/^#.*/#/", "sed -i '/^[^#]/d'"] {
-            assert!(edited(command, false, false).unwrap().is_empty(), "{command}");
+            assert!(run_editor(command, false, false).unwrap().is_empty(), "{command}");
         }
     }
 
     #[test]
-    fn what_cannot_be_read_comes_back_with_the_reason() {
-        // The first time it breaks the object, and the second time it mends it, having read why.
-        let mends = "f() { if grep -q '^# .*metadata.name' \"$1\"; then sed -i 's/nome/name/; s/one/two/' \"$1\"; \
+    fn reopens_invalid_file_with_error() {
+        // The first run breaks the object; the second sees the error comment and fixes it.
+        let fixer = "f() { if grep -q '^# .*metadata.name' \"$1\"; then sed -i 's/nome/name/; s/one/two/' \"$1\"; \
                      else sed -i s/name/nome/ \"$1\"; fi; }; f";
-        assert_eq!(edited(mends, false, false).unwrap()[0]["data"]["k"], "two");
-        let error = edited("sed -i s/name/nome/", false, false).unwrap_err().to_string();
+        assert_eq!(run_editor(fixer, false, false).unwrap()[0]["data"]["k"], "two");
+        let error = run_editor("sed -i s/name/nome/", false, false).unwrap_err().to_string();
         assert!(error.contains("no valid changes") && error.contains("metadata.name"), "{error}");
         let kept = error.rsplit(' ').next().unwrap();
         assert!(std::fs::read_to_string(kept).unwrap().contains("nome: a"));
         std::fs::remove_file(kept).unwrap();
-        assert!(edited("exit 3;", false, false).unwrap_err().to_string().contains("EDITOR"));
+        assert!(run_editor("exit 3;", false, false).unwrap_err().to_string().contains("EDITOR"));
     }
 }

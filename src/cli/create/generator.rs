@@ -1,4 +1,4 @@
-//! Objects from flags: which there are.
+//! The subcommands of `create` that generate an object from flags.
 
 use crate::create::data::ConfigMap;
 use crate::create::priority::PriorityClass;
@@ -8,44 +8,43 @@ use crate::create::workload::{Deployment, Job};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-/// What can be made without a manifest.
+/// Objects that can be created without a manifest.
 #[derive(Debug, Subcommand)]
 pub(super) enum Generator {
-    /// A namespace
+    /// Create a namespace
     #[command(visible_alias = "ns")]
-    Namespace(Plain),
-    /// A service account
+    Namespace(NameArg),
+    /// Create a service account
     #[command(name = "serviceaccount", visible_alias = "sa")]
-    ServiceAccount(Plain),
-    /// A config map, from values and files
+    ServiceAccount(NameArg),
+    /// Create a config map from literal values and files
     #[command(name = "configmap", visible_alias = "cm")]
     ConfigMap(ConfigMap),
-    /// A secret, from values and files
+    /// Create a secret from literal values and files
     #[command(subcommand)]
     Secret(Secret),
-    /// A deployment of an image
+    /// Create a deployment that runs an image
     #[command(visible_alias = "deploy")]
     Deployment(Deployment),
-    /// A job that runs an image
+    /// Create a job that runs an image
     Job(Job),
-    /// A priority for pods
+    /// Create a priority class
     #[command(name = "priorityclass", visible_alias = "pc")]
     PriorityClass(PriorityClass),
-    /// A service before the pods with the label app=NAME
+    /// Create a service for the pods with the label app=NAME
     #[command(subcommand, visible_alias = "svc")]
     Service(Service),
 }
 
-/// Only a name.
+/// Arguments of a kind that takes only a name.
 #[derive(Debug, Args)]
-pub(super) struct Plain {
-    /// Its name
+pub(super) struct NameArg {
+    /// Name of the object
     name: String,
 }
 
 impl Generator {
-    /// As the command line names it.
-    pub(super) fn word(&self) -> &'static str {
+    pub(super) fn subcommand_name(&self) -> &'static str {
         match self {
             Self::Namespace(_) => "namespace",
             Self::ServiceAccount(_) => "serviceaccount",
@@ -58,31 +57,31 @@ impl Generator {
         }
     }
 
-    /// It lives in a namespace.
     pub(super) fn is_namespaced(&self) -> bool {
         !matches!(self, Self::Namespace(_) | Self::PriorityClass(_))
     }
 
-    /// How kubectl names the object.
-    pub(super) fn qualified(&self, name: &str) -> String {
+    /// `kind.group/name`, as kubectl prints it.
+    pub(super) fn qualified_name(&self, name: &str) -> String {
         let group = match self {
             Self::Deployment(_) => ".apps",
             Self::Job(_) => ".batch",
             Self::PriorityClass(_) => ".scheduling.k8s.io",
             _ => "",
         };
-        format!("{}{group}/{name}", self.word())
+        format!("{}{group}/{name}", self.subcommand_name())
     }
 
-    /// The object.
+    /// Generates the object.
     ///
     /// # Errors
-    /// A flag says nothing sound, or a file cannot be read.
+    /// Fails if a flag is invalid or a file cannot be read.
     pub(super) fn object(&self) -> anyhow::Result<Value> {
-        let plain = |kind: &str, name: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
+        let bare_object =
+            |kind: &str, name: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
         match self {
-            Self::Namespace(plainly) => Ok(plain("Namespace", &plainly.name)),
-            Self::ServiceAccount(plainly) => Ok(plain("ServiceAccount", &plainly.name)),
+            Self::Namespace(args) => Ok(bare_object("Namespace", &args.name)),
+            Self::ServiceAccount(args) => Ok(bare_object("ServiceAccount", &args.name)),
             Self::ConfigMap(map) => map.object(),
             Self::Secret(secret) => secret.object(),
             Self::Deployment(deployment) => deployment.object(),

@@ -1,4 +1,4 @@
-//! `raftsman create`: objects that must not exist yet, from manifests or from flags.
+//! `raftsman create`: creates objects from manifests or from flags.
 
 mod command;
 mod data;

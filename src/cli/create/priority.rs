@@ -1,4 +1,4 @@
-//! Priority classes from flags.
+//! `create priorityclass`.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -6,18 +6,18 @@ use serde_json::{Value, json};
 /// `create priorityclass`.
 #[derive(Debug, Args)]
 pub(super) struct PriorityClass {
-    /// Its name
+    /// Name of the priority class
     name: String,
-    /// The priority of its pods; the higher one goes first
+    /// Priority of pods in this class; higher goes first
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
     value: i32,
-    /// It is the class of pods that name none
+    /// Use this class for pods that specify none
     #[arg(long)]
     global_default: bool,
-    /// What it is for
+    /// Description of when to use this class
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// Whether its pods may take the place of others: PreemptLowerPriority or Never
+    /// Whether pods may preempt others: PreemptLowerPriority or Never
     #[arg(long, value_name = "POLICY", default_value = "PreemptLowerPriority")]
     preemption_policy: String,
 }

@@ -1,7 +1,7 @@
-//! Secrets from flags and files.
+//! `create secret`: generic, TLS and docker-registry secrets.
 
-use crate::create::data::{Data, add, bytes, files};
-use crate::create::hash::{Named, as_go_writes};
+use crate::create::data::{DataSources, add, add_files, read_bytes};
+use crate::create::hash::{HashedName, escape_like_go};
 use anyhow::{Context, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,66 +11,66 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The key of what a registry asks for.
-const DOCKER_CONFIG: &str = ".dockerconfigjson";
+/// Data key of the registry credentials.
+const DOCKER_CONFIG_KEY: &str = ".dockerconfigjson";
 
 /// `create secret`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Secret {
-    /// From values and files
+    /// Create a secret from literal values and files
     Generic {
         #[command(flatten)]
-        name: Named,
-        /// What it is for [default: Opaque]
+        name: HashedName,
+        /// Type of the secret [default: Opaque]
         #[arg(long, value_name = "TYPE")]
         r#type: Option<String>,
         #[command(flatten)]
-        data: Data,
+        data: DataSources,
     },
-    /// A certificate and its key
+    /// Create a TLS secret from a certificate and its key
     Tls {
         #[command(flatten)]
-        name: Named,
-        /// The file with the certificate
+        name: HashedName,
+        /// Path to the certificate
         #[arg(long, value_name = "FILE")]
         cert: PathBuf,
-        /// The file with the key
+        /// Path to the private key
         #[arg(long, value_name = "FILE")]
         key: PathBuf,
     },
-    /// What a registry of images asks for
+    /// Create a secret with credentials for an image registry
     #[command(name = "docker-registry")]
     Registry {
         #[command(flatten)]
-        name: Named,
+        name: HashedName,
         #[command(flatten)]
-        login: Login,
+        login: RegistryLogin,
     },
 }
 
-/// How to log in to a registry.
+/// Credentials for an image registry.
 #[derive(Debug, Args)]
-pub(super) struct Login {
-    /// The registry
+pub(super) struct RegistryLogin {
+    /// Registry server
     #[arg(long, default_value = "https://index.docker.io/v1/", value_name = "SERVER")]
     docker_server: String,
-    /// The user there
+    /// Username for the registry
     #[arg(long, value_name = "NAME", required_unless_present = "from_file")]
     docker_username: Option<String>,
-    /// The password there
+    /// Password for the registry
     #[arg(long, value_name = "PASSWORD", required_unless_present = "from_file")]
     docker_password: Option<String>,
-    /// The mail address there
+    /// Email address for the registry
     #[arg(long, value_name = "ADDRESS")]
     docker_email: Option<String>,
-    /// Docker's own file instead of these: ~/.docker/config.json
+    /// Read the credentials from a Docker config file instead, such as ~/.docker/config.json
     #[arg(long, value_name = "[KEY=]FILE", value_delimiter = ',', conflicts_with_all = ["docker_username", "docker_password"])]
     from_file: Vec<String>,
 }
 
-/// One registry in Docker's file; its fields stand in this order there.
+/// One registry in a Docker config file, with the fields in Docker's order.
 #[derive(Serialize)]
-struct Entry<'a> {
+struct DockerConfigEntry<'a> {
     username: &'a str,
     password: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -78,23 +78,25 @@ struct Entry<'a> {
     auth: String,
 }
 
-impl Login {
+impl RegistryLogin {
     fn read(&self) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
         let mut data = BTreeMap::new();
         for source in &self.from_file {
             match source.split_once('=') {
-                Some((key, path)) if !key.is_empty() && !path.is_empty() => add(&mut data, key, bytes(path.as_ref())?)?,
-                Some(_) => bail!("--from-file {source:?}: is not [KEY=]FILE"),
-                None if PathBuf::from(source).is_dir() => files(&mut data, source.as_ref())?,
-                None => add(&mut data, DOCKER_CONFIG, bytes(source.as_ref())?)?,
+                Some((key, path)) if !key.is_empty() && !path.is_empty() => {
+                    add(&mut data, key, read_bytes(path.as_ref())?)?
+                }
+                Some(_) => bail!("--from-file {source:?}: expected [KEY=]FILE"),
+                None if PathBuf::from(source).is_dir() => add_files(&mut data, source.as_ref())?,
+                None => add(&mut data, DOCKER_CONFIG_KEY, read_bytes(source.as_ref())?)?,
             }
         }
         if let (Some(username), Some(password)) = (&self.docker_username, &self.docker_password) {
             let auth = STANDARD.encode(format!("{username}:{password}"));
-            let entry = Entry { username, password, email: self.docker_email.as_deref(), auth };
-            let text = serde_json::to_string(&entry).context("the entry of the registry")?;
+            let entry = DockerConfigEntry { username, password, email: self.docker_email.as_deref(), auth };
+            let text = serde_json::to_string(&entry).context("failed to serialize the registry credentials")?;
             let text = format!("{{\"auths\":{{{}:{text}}}}}", json!(self.docker_server));
-            add(&mut data, DOCKER_CONFIG, as_go_writes(&text).into_bytes())?;
+            add(&mut data, DOCKER_CONFIG_KEY, escape_like_go(&text).into_bytes())?;
         }
         Ok(data)
     }
@@ -105,7 +107,7 @@ impl Secret {
         let (name, kind, data) = match self {
             Self::Generic { name, r#type, data } => (name, r#type.as_deref(), data.read()?),
             Self::Tls { name, cert, key } => {
-                let data = [("tls.crt".to_owned(), bytes(cert)?), ("tls.key".to_owned(), bytes(key)?)];
+                let data = [("tls.crt".to_owned(), read_bytes(cert)?), ("tls.key".to_owned(), read_bytes(key)?)];
                 (name, Some("kubernetes.io/tls"), data.into())
             }
             Self::Registry { name, login } => (name, Some("kubernetes.io/dockerconfigjson"), login.read()?),
@@ -119,6 +121,6 @@ impl Secret {
                 data.iter().map(|(key, value)| (key.clone(), STANDARD.encode(value).into())).collect();
             object["data"] = data.into();
         }
-        Ok(name.name(object))
+        Ok(name.set_on(object))
     }
 }

@@ -1,4 +1,4 @@
-//! Services from flags.
+//! `create service`.
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
@@ -7,43 +7,43 @@ use serde_json::{Value, json};
 /// `create service`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Service {
-    /// At an address within the cluster
+    /// Create a service with a cluster-internal IP
     #[command(name = "clusterip")]
     ClusterIp {
         #[command(flatten)]
-        common: Common,
-        /// This address; None: none, its name leads to the pods
+        common: ServiceArgs,
+        /// Cluster IP to assign, or None for a headless service
         #[arg(long, value_name = "ADDRESS")]
         clusterip: Option<String>,
     },
-    /// At a port of every node, too
+    /// Create a service that is also exposed on a port of every node
     #[command(name = "nodeport")]
     NodePort {
         #[command(flatten)]
-        common: Common,
-        /// This port; 0: any
+        common: ServiceArgs,
+        /// Port on each node; 0 allocates one
         #[arg(long, value_name = "PORT", default_value_t = 0)]
         node_port: u16,
     },
-    /// Behind a load balancer
+    /// Create a service behind a load balancer
     #[command(name = "loadbalancer")]
-    LoadBalancer(Common),
-    /// A name for what is elsewhere
+    LoadBalancer(ServiceArgs),
+    /// Create a DNS alias for an external name
     #[command(name = "externalname")]
     ExternalName {
         #[command(flatten)]
-        common: Common,
-        /// The name elsewhere
+        common: ServiceArgs,
+        /// The external DNS name
         #[arg(long, value_name = "NAME")]
         external_name: String,
     },
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Common {
-    /// Its name
+pub(super) struct ServiceArgs {
+    /// Name of the service
     name: String,
-    /// A port, and the pods' port if that is another one
+    /// Service port, and the pods' target port if it differs
     #[arg(long, value_name = "PORT[:TARGET]", value_delimiter = ',')]
     tcp: Vec<String>,
 }
@@ -60,12 +60,12 @@ impl Service {
         if common.tcp.is_empty() && !headless && kind != "ExternalName" {
             bail!("--tcp: at least one port must be given, for example --tcp=80:8080");
         }
-        let mut ports = common.tcp.iter().map(|text| port(text)).collect::<anyhow::Result<Vec<Value>>>()?;
+        let mut ports = common.tcp.iter().map(|text| parse_port(text)).collect::<anyhow::Result<Vec<Value>>>()?;
         let mut spec = json!({"type": kind, "selector": {"app": common.name}});
         match self {
             Self::ClusterIp { clusterip: Some(address), .. } => spec["clusterIP"] = address.as_str().into(),
             Self::NodePort { node_port, .. } if *node_port > 0 => {
-                let [port] = &mut ports[..] else { bail!("--node-port goes with one --tcp") };
+                let [port] = &mut ports[..] else { bail!("--node-port requires exactly one --tcp") };
                 port["nodePort"] = json!(node_port);
             }
             Self::ExternalName { external_name, .. } => spec["externalName"] = external_name.as_str().into(),
@@ -79,15 +79,15 @@ impl Service {
     }
 }
 
-/// `80` or `80:8080` or `80:http`.
-fn port(text: &str) -> anyhow::Result<Value> {
+/// Parses `80`, `80:8080` or `80:http`.
+fn parse_port(text: &str) -> anyhow::Result<Value> {
     let number = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0);
     let (port, target) = text.split_once(':').unwrap_or((text, text));
-    let port = number(port).with_context(|| format!("--tcp {text:?}: is not PORT or PORT:TARGET"))?;
+    let port = number(port).with_context(|| format!("--tcp {text:?}: expected PORT or PORT:TARGET"))?;
     let target = match number(target) {
         Some(number) => json!(number),
         None if target.bytes().any(|byte| byte.is_ascii_alphabetic()) => json!(target),
-        None => bail!("--tcp {text:?}: the pods' port is a number or a name"),
+        None => bail!("--tcp {text:?}: the target port must be a number or a name"),
     };
     Ok(json!({"name": text.replace(':', "-"), "protocol": "TCP", "port": port, "targetPort": target}))
 }

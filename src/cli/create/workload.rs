@@ -1,4 +1,4 @@
-//! Deployments and jobs from flags.
+//! `create deployment` and `create job`.
 
 use anyhow::bail;
 use clap::Args;
@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 /// `create deployment`.
 #[derive(Debug, Args)]
 pub(super) struct Deployment {
-    /// Its name
+    /// Name of the deployment
     name: String,
-    /// The image; several: a container each
+    /// Image to run; several images give one container each
     #[arg(long, required = true, value_name = "IMAGE", value_delimiter = ',')]
     image: Vec<String>,
-    /// How many pods
+    /// Number of replicas
     #[arg(short, long, default_value_t = 1, value_name = "N")]
     replicas: u32,
-    /// The port that the container serves
+    /// Port that the container exposes
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
     /// The command and its arguments, after --
@@ -26,7 +26,7 @@ pub(super) struct Deployment {
 impl Deployment {
     pub(super) fn object(&self) -> anyhow::Result<Value> {
         if self.image.len() > 1 && !self.command.is_empty() {
-            bail!("a command goes with one --image only");
+            bail!("a command cannot be combined with more than one --image");
         }
         let mut containers = containers(&self.image);
         if let Some(first) = containers.first_mut() {
@@ -54,12 +54,12 @@ impl Deployment {
 /// `create job`.
 #[derive(Debug, Args)]
 pub(super) struct Job {
-    /// Its name
+    /// Name of the job
     name: String,
-    /// The image
+    /// Image to run
     #[arg(long, value_name = "IMAGE", required_unless_present = "from")]
     image: Option<String>,
-    /// Not known here
+    /// Not supported
     #[arg(long, value_name = "cronjob/NAME", hide = true)]
     from: Option<String>,
     /// The command and its arguments, after --
@@ -70,7 +70,7 @@ pub(super) struct Job {
 impl Job {
     pub(super) fn object(&self) -> anyhow::Result<Value> {
         if let Some(from) = &self.from {
-            bail!("--from {from}: raftsman has no cron jobs: say what to run with --image");
+            bail!("--from {from}: creating a job from a cron job is not supported; use --image");
         }
         let mut container = json!({"name": self.name, "image": self.image});
         if !self.command.is_empty() {
@@ -88,13 +88,13 @@ fn containers(images: &[String]) -> Vec<Value> {
     let name = |image: &String| {
         let last = image.rsplit('/').next().unwrap_or_default();
         let last = last.split(['@', ':']).next().unwrap_or_default();
-        let plain: String =
+        let base: String =
             last.to_lowercase().chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
-        let name = match names.iter().filter(|known| **known == plain).count() {
-            0 => plain.clone(),
-            more => format!("{plain}-{}", more + 1),
+        let name = match names.iter().filter(|known| **known == base).count() {
+            0 => base.clone(),
+            count => format!("{base}-{}", count + 1),
         };
-        names.push(plain);
+        names.push(base);
         json!({"name": name, "image": image})
     };
     images.iter().map(name).collect()

@@ -1,42 +1,43 @@
-//! `--interactive`: what is to go is shown, and goes only when the user says yes.
+//! `delete --interactive`: lists the objects and asks for confirmation.
 
-use crate::connect::{Cluster, Failure};
-use crate::delete::{Doomed, uid_of};
-use crate::output::Finish;
+use crate::connect::{ClientError, Cluster};
+use crate::delete::{Candidate, fetch_uid};
+use crate::output::ErrorReporter;
 use std::io::BufRead;
 
-/// Those that are there, by their uids: what takes a name after the question was not asked about.
-pub(super) async fn seen(
+/// Looks up each candidate's UID and drops missing ones, so that an object that takes the name after the prompt is not
+/// deleted.
+pub(super) async fn pin_uids(
     cluster: &Cluster,
-    doomed: Vec<Doomed>,
+    candidates: Vec<Candidate>,
     ignore_not_found: bool,
-    finish: &mut Finish,
-) -> Result<Vec<Doomed>, Failure> {
-    let mut seen = Vec::new();
-    for mut one in doomed {
-        if one.uid.is_none() {
-            match uid_of(cluster, &one.resource.object(&one.namespace, &one.name)).await {
-                Ok(uid) => one.uid = uid,
+    finish: &mut ErrorReporter,
+) -> Result<Vec<Candidate>, ClientError> {
+    let mut pinned = Vec::new();
+    for mut candidate in candidates {
+        if candidate.uid.is_none() {
+            match fetch_uid(cluster, &candidate.resource.object_path(&candidate.namespace, &candidate.name)).await {
+                Ok(uid) => candidate.uid = uid,
                 Err(error) if ignore_not_found && error.code() == Some(404) => continue,
-                Err(error @ Failure::Connect(_)) => return Err(error),
+                Err(error @ ClientError::Connect(_)) => return Err(error),
                 Err(error) => {
-                    finish.error(&error.into());
+                    finish.report(&error.into());
                     continue;
                 }
             }
         }
-        seen.push(one);
+        pinned.push(candidate);
     }
-    Ok(seen)
+    Ok(pinned)
 }
 
-/// Asks; anything but a y is a no.
-pub(super) fn confirmed(doomed: &[Doomed], mut answer: impl BufRead) -> bool {
-    crate::outln!("You are about to delete the following {} resource(s):", doomed.len());
-    for one in doomed {
-        crate::outln!("{}", one.resource.qualified(&one.name));
+/// Asks for confirmation. Only `y` or `Y` confirms.
+pub(super) fn prompt(candidates: &[Candidate], mut input: impl BufRead) -> bool {
+    crate::outln!("You are about to delete the following {} resource(s):", candidates.len());
+    for candidate in candidates {
+        crate::outln!("{}", candidate.resource.qualified(&candidate.name));
     }
     crate::out!("Do you want to continue? (y/N): ");
     let mut line = String::new();
-    answer.read_line(&mut line).is_ok() && line.trim().eq_ignore_ascii_case("y")
+    input.read_line(&mut line).is_ok() && line.trim().eq_ignore_ascii_case("y")
 }

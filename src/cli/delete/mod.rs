@@ -1,27 +1,27 @@
-//! `raftsman delete`: finds what is meant, deletes it, and waits until it is gone.
+//! `raftsman delete`: resolves the arguments to objects, deletes them, and waits until they are gone.
 
+mod candidates;
 mod confirm;
-mod doomed;
-mod gone;
-mod one;
+mod object;
+mod wait;
 
-use crate::connect::{Cluster, Failure};
-use crate::flags::{Cascade, DryRun, delete_options, timeout};
+use crate::connect::{ClientError, Cluster};
+use crate::flags::{Cascade, DryRun, delete_options, parse_timeout};
 use crate::kubeconfig::Target;
-use crate::manifest::Sources;
-use crate::output::Finish;
+use crate::manifest::ManifestSources;
+use crate::output::ErrorReporter;
 use crate::raw;
 use crate::resources::{Catalog, is_selective};
 use anyhow::bail;
+use candidates::{Candidate, find_candidates};
 use clap::Args;
-use doomed::{Doomed, doomed};
 use http::Method;
 use serde_json::Value;
 use std::process::ExitCode;
 use std::time::Duration;
 
-pub(crate) use gone::until_gone;
-use one::uid_of;
+use object::fetch_uid;
+pub(crate) use wait::wait_until_deleted;
 
 /// `raftsman delete`.
 #[derive(Debug, Args)]
@@ -32,50 +32,50 @@ pub struct DeleteOptions {
     #[arg(value_name = "TYPE NAME")]
     what: Vec<String>,
     #[command(flatten)]
-    sources: Sources,
-    /// All of the type
+    sources: ManifestSources,
+    /// Delete all objects of the type
     #[arg(long)]
     all: bool,
-    /// In all namespaces
+    /// Delete across all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Those with these labels
+    /// Label selector to filter on
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     selector: Option<String>,
-    /// Those with these fields
+    /// Field selector to filter on
     #[arg(long, value_name = "SELECTOR")]
     field_selector: Option<String>,
-    /// What becomes of what it owns
+    /// How to handle the object's dependents
     #[arg(long, value_enum, default_value_t = Cascade::Background, num_args = 0..=1, default_missing_value = "background")]
     cascade: Cascade,
-    /// Seconds for pods to end in; negative: their own
+    /// Seconds that pods get to terminate; negative uses each pod's own setting
     #[arg(long, value_name = "SECONDS", default_value_t = -1, allow_negative_numbers = true)]
     grace_period: i64,
-    /// Give pods one second to end in
+    /// Give pods one second to terminate
     #[arg(long)]
     now: bool,
-    /// Forget at once, without waiting for the node to confirm that it has ended
+    /// Remove the object immediately, without waiting for its node to confirm termination
     #[arg(long)]
     force: bool,
-    /// What is not there is no error
+    /// Treat "not found" as success
     #[arg(long)]
     ignore_not_found: bool,
-    /// Wait until it is gone
+    /// Wait until the objects are gone
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     wait: bool,
-    /// Wait so long at most: 30s, 1m; 0: until it is gone
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = timeout)]
+    /// Maximum time to wait, such as 30s or 1m; 0 waits indefinitely
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_timeout)]
     timeout: Duration,
-    /// Try it without deleting
+    /// Simulate the request without deleting anything
     #[arg(long, value_enum, default_value_t = DryRun::None, num_args = 0..=1, require_equals = true, default_missing_value = "client")]
     dry_run: DryRun,
-    /// Show what is to go, and ask before it does
+    /// List the objects and ask for confirmation first
     #[arg(short, long)]
     interactive: bool,
     /// Print only TYPE/NAME
     #[arg(short, long, value_name = "FORMAT", value_parser = ["name"])]
     output: Option<String>,
-    /// Delete what is at this path; what -f names is sent along as it is
+    /// Send a DELETE to this path, with the file given by -f as the unmodified body
     #[arg(long, value_name = "PATH", conflicts_with_all = ["what", "interactive", "output", "selector", "field_selector", "all", "recursive", "kustomize"])]
     raw: Option<String>,
 }
@@ -86,7 +86,6 @@ impl DeleteOptions {
     }
 }
 
-/// Deletes, and waits.
 pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
     if let Some(path) = &options.raw {
         if options.dry_run != DryRun::None || options.cascade != Cascade::Background {
@@ -96,85 +95,85 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
         }
         return raw::send(&options.target, Method::DELETE, path, &options.sources).await;
     }
-    check(options)?;
+    validate_flags(options)?;
     if options.force {
         eprintln!(
-            "Warning: what is deleted by force is forgotten at once: until its node hears of that, it may run on"
+            "Warning: force deletion removes the object immediately; it may keep running until its node is notified"
         );
     }
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = Finish::default();
-    let mut doomed = doomed(&cluster, &catalog, options, &mut finish).await?;
-    if options.target.namespace().is_some() && doomed.iter().any(|one| !one.resource.namespaced) {
+    let mut finish = ErrorReporter::default();
+    let mut candidates = find_candidates(&cluster, &catalog, options, &mut finish).await?;
+    if options.target.namespace().is_some() && candidates.iter().any(|candidate| !candidate.resource.namespaced) {
         eprintln!("Warning: deleting cluster-scoped resources, not scoped to the provided namespace");
     }
     if options.interactive {
-        doomed = confirm::seen(&cluster, doomed, options.ignore_not_found, &mut finish).await?;
+        candidates = confirm::pin_uids(&cluster, candidates, options.ignore_not_found, &mut finish).await?;
     }
-    if doomed.is_empty() && finish.is_clean() {
+    if candidates.is_empty() && finish.is_clean() {
         eprintln!("No resources found");
     }
-    if options.interactive && !doomed.is_empty() && !confirm::confirmed(&doomed, std::io::stdin().lock()) {
+    if options.interactive && !candidates.is_empty() && !confirm::prompt(&candidates, std::io::stdin().lock()) {
         crate::outln!("deletion is cancelled");
-        return Ok(finish.code());
+        return Ok(finish.exit_code());
     }
-    let mut gone: Vec<(Doomed, Option<String>)> = Vec::new();
-    for one in doomed {
+    let mut deleted: Vec<(Candidate, Option<String>)> = Vec::new();
+    for candidate in candidates {
         if options.dry_run == DryRun::Client {
-            report(options, &one);
+            print_deleted(options, &candidate);
             continue;
         }
-        let path = one.resource.object(&one.namespace, &one.name);
-        match one::delete(&cluster, &path, one.uid.as_deref(), |uid| body(options, uid)).await {
+        let path = candidate.resource.object_path(&candidate.namespace, &candidate.name);
+        match object::delete(&cluster, &path, candidate.uid.as_deref(), |uid| request_body(options, uid)).await {
             Ok(uid) => {
-                report(options, &one);
-                gone.push((one, uid));
+                print_deleted(options, &candidate);
+                deleted.push((candidate, uid));
             }
-            // Of a list, it went by itself meanwhile.
-            Err(error) if (options.ignore_not_found || one.uid.is_some()) && error.code() == Some(404) => {}
-            Err(error @ Failure::Connect(_)) => return Err(error.into()),
-            Err(error) => finish.error(&error.into()),
+            // A listed object that has disappeared since is not an error.
+            Err(error) if (options.ignore_not_found || candidate.uid.is_some()) && error.code() == Some(404) => {}
+            Err(error @ ClientError::Connect(_)) => return Err(error.into()),
+            Err(error) => finish.report(&error.into()),
         }
     }
-    if options.wait && options.dry_run == DryRun::None && !(options.force && grace(options) == Some(0)) {
-        for (one, uid) in &gone {
-            let path = one.resource.object(&one.namespace, &one.name);
-            let what = one.resource.qualified(&one.name);
-            until_gone(&cluster, &path, uid.as_deref(), &what, options.timeout).await?;
+    if options.wait && options.dry_run == DryRun::None && !(options.force && grace_period(options) == Some(0)) {
+        for (candidate, uid) in &deleted {
+            let path = candidate.resource.object_path(&candidate.namespace, &candidate.name);
+            let qualified = candidate.resource.qualified(&candidate.name);
+            wait_until_deleted(&cluster, &path, uid.as_deref(), &qualified, options.timeout).await?;
         }
     }
-    Ok(finish.code())
+    Ok(finish.exit_code())
 }
 
-/// What contradicts itself.
-fn check(options: &DeleteOptions) -> anyhow::Result<()> {
-    let some = options.is_selective();
-    if !options.sources.given() && options.what.is_empty() {
-        bail!("say what to delete: TYPE NAME, TYPE -l SELECTOR, TYPE --all, or -f FILE");
+/// Rejects missing and conflicting flags.
+fn validate_flags(options: &DeleteOptions) -> anyhow::Result<()> {
+    let has_selector = options.is_selective();
+    if !options.sources.is_specified() && options.what.is_empty() {
+        bail!("specify what to delete: TYPE NAME, TYPE -l SELECTOR, TYPE --all, or -f FILE");
     }
-    if options.sources.given() && !options.what.is_empty() {
-        bail!("-f and names exclude each other: the manifests say what to delete");
+    if options.sources.is_specified() && !options.what.is_empty() {
+        bail!("-f cannot be combined with names: the manifests specify what to delete");
     }
-    if options.sources.given() && (options.all || options.field_selector.is_some()) {
-        bail!("-f goes with neither --all nor --field-selector");
+    if options.sources.is_specified() && (options.all || options.field_selector.is_some()) {
+        bail!("-f cannot be combined with --all or --field-selector");
     }
-    if options.all && some {
-        bail!("--all goes with neither --selector nor --field-selector");
+    if options.all && has_selector {
+        bail!("--all cannot be combined with --selector or --field-selector");
     }
     if options.now && options.grace_period >= 0 {
-        bail!("--now and --grace-period exclude each other");
+        bail!("--now and --grace-period are mutually exclusive");
     }
-    if options.force && grace(options).is_some_and(|seconds| seconds > 0) {
-        bail!("--force leaves no time to end in: it goes with neither --now nor a --grace-period above 0");
+    if options.force && grace_period(options).is_some_and(|seconds| seconds > 0) {
+        bail!("--force cannot be combined with --now or a --grace-period above 0");
     }
     if options.all_namespaces && options.target.namespace().is_some() {
-        bail!("--all-namespaces and --namespace exclude each other");
+        bail!("--all-namespaces and --namespace are mutually exclusive");
     }
     Ok(())
 }
 
-fn grace(options: &DeleteOptions) -> Option<i64> {
+fn grace_period(options: &DeleteOptions) -> Option<i64> {
     match (options.now, options.grace_period) {
         (true, _) => Some(1),
         (false, seconds) if seconds >= 0 => Some(seconds),
@@ -183,20 +182,21 @@ fn grace(options: &DeleteOptions) -> Option<i64> {
     }
 }
 
-fn body(options: &DeleteOptions, uid: Option<&str>) -> Value {
-    delete_options(options.cascade, grace(options), options.force, options.dry_run == DryRun::Server, uid)
+fn request_body(options: &DeleteOptions, uid: Option<&str>) -> Value {
+    delete_options(options.cascade, grace_period(options), options.force, options.dry_run == DryRun::Server, uid)
 }
 
-fn report(options: &DeleteOptions, one: &Doomed) {
-    let qualified = one.resource.qualified(&one.name);
+fn print_deleted(options: &DeleteOptions, candidate: &Candidate) {
+    let qualified = candidate.resource.qualified(&candidate.name);
     if options.output.is_some() {
         crate::outln!("{qualified}");
         return;
     }
-    let word = qualified.split('/').next().unwrap_or_default().to_owned();
-    let place = if one.resource.namespaced { format!(" from {} namespace", one.namespace) } else { String::new() };
-    let how = if options.force && grace(options) == Some(0) { "force deleted" } else { "deleted" };
-    crate::outln!("{word} {:?} {how}{place}{}", one.name, options.dry_run.suffix());
+    let kind = qualified.split('/').next().unwrap_or_default().to_owned();
+    let location =
+        if candidate.resource.namespaced { format!(" from {} namespace", candidate.namespace) } else { String::new() };
+    let verb = if options.force && grace_period(options) == Some(0) { "force deleted" } else { "deleted" };
+    crate::outln!("{kind} {:?} {verb}{location}{}", candidate.name, options.dry_run.suffix());
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ fn page(describe: impl FnOnce(&mut Page)) -> String {
 }
 
 #[test]
-fn a_pod_tells_why_it_waits() {
+fn pod_shows_waiting_reason() {
     let object = json!({
         "metadata": {"name": "web", "namespace": "default", "ownerReferences": [{"kind": "ReplicaSet", "name": "w", "controller": true}]},
         "spec": {"nodeName": "n1", "containers": [{
@@ -42,7 +42,7 @@ fn a_pod_tells_why_it_waits() {
 }
 
 #[test]
-fn a_service_lists_what_is_ready_behind_each_port() {
+fn service_lists_ready_endpoints_per_port() {
     let object = json!({"spec": {"type": "NodePort", "clusterIP": "10.96.0.7", "ports": [{"name": "http", "port": 80, "targetPort": 8080, "nodePort": 30001}]}});
     let slices = json!({"items": [{"ports": [{"name": "http", "port": 8080}], "endpoints": [
         {"addresses": ["10.244.0.2"]}, {"addresses": ["10.244.0.3"], "conditions": {"ready": false}},
@@ -53,7 +53,7 @@ fn a_service_lists_what_is_ready_behind_each_port() {
 }
 
 #[test]
-fn a_secret_keeps_its_values() {
+fn secret_values_are_hidden() {
     let text = page(|page| generic::describe(page, &json!({"kind": "Secret", "data": {"password": "MTIzNDU2"}})));
     assert!(text.contains("6 bytes") && !text.contains("MTIz"), "{text}");
     let text =
@@ -76,10 +76,10 @@ fn events_are_in_order_with_their_age() {
 }
 
 #[test]
-fn a_node_says_how_much_of_it_is_taken() {
+fn node_shows_allocated_resources() {
     let pod = |name: &str, phase: &str| {
-        let one = |cpu: &str| json!({"resources": {"requests": {"cpu": cpu}, "limits": {"memory": "256Mi"}}});
-        json!({"metadata": {"name": name, "namespace": "a"}, "spec": {"containers": [one("100m"), one("400m")]}, "status": {"phase": phase}})
+        let container = |cpu: &str| json!({"resources": {"requests": {"cpu": cpu}, "limits": {"memory": "256Mi"}}});
+        json!({"metadata": {"name": name, "namespace": "a"}, "spec": {"containers": [container("100m"), container("400m")]}, "status": {"phase": phase}})
     };
     let object = json!({"status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "110"}}});
     let pods = json!({"items": [pod("runs", "Running"), pod("ended", "Succeeded")]});
@@ -90,7 +90,7 @@ fn a_node_says_how_much_of_it_is_taken() {
 }
 
 #[test]
-fn a_deployment_shows_what_it_may_go_back_to() {
+fn deployment_shows_revisions() {
     let set = |name: &str, revision: &str, replicas: u64, owner: &str| {
         json!({
             "metadata": {"name": name, "annotations": {"deployment.kubernetes.io/revision": revision}, "ownerReferences": [{"uid": owner}]},

@@ -1,21 +1,21 @@
-//! Events that tell of an object, the oldest first.
+//! The events section of `describe`, oldest first.
 
-use crate::connect::{Cluster, Failure};
-use crate::describe::page::{items, plain};
+use crate::connect::{ClientError, Cluster};
+use crate::describe::page::{items, value_text};
 use crate::output::columns;
 use crate::resources::query;
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// The table, with its title.
-pub(super) async fn table(cluster: &Cluster, object: &Value) -> Result<String, Failure> {
+/// Fetches the object's events and renders them as a titled table.
+pub(super) async fn table(cluster: &Cluster, object: &Value) -> Result<String, ClientError> {
     let metadata = &object["metadata"];
-    // Events about what has no namespace are in `default`.
+    // Events for cluster-scoped objects are in `default`.
     let namespace = metadata["namespace"].as_str().unwrap_or("default");
-    let mut selector = format!("involvedObject.name={}", plain(&metadata["name"]));
-    // A node's events name it by its name, not always by its uid.
+    let mut selector = format!("involvedObject.name={}", value_text(&metadata["name"]));
+    // A node's events refer to it by name, but not always by UID.
     if metadata["namespace"].is_string() {
-        selector = format!("{selector},involvedObject.uid={}", plain(&metadata["uid"]));
+        selector = format!("{selector},involvedObject.uid={}", value_text(&metadata["uid"]));
     } else if let Some(kind) = object["kind"].as_str() {
         selector = format!("{selector},involvedObject.kind={kind}");
     }
@@ -29,25 +29,25 @@ pub(super) fn render(list: &Value, now: Timestamp) -> String {
     if events.is_empty() {
         return format!("{:<18} <none>\n", "Events:");
     }
-    events.sort_by_key(|event| last(event));
+    events.sort_by_key(|event| last_seen(event));
     let mut rows = vec![
         ["  Type", "Reason", "Age", "From", "Message"].map(str::to_owned).to_vec(),
         ["  ----", "------", "----", "----", "-------"].map(str::to_owned).to_vec(),
     ];
     for event in events {
         let count = event["count"].as_u64().or(event["series"]["count"].as_u64()).unwrap_or(1);
-        let age = age(last(event), now);
-        let age = if count > 1 { format!("{age} (x{count} over {})", self::age(first(event), now)) } else { age };
+        let age = age(last_seen(event), now);
+        let age = if count > 1 { format!("{age} (x{count} over {})", self::age(first_seen(event), now)) } else { age };
         let from = [&event["source"]["component"], &event["reportingComponent"]]
             .into_iter()
-            .map(plain)
+            .map(value_text)
             .find(|from| !from.is_empty());
         rows.push(vec![
-            format!("  {}", plain(&event["type"])),
-            plain(&event["reason"]),
+            format!("  {}", value_text(&event["type"])),
+            value_text(&event["reason"]),
             age,
             from.unwrap_or_default(),
-            plain(&event["message"]).trim().to_owned(),
+            value_text(&event["message"]).trim().to_owned(),
         ]);
     }
     format!("Events:\n{}", columns(&rows))
@@ -57,16 +57,16 @@ fn time(candidates: [&Value; 4]) -> Option<Timestamp> {
     candidates.into_iter().find_map(|value| value.as_str()?.parse().ok())
 }
 
-fn last(event: &Value) -> Option<Timestamp> {
+fn last_seen(event: &Value) -> Option<Timestamp> {
     let series = &event["series"]["lastObservedTime"];
     time([series, &event["lastTimestamp"], &event["eventTime"], &event["metadata"]["creationTimestamp"]])
 }
 
-fn first(event: &Value) -> Option<Timestamp> {
+fn first_seen(event: &Value) -> Option<Timestamp> {
     time([&event["firstTimestamp"], &event["eventTime"], &event["metadata"]["creationTimestamp"], &Value::Null])
 }
 
-/// `12s`, `3m4s`, `5h`, `2d`: as kubectl shortens it.
+/// Formats an age as kubectl does: `12s`, `3m4s`, `5h`, `2d`.
 fn age(time: Option<Timestamp>, now: Timestamp) -> String {
     let Some(time) = time else {
         return "<unknown>".to_owned();

@@ -1,6 +1,6 @@
-//! Kinds without a page of their own: all their fields.
+//! Fallback describer for kinds without their own: prints all fields.
 
-use crate::describe::page::{Page, plain};
+use crate::describe::page::{Page, value_text};
 use serde_json::Value;
 
 pub(super) fn describe(page: &mut Page, object: &Value) {
@@ -10,7 +10,7 @@ pub(super) fn describe(page: &mut Page, object: &Value) {
     }
 }
 
-/// `secret`: only the values' sizes are shown.
+/// With `secret`, shows only the size of each value.
 fn field(page: &mut Page, name: &str, value: &Value, secret: bool) {
     match value {
         Value::Object(map) if !map.is_empty() => page.section(name, |page| {
@@ -19,8 +19,8 @@ fn field(page: &mut Page, name: &str, value: &Value, secret: bool) {
             }
         }),
         Value::Array(items) if items.iter().any(Value::is_object) => page.section(name, |page| {
-            for (at, item) in items.iter().enumerate() {
-                field(page, &at.to_string(), item, secret);
+            for (index, item) in items.iter().enumerate() {
+                field(page, &index.to_string(), item, secret);
             }
         }),
         Value::String(text) if secret => {
@@ -31,6 +31,6 @@ fn field(page: &mut Page, name: &str, value: &Value, secret: bool) {
         Value::String(text) if text.contains('\n') => {
             page.lines(name, &text.lines().map(str::to_owned).collect::<Vec<_>>())
         }
-        other => page.field(name, plain(other)),
+        other => page.field(name, value_text(other)),
     }
 }

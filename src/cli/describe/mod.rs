@@ -1,4 +1,4 @@
-//! `raftsman describe`: an object as people read it, and its events.
+//! `raftsman describe`: prints a readable description of objects, with their events.
 
 mod events;
 mod generic;
@@ -9,11 +9,11 @@ mod pod;
 mod service;
 mod workload;
 
-use crate::connect::{Cluster, Failure};
+use crate::connect::{ClientError, Cluster};
 use crate::kubeconfig::Target;
-use crate::manifest::Sources;
-use crate::output::Finish;
-use crate::resources::{Catalog, Named, Resource, named_in, parse_arguments, query};
+use crate::manifest::ManifestSources;
+use crate::output::ErrorReporter;
+use crate::resources::{Catalog, Resource, Selection, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
 use clap::Args;
 use page::Page;
@@ -25,55 +25,54 @@ use std::process::ExitCode;
 pub struct DescribeOptions {
     #[command(flatten)]
     target: Target,
-    /// TYPE [NAME...] or TYPE/NAME...; a name may be the beginning of one
+    /// TYPE [NAME...] or TYPE/NAME...; a name may be a prefix
     #[arg(value_name = "TYPE NAME")]
     what: Vec<String>,
     #[command(flatten)]
-    sources: Sources,
-    /// In all namespaces
+    sources: ManifestSources,
+    /// Describe objects across all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Only with these labels
+    /// Label selector to filter on
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     selector: Option<String>,
-    /// With the events that tell of it
+    /// Show the events related to the object
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     show_events: bool,
-    /// So many objects per request; taken from kubectl's command lines
+    /// Accepted for compatibility with kubectl
     #[arg(long, value_name = "N", hide = true)]
     chunk_size: Option<u32>,
 }
 
-/// Prints.
 pub async fn run(options: &DescribeOptions) -> anyhow::Result<ExitCode> {
-    if options.sources.given() && (!options.what.is_empty() || options.selector.is_some()) {
-        bail!("-f goes with neither names nor --selector: the manifests say what to describe");
+    if options.sources.is_specified() && (!options.what.is_empty() || options.selector.is_some()) {
+        bail!("-f cannot be combined with names or --selector: the manifests specify what to describe");
     }
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = Finish::default();
+    let mut finish = ErrorReporter::default();
     let mut first = true;
-    let asked = if options.sources.given() {
-        named_in(&options.sources, None, &catalog, &cluster, &options.target, &mut finish)?
+    let selections = if options.sources.is_specified() {
+        select_from_manifests(&options.sources, None, &catalog, &cluster, &options.target, &mut finish)?
     } else {
         parse_arguments(&catalog, &options.what)?
     };
-    for named in asked {
+    for selection in selections {
         let mut objects = Vec::new();
-        if named.names.is_empty() {
-            objects = list(&cluster, options, &named.resource).await?;
+        if selection.names.is_empty() {
+            objects = list(&cluster, options, &selection.resource).await?;
             if objects.is_empty() {
-                match (!options.all_namespaces && named.resource.namespaced).then(|| cluster.namespace()) {
+                match (!options.all_namespaces && selection.resource.namespaced).then(|| cluster.namespace()) {
                     Some(namespace) => eprintln!("No resources found in {namespace} namespace."),
                     None => eprintln!("No resources found"),
                 }
             }
         }
-        for name in &named.names {
-            match one(&cluster, options, &named, name).await {
+        for name in &selection.names {
+            match get_or_match_prefix(&cluster, options, &selection, name).await {
                 Ok(found) => objects.extend(found),
-                Err(error @ Failure::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.error(&error.into()),
+                Err(error @ ClientError::Connect(_)) => return Err(error.into()),
+                Err(error) => finish.report(&error.into()),
             }
         }
         for object in objects {
@@ -81,27 +80,34 @@ pub async fn run(options: &DescribeOptions) -> anyhow::Result<ExitCode> {
                 crate::outln!("\n");
             }
             first = false;
-            crate::out!("{}", describe(&cluster, options, &named.resource, &object).await?);
+            crate::out!("{}", describe(&cluster, options, &selection.resource, &object).await?);
         }
     }
-    Ok(finish.code())
+    Ok(finish.exit_code())
 }
 
-async fn list(cluster: &Cluster, options: &DescribeOptions, resource: &Resource) -> Result<Vec<Value>, Failure> {
+async fn list(cluster: &Cluster, options: &DescribeOptions, resource: &Resource) -> Result<Vec<Value>, ClientError> {
     let scope = (!options.all_namespaces).then(|| cluster.namespace());
     let query = query(&[("labelSelector", options.selector.clone())]);
-    let list = cluster.read(&format!("{}{query}", resource.collection(scope))).await?;
+    let list = cluster.read(&format!("{}{query}", resource.collection_path(scope))).await?;
     Ok(list["items"].as_array().cloned().unwrap_or_default())
 }
 
-/// By its name; if there is none of that name, all whose names begin with it.
-async fn one(cluster: &Cluster, options: &DescribeOptions, named: &Named, name: &str) -> Result<Vec<Value>, Failure> {
-    match cluster.read(&named.resource.object(named.namespace(cluster), name)).await {
+/// Gets the object by name or, if there is none, all objects whose names start with `name`.
+async fn get_or_match_prefix(
+    cluster: &Cluster,
+    options: &DescribeOptions,
+    selection: &Selection,
+    name: &str,
+) -> Result<Vec<Value>, ClientError> {
+    match cluster.read(&selection.resource.object_path(selection.namespace(cluster), name)).await {
         Ok(object) => Ok(vec![object]),
         Err(error) if error.code() == Some(404) => {
-            let begins = |object: &Value| object["metadata"]["name"].as_str().is_some_and(|own| own.starts_with(name));
-            let all = list(cluster, options, &named.resource).await?;
-            let found: Vec<Value> = all.into_iter().filter(begins).collect();
+            let has_prefix = |object: &Value| {
+                object["metadata"]["name"].as_str().is_some_and(|candidate| candidate.starts_with(name))
+            };
+            let all = list(cluster, options, &selection.resource).await?;
+            let found: Vec<Value> = all.into_iter().filter(has_prefix).collect();
             if found.is_empty() { Err(error) } else { Ok(found) }
         }
         Err(error) => Err(error),
@@ -113,7 +119,7 @@ async fn describe(
     options: &DescribeOptions,
     resource: &Resource,
     object: &Value,
-) -> Result<String, Failure> {
+) -> Result<String, ClientError> {
     let mut page = Page::default();
     page.metadata(object, resource.namespaced);
     match (resource.group.as_str(), resource.kind.as_str()) {
@@ -129,7 +135,7 @@ async fn describe(
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
             let query = query(&[("labelSelector", Some(format!("kubernetes.io/service-name={name}")))]);
             let path = format!("/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices{query}");
-            // A server without slices has no endpoints to show.
+            // If EndpointSlices cannot be read, show no endpoints.
             service::describe(&mut page, object, &cluster.read(&path).await.unwrap_or_default());
         }
         ("batch", "Job") => job::describe(&mut page, object),
@@ -138,7 +144,7 @@ async fn describe(
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
             let query = query(&[("labelSelector", crate::pods::selector_of(object))]);
             let path = format!("/apis/apps/v1/namespaces/{namespace}/replicasets{query}");
-            // Whoever may not read them sees the rest.
+            // A user who may not read ReplicaSets still sees the rest.
             workload::revisions(&mut page, object, &cluster.read(&path).await.unwrap_or_default());
         }
         ("apps", _) | ("", "ReplicationController") => workload::describe(&mut page, object),

@@ -1,11 +1,9 @@
-//! A page of names and values, the values in one column.
+//! Writer for `describe` output: nested names with their values aligned in one column.
 
 use serde_json::Value;
 
-/// Width of the first column.
-const COLUMN: usize = 18;
+const NAME_WIDTH: usize = 18;
 
-/// Collects lines.
 #[derive(Default)]
 pub(super) struct Page {
     text: String,
@@ -13,50 +11,50 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// `Name:   value`, at the current depth.
+    /// Writes `Name:   value` at the current depth.
     pub(super) fn field(&mut self, name: &str, value: impl AsRef<str>) {
         let indent = "  ".repeat(self.depth);
         let value = value.as_ref();
         let value = if value.is_empty() { "<none>" } else { value };
-        let width = COLUMN.saturating_sub(indent.len());
+        let width = NAME_WIDTH.saturating_sub(indent.len());
         self.text.push_str(&format!("{indent}{:<width$} {value}\n", format!("{name}:")));
     }
 
-    /// A field from JSON; nothing if it is not there.
-    pub(super) fn given(&mut self, name: &str, value: &Value) {
+    /// Writes a field from JSON, unless the value is null.
+    pub(super) fn optional_field(&mut self, name: &str, value: &Value) {
         if !value.is_null() {
-            self.field(name, plain(value));
+            self.field(name, value_text(value));
         }
     }
 
-    /// A heading; what `inside` writes stands below it.
-    pub(super) fn section(&mut self, name: &str, inside: impl FnOnce(&mut Self)) {
+    /// Writes a heading, and indents what `body` writes.
+    pub(super) fn section(&mut self, name: &str, body: impl FnOnce(&mut Self)) {
         self.text.push_str(&format!("{}{name}:\n", "  ".repeat(self.depth)));
         self.depth += 1;
-        inside(self);
+        body(self);
         self.depth -= 1;
     }
 
-    /// One value a line, all in the second column.
+    /// Writes one value per line, all in the value column.
     pub(super) fn lines(&mut self, name: &str, values: &[String]) {
         let Some((first, rest)) = values.split_first() else {
             return self.field(name, "");
         };
         self.field(name, first);
         for value in rest {
-            self.text.push_str(&format!("{}{value}\n", " ".repeat(COLUMN + 1)));
+            self.text.push_str(&format!("{}{value}\n", " ".repeat(NAME_WIDTH + 1)));
         }
     }
 
-    /// Labels or annotations.
+    /// Writes labels or annotations.
     pub(super) fn map(&mut self, name: &str, map: &Value) {
         let shown = map.as_object().into_iter().flatten();
         let shown = shown.filter(|(key, _)| *key != crate::apply::LAST_APPLIED);
-        let pairs: Vec<String> = shown.map(|(key, value)| format!("{key}={}", plain(value))).collect();
+        let pairs: Vec<String> = shown.map(|(key, value)| format!("{key}={}", value_text(value))).collect();
         self.lines(name, &pairs);
     }
 
-    /// A table, indented.
+    /// Writes an indented table.
     pub(super) fn table(&mut self, rows: &[Vec<String>]) {
         let indent = "  ".repeat(self.depth);
         for line in crate::output::columns(rows).lines() {
@@ -64,30 +62,30 @@ impl Page {
         }
     }
 
-    /// Lines as they are.
+    /// Appends raw text.
     pub(super) fn text(&mut self, text: &str) {
         self.text.push_str(text);
     }
 
-    /// What every object has.
+    /// Writes the metadata common to all objects.
     pub(super) fn metadata(&mut self, object: &Value, namespaced: bool) {
         let metadata = &object["metadata"];
-        self.field("Name", plain(&metadata["name"]));
+        self.field("Name", value_text(&metadata["name"]));
         if namespaced {
-            self.field("Namespace", plain(&metadata["namespace"]));
+            self.field("Namespace", value_text(&metadata["namespace"]));
         }
         self.map("Labels", &metadata["labels"]);
         self.map("Annotations", &metadata["annotations"]);
-        self.given("Created", &metadata["creationTimestamp"]);
-        self.given("Terminating since", &metadata["deletionTimestamp"]);
+        self.optional_field("Created", &metadata["creationTimestamp"]);
+        self.optional_field("Terminating since", &metadata["deletionTimestamp"]);
         for owner in metadata["ownerReferences"].as_array().into_iter().flatten() {
             if owner["controller"] == true {
-                self.field("Controlled By", format!("{}/{}", plain(&owner["kind"]), plain(&owner["name"])));
+                self.field("Controlled By", format!("{}/{}", value_text(&owner["kind"]), value_text(&owner["name"])));
             }
         }
     }
 
-    /// `status.conditions`.
+    /// Writes `status.conditions`.
     pub(super) fn conditions(&mut self, object: &Value) {
         let conditions: Vec<&Value> = object["status"]["conditions"].as_array().into_iter().flatten().collect();
         if conditions.is_empty() {
@@ -96,7 +94,7 @@ impl Page {
         self.section("Conditions", |page| {
             let mut rows = vec![["Type", "Status", "Reason", "Message"].map(str::to_owned).to_vec()];
             for condition in conditions {
-                rows.push(["type", "status", "reason", "message"].map(|field| plain(&condition[field])).to_vec());
+                rows.push(["type", "status", "reason", "message"].map(|field| value_text(&condition[field])).to_vec());
             }
             page.table(&rows);
         });
@@ -107,20 +105,20 @@ impl Page {
     }
 }
 
-/// A value in one line.
-pub(super) fn plain(value: &Value) -> String {
+/// Formats a JSON value on one line.
+pub(super) fn value_text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
-        Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
+        Value::Array(items) => items.iter().map(value_text).collect::<Vec<_>>().join(","),
         Value::Object(map) => {
-            map.iter().map(|(key, value)| format!("{key}={}", plain(value))).collect::<Vec<_>>().join(",")
+            map.iter().map(|(key, value)| format!("{key}={}", value_text(value))).collect::<Vec<_>>().join(",")
         }
         other => other.to_string(),
     }
 }
 
-/// Items of a list, none if it is none.
+/// Iterates over an array; empty for any other value.
 pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }

@@ -1,6 +1,6 @@
-//! ReplicationControllers and the kinds of `apps`.
+//! Describer for ReplicationControllers and the kinds in `apps`.
 
-use crate::describe::page::{Page, items, plain};
+use crate::describe::page::{Page, items, value_text};
 use crate::describe::pod::template;
 use serde_json::Value;
 
@@ -8,45 +8,49 @@ pub(super) fn describe(page: &mut Page, object: &Value) {
     let (spec, status) = (&object["spec"], &object["status"]);
     page.field("Selector", crate::pods::selector_of(object).unwrap_or_default());
     let number = |value: &Value| value.as_u64().unwrap_or(0);
-    let (desired, now) = (number(&spec["replicas"]), number(&status["replicas"]));
+    let (desired, current) = (number(&spec["replicas"]), number(&status["replicas"]));
     let (ready, available) = (number(&status["readyReplicas"]), number(&status["availableReplicas"]));
     match status["updatedReplicas"].as_u64() {
         Some(updated) => page.field(
             "Replicas",
-            format!("{desired} desired | {updated} updated | {now} total | {available} available | {ready} ready"),
+            format!("{desired} desired | {updated} updated | {current} total | {available} available | {ready} ready"),
         ),
-        None => page.field("Replicas", format!("{now} current / {desired} desired, {ready} ready")),
+        None => page.field("Replicas", format!("{current} current / {desired} desired, {ready} ready")),
     }
-    page.given("Strategy", &spec["strategy"]["type"]);
-    page.given("Update Strategy", &spec["updateStrategy"]["type"]);
-    page.given("Partition", &spec["updateStrategy"]["rollingUpdate"]["partition"]);
+    page.optional_field("Strategy", &spec["strategy"]["type"]);
+    page.optional_field("Update Strategy", &spec["updateStrategy"]["type"]);
+    page.optional_field("Partition", &spec["updateStrategy"]["rollingUpdate"]["partition"]);
     if spec["strategy"]["rollingUpdate"].is_object() {
         let rolling = &spec["strategy"]["rollingUpdate"];
         page.field(
             "Rolling Update",
-            format!("{} max unavailable, {} max surge", plain(&rolling["maxUnavailable"]), plain(&rolling["maxSurge"])),
+            format!(
+                "{} max unavailable, {} max surge",
+                value_text(&rolling["maxUnavailable"]),
+                value_text(&rolling["maxSurge"])
+            ),
         );
     }
     template(page, &spec["template"]);
     page.conditions(object);
 }
 
-/// The ReplicaSets of a Deployment: the newest revision is what it rolls out, the others are what it may go back to.
+/// Writes a Deployment's ReplicaSets, newest first. Older revisions are rollback targets.
 pub(super) fn revisions(page: &mut Page, deployment: &Value, sets: &Value) {
-    let own = |set: &&Value| {
+    let is_owned = |set: &&Value| {
         items(&set["metadata"]["ownerReferences"]).any(|owner| owner["uid"] == deployment["metadata"]["uid"])
     };
     let revision = |set: &Value| {
         let revision = set["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
         revision.and_then(|text| text.parse::<u64>().ok()).unwrap_or(0)
     };
-    let mut sets: Vec<&Value> = items(&sets["items"]).filter(own).collect();
+    let mut sets: Vec<&Value> = items(&sets["items"]).filter(is_owned).collect();
     sets.sort_by_key(|set| std::cmp::Reverse(revision(set)));
     let mut rows = vec![["Name", "Revision", "Desired", "Ready"].map(str::to_owned).to_vec()];
     for set in sets {
         let number = |value: &Value| value.as_u64().unwrap_or(0).to_string();
         let (desired, ready) = (number(&set["spec"]["replicas"]), number(&set["status"]["readyReplicas"]));
-        rows.push(vec![plain(&set["metadata"]["name"]), revision(set).to_string(), desired, ready]);
+        rows.push(vec![value_text(&set["metadata"]["name"]), revision(set).to_string(), desired, ready]);
     }
     page.section("ReplicaSets", |page| page.table(&rows));
 }

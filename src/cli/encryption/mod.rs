@@ -1,6 +1,6 @@
-//! `raftsman encryption`: what masters encrypt on their disks, and new keys for that.
+//! `raftsman encryption`: shows the state of encryption at rest and rotates the keys.
 
-use crate::members::Common;
+use crate::members::CommonFlags;
 use crate::output::columns;
 use clap::{Args, Subcommand};
 use http::Method;
@@ -8,66 +8,68 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Where it is read and changed.
 const PATH: &str = "/raftsman/v1/encryption";
 
-/// What to do about it.
+/// Subcommands of `raftsman encryption`.
 #[derive(Debug, Subcommand)]
 pub enum EncryptionCommand {
-    /// Show what each master encrypts on its disk, with which key, and how much is still under an earlier one
+    /// Show which resources each master encrypts on disk, with which key, and how much still uses an older key
     Status(EncryptionOptions),
-    /// Give each master a new key; everything is written again with it in the background, then the old one goes
+    /// Generate a new key on each master, re-encrypt in the background, then drop the old key
     Rotate(EncryptionOptions),
 }
 
-/// Flags of both.
+/// Flags shared by both subcommands.
 #[derive(Debug, Args)]
 pub struct EncryptionOptions {
     #[command(flatten)]
-    common: Common,
+    common: CommonFlags,
 }
 
-/// What a master says.
+/// One master's encryption status.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Row {
+struct MasterEncryption {
     name: String,
     key: Option<String>,
     resources: Vec<String>,
     unknown_resources: Vec<String>,
+    /// Why encryption is off, if it is.
     off: Option<String>,
-    left: Option<Left>,
+    /// Data still to be re-encrypted with the current key.
+    left: Option<Remaining>,
     error: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Left {
+struct Remaining {
     objects: u64,
     files: u64,
 }
 
-impl Row {
+impl MasterEncryption {
     fn state(&self) -> String {
         match (&self.error, &self.off, &self.left) {
             (Some(error), ..) => format!("unknown: {error}"),
-            (_, Some(why), _) => format!("not encrypted: {why}"),
+            (_, Some(reason), _) => format!("not encrypted: {reason}"),
             (.., Some(left)) => {
                 let parts = [(left.objects, "object", "state"), (left.files, "file", "log")];
                 let parts = parts.iter().filter(|(number, ..)| *number > 0);
-                let parts: Vec<String> =
-                    parts.map(|(number, what, of)| format!("{} of the {of}", count(*number, what))).collect();
-                let parts = if parts.is_empty() { "little".to_owned() } else { parts.join(" and ") };
-                format!("being written again: {parts} to go")
+                let parts: Vec<String> = parts
+                    .map(|(number, noun, location)| format!("{} of the {location}", pluralize(*number, noun)))
+                    .collect();
+                let parts = if parts.is_empty() { "almost nothing".to_owned() } else { parts.join(" and ") };
+                format!("re-encrypting: {parts} left")
             }
             _ if self.resources.iter().all(|resource| self.unknown_resources.contains(resource)) => {
                 "not encrypted: `encryption.resources` names no existing resource".to_owned()
             }
-            _ => "all is under this key".to_owned(),
+            _ => "fully encrypted with this key".to_owned(),
         }
     }
 
-    /// What its configuration is unlikely to mean.
+    /// Warns about settings that are probably mistakes.
     fn warnings(&self) -> String {
         let mut text = String::new();
         let name = &self.name;
@@ -84,49 +86,49 @@ impl Row {
     }
 }
 
-fn count(number: u64, what: &str) -> String {
-    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+fn pluralize(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-fn rows(answer: &Value) -> Vec<Row> {
-    let all = answer["masters"].as_array().into_iter().flatten();
+fn rows(response: &Value) -> Vec<MasterEncryption> {
+    let all = response["masters"].as_array().into_iter().flatten();
     all.filter_map(|row| serde_json::from_value(row.clone()).ok()).collect()
 }
 
-fn table(rows: &[Row]) -> String {
+fn table(rows: &[MasterEncryption]) -> String {
     let mut lines = vec![["MASTER", "KEY", "RESOURCES", "STATE"].map(str::to_owned)];
     for row in rows {
         let resources = if row.resources.is_empty() { "-".to_owned() } else { row.resources.join(",") };
         lines.push([row.name.clone(), row.key.clone().unwrap_or_else(|| "-".to_owned()), resources, row.state()]);
     }
     let mut text = columns(&lines);
-    text.extend(rows.iter().map(Row::warnings));
+    text.extend(rows.iter().map(MasterEncryption::warnings));
     text
 }
 
-/// Runs it.
+/// Runs `raftsman encryption`.
 ///
 /// # Errors
-/// The server's refusal, or that it cannot be reached.
+/// Fails if the server is unreachable or returns an error.
 pub async fn run(command: EncryptionCommand) -> anyhow::Result<ExitCode> {
     let (options, rotate) = match command {
         EncryptionCommand::Status(options) => (options, false),
         EncryptionCommand::Rotate(options) => (options, true),
     };
     let cluster = options.common.choice.open().await?;
-    let answer = if rotate {
+    let response = if rotate {
         cluster.write(Method::POST, PATH, "application/json", &json!({})).await?
     } else {
         cluster.read(PATH).await?
     };
-    let rows = rows(&answer);
+    let rows = rows(&response);
     let failed = rotate && rows.iter().any(|row| row.error.is_some());
-    if !options.common.json(&answer)? {
+    if !options.common.print_if_json(&response)? {
         crate::out!("{}", table(&rows));
         if failed {
-            eprintln!("Those that are unknown may have their old key: do it again when they are well.");
+            eprintln!("Masters in state unknown may still have their old key: rotate again once they are healthy.");
         } else if rotate {
-            crate::outln!("\n`raftsman encryption status` shows how far they are.");
+            crate::outln!("\n`raftsman encryption status` shows the progress.");
         }
     }
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
@@ -138,31 +140,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_resource_that_does_not_exist_is_not_called_encrypted() {
+    fn unknown_resource_is_not_reported_as_encrypted() {
         let row = json!({ "name": "m1", "key": "00ff", "resources": ["secret"], "unknownResources": ["secret"] });
-        let shown = table(&rows(&json!({ "masters": [row] })));
-        assert!(!shown.contains("all is under"), "{shown}");
-        assert!(shown.contains("m1: there is no resource secret;") && shown.contains("m1: Secrets are not"), "{shown}");
+        let output = table(&rows(&json!({ "masters": [row] })));
+        assert!(!output.contains("fully encrypted"), "{output}");
+        assert!(
+            output.contains("m1: there is no resource secret;") && output.contains("m1: Secrets are not"),
+            "{output}"
+        );
     }
 
     #[test]
-    fn each_master_says_how_far_it_is() {
-        let answer = json!({ "masters": [
+    fn shows_progress_of_each_master() {
+        let response = json!({ "masters": [
             { "name": "m1", "id": 1, "key": "00ff", "file": "/x/disk.key", "resources": ["secrets", "configmaps"], "left": null },
             { "name": "m2", "id": 2, "key": "01ff", "resources": ["secrets"], "left": { "objects": 1, "files": 3 } },
             { "name": "m3", "id": 3, "key": "02ff", "resources": ["secrets"], "off": "it begins later" },
             { "name": "m4", "id": 4, "error": "no answer within 5 s" },
             { "name": "m5", "id": 5, "key": "03ff", "resources": ["secrets"], "left": { "objects": 0, "files": 0 } },
         ]});
-        let shown = table(&rows(&answer));
-        let expected = "\
-MASTER   KEY    RESOURCES            STATE
-m1       00ff   secrets,configmaps   all is under this key
-m2       01ff   secrets              being written again: 1 object of the state and 3 files of the log to go
-m3       02ff   secrets              not encrypted: it begins later
-m4       -      -                    unknown: no answer within 5 s
-m5       03ff   secrets              being written again: little to go
-";
-        assert_eq!(shown, expected);
+        let output = table(&rows(&response));
+        let expected = "MASTER   KEY    RESOURCES            STATE\nm1       00ff   secrets,configmaps   fully encrypted with this key\nm2       01ff   secrets              re-encrypting: 1 object of the state and 3 files of the log left\nm3       02ff   secrets              not encrypted: it begins later\nm4       -      -                    unknown: no answer within 5 s\nm5       03ff   secrets              re-encrypting: almost nothing left\n";
+        assert_eq!(output, expected);
     }
 }

@@ -1,14 +1,14 @@
-//! `raftsman exec`: a command in a container, with or without a terminal.
+//! `raftsman exec`: runs a command in a container, with or without a TTY.
 
 mod terminal;
 
 use crate::connect::Cluster;
-use crate::flags::timeout;
+use crate::flags::parse_timeout;
 use crate::kubeconfig::Target;
-use crate::manifest::Sources;
-use crate::output::Finish;
-use crate::pods::{behind, default_container, pods_of};
-use crate::resources::{Catalog, named_in};
+use crate::manifest::ManifestSources;
+use crate::output::ErrorReporter;
+use crate::pods::{default_container, resolve_pods, workload_pods};
+use crate::resources::{Catalog, select_from_manifests};
 use anyhow::{Context, bail};
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
@@ -23,7 +23,7 @@ use terminal::{RawMode, size};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::signal::unix::{SignalKind, signal};
 
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// `raftsman exec`.
 #[derive(Debug, Args)]
@@ -33,37 +33,37 @@ pub struct ExecOptions {
     /// POD or TYPE/NAME
     #[arg(value_name = "POD", required_unless_present = "files")]
     pod: Option<String>,
-    /// A manifest that names the pod, or what has pods
+    /// Manifest that names the pod, or a workload that owns it
     #[arg(short = 'f', long = "filename", id = "files", value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// The container
+    /// Container name
     #[arg(short, long, value_name = "NAME")]
     container: Option<String>,
-    /// Pass standard input on
+    /// Pass standard input to the container
     #[arg(short = 'i', long)]
     stdin: bool,
-    /// Give it a terminal
+    /// Allocate a TTY
     #[arg(short = 't', long)]
     tty: bool,
-    /// Say nothing beside what the command says
+    /// Print only the command's output
     #[arg(short, long)]
     quiet: bool,
-    /// How long a pod may take until it runs
-    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = timeout)]
+    /// How long to wait for a pod to be running
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_timeout)]
     pod_running_timeout: Duration,
     /// The command and its arguments, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
-/// Runs it; exits as the command does.
+/// Runs the command and returns its exit code.
 pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
     let cluster = Cluster::open(&options.target).await?;
-    let pod = running(&cluster, options).await?;
+    let pod = resolve_pod(&cluster, options).await?;
     let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
     let name = text("name");
     let pods: Api<Pod> = Api::namespaced(cluster.client().clone(), text("namespace"));
-    // A terminal only where we have one ourselves (as kubectl).
+    // As in kubectl, request a TTY only if standard input is a terminal.
     let tty = options.tty && options.stdin && terminal::is_terminal();
     if options.tty && !tty {
         eprintln!("Unable to use a TTY - input is not a terminal");
@@ -72,77 +72,76 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
         container: options.container.clone().or_else(|| default_container(&pod, options.quiet)),
         stdin: options.stdin,
         stdout: true,
-        // A terminal has one output.
+        // A TTY merges stderr into stdout.
         stderr: !tty,
         tty,
         ..AttachParams::default()
     };
-    let process = pods.exec(name, &options.command, &parameters).await.map_err(|error| readable(&error, name))?;
+    let process = pods.exec(name, &options.command, &parameters).await.map_err(|error| exec_error(&error, name))?;
     let raw = if tty { Some(RawMode::enter()?) } else { None };
-    let result = converse(process, tty, options.quiet).await;
+    let result = stream_session(process, tty, options.quiet).await;
     drop(raw);
     result
 }
 
-/// The pod that is meant; a workload's may still be starting.
-async fn running(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result<Value> {
+/// Finds the target pod. For a workload, waits while its pod is pending.
+async fn resolve_pod(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result<Value> {
     let start = Instant::now();
     loop {
-        let (mut found, workload) = match &options.pod {
-            Some(what) => (pods_of(cluster, what).await?, what.contains('/')),
-            None => (in_manifest(cluster, options).await?, true),
+        let (mut found, is_workload) = match &options.pod {
+            Some(reference) => (resolve_pods(cluster, reference).await?, reference.contains('/')),
+            None => (pods_from_manifest(cluster, options).await?, true),
         };
-        let pod = if found.is_empty() { bail!("it has no pods") } else { found.swap_remove(0) };
+        let pod = if found.is_empty() { bail!("no pods found") } else { found.swap_remove(0) };
         let phase = pod["status"]["phase"].as_str().unwrap_or_default();
         if raftsman_api::pod::is_terminal_phase(phase) {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
             bail!("cannot exec into a container in a completed pod; {name} is {phase}");
         }
-        if !workload || phase != "Pending" || start.elapsed() >= options.pod_running_timeout {
+        if !is_workload || phase != "Pending" || start.elapsed() >= options.pod_running_timeout {
             return Ok(pod);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The pods of what manifests name.
-async fn in_manifest(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result<Vec<Value>> {
-    let sources = Sources { files: options.files.clone(), ..Sources::default() };
+async fn pods_from_manifest(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result<Vec<Value>> {
+    let sources = ManifestSources { files: options.files.clone(), ..ManifestSources::default() };
     let catalog = Catalog::fetch(cluster).await?;
-    let mut finish = Finish::default();
-    let all = named_in(&sources, None, &catalog, cluster, &options.target, &mut finish)?;
+    let mut finish = ErrorReporter::default();
+    let all = select_from_manifests(&sources, None, &catalog, cluster, &options.target, &mut finish)?;
     match &all[..] {
-        [one] if one.names.len() == 1 => behind(cluster, one).await,
-        _ => bail!("-f must name one object whose pod is meant"),
+        [selection] if selection.names.len() == 1 => workload_pods(cluster, selection).await,
+        _ => bail!("-f must name exactly one pod or workload"),
     }
 }
 
-/// The server's own words, not the client's around them.
-fn readable(error: &kube::Error, pod: &str) -> anyhow::Error {
+/// Reports the server's message without the kube client's wrapping.
+fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
     match error {
         kube::Error::Api(status) => {
             anyhow::anyhow!("Error from server ({}): {}", status.reason, status.message)
         }
-        other => anyhow::anyhow!("exec in pod {pod}: {}", crate::connect::exit_text(other)),
+        other => anyhow::anyhow!("exec in pod {pod}: {}", crate::connect::error_chain_text(other)),
     }
 }
 
-async fn converse(mut process: AttachedProcess, tty: bool, quiet: bool) -> anyhow::Result<ExitCode> {
+async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) -> anyhow::Result<ExitCode> {
     let status = process.take_status();
     if let Some(mut input) = process.stdin() {
-        let mut pieces = read_stdin();
+        let mut chunks = read_stdin();
         tokio::spawn(async move {
-            while let Some(piece) = pieces.recv().await {
-                if input.write_all(&piece).await.is_err() || input.flush().await.is_err() {
+            while let Some(chunk) = chunks.recv().await {
+                if input.write_all(&chunk).await.is_err() || input.flush().await.is_err() {
                     break;
                 }
             }
-            // The end of our input is the end of its input.
+            // Propagate EOF to the command.
             let _ = input.shutdown().await;
         });
     }
     if tty && let Some(mut sizes) = process.terminal_size() {
-        let mut changes = signal(SignalKind::window_change()).context("watch the terminal's size")?;
+        let mut changes = signal(SignalKind::window_change()).context("failed to watch the terminal size")?;
         tokio::spawn(async move {
             use futures::SinkExt;
             loop {
@@ -160,23 +159,25 @@ async fn converse(mut process: AttachedProcess, tty: bool, quiet: bool) -> anyho
     let (stdout, stderr) = (process.stdout(), process.stderr());
     let out = async {
         if let Some(mut stream) = stdout {
-            let mut own = tokio::io::stdout();
-            copy(&mut stream, &mut own).await;
+            let mut local = tokio::io::stdout();
+            copy(&mut stream, &mut local).await;
         }
     };
     let err = async {
         if let Some(mut stream) = stderr {
-            let mut own = tokio::io::stderr();
-            copy(&mut stream, &mut own).await;
+            let mut local = tokio::io::stderr();
+            copy(&mut stream, &mut local).await;
         }
     };
     tokio::join!(out, err);
-    let ended = match status {
+    let final_status = match status {
         Some(status) => status.await,
         None => None,
     };
     process.abort();
-    let Some(status) = ended else { bail!("the connection ended before the command did; its outcome is not known") };
+    let Some(status) = final_status else {
+        bail!("the connection ended before the command did; its outcome is not known")
+    };
     if status.status.as_deref() == Some("Success") {
         return Ok(ExitCode::SUCCESS);
     }
@@ -193,7 +194,7 @@ async fn converse(mut process: AttachedProcess, tty: bool, quiet: bool) -> anyho
     }
 }
 
-/// Our own input, piece by piece. By a thread of its own: a read cannot be interrupted, and nobody shall wait for it at the end.
+/// Reads standard input on a dedicated thread: a blocking read cannot be interrupted and must not delay exit.
 fn read_stdin() -> tokio::sync::mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = tokio::sync::mpsc::channel(4);
     std::thread::spawn(move || {
@@ -207,7 +208,7 @@ fn read_stdin() -> tokio::sync::mpsc::Receiver<Vec<u8>> {
     receiver
 }
 
-/// Until the end, each piece at once.
+/// Copies until EOF, flushing each chunk.
 async fn copy(from: &mut (impl AsyncReadExt + Unpin), to: &mut (impl AsyncWriteExt + Unpin)) {
     let mut buffer = vec![0; 16 * 1024];
     while let Ok(count) = from.read(&mut buffer).await {
@@ -218,9 +219,9 @@ async fn copy(from: &mut (impl AsyncReadExt + Unpin), to: &mut (impl AsyncWriteE
             Ok(()) => to.flush().await,
             Err(error) => Err(error),
         };
-        // Nobody reads it: without an end here the command would wait for us for ever.
+        // The reader is gone. Exit here, or the remote command would block on its output forever.
         if let Err(error) = written {
-            crate::output::cannot_print(&error);
+            crate::output::exit_on_write_error(&error);
         }
     }
 }

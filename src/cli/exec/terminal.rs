@@ -1,30 +1,30 @@
-//! Our own terminal.
+//! The local terminal: raw mode and window size.
 
 use anyhow::Context;
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use std::io::IsTerminal;
 
-/// Standard input is a terminal.
+/// Whether standard input is a terminal.
 pub(super) fn is_terminal() -> bool {
     std::io::stdin().is_terminal()
 }
 
-/// Passes every key on; as it was before when dropped.
+/// Puts the terminal in raw mode and restores it on drop.
 pub(super) struct RawMode(Termios);
 
 impl RawMode {
     pub(super) fn enter() -> anyhow::Result<Self> {
-        let before = tcgetattr(std::io::stdin()).context("terminal")?;
+        let before = tcgetattr(std::io::stdin()).context("failed to read terminal attributes")?;
         let mut raw = before.clone();
         cfmakeraw(&mut raw);
-        tcsetattr(std::io::stdin(), SetArg::TCSANOW, &raw).context("terminal")?;
+        tcsetattr(std::io::stdin(), SetArg::TCSANOW, &raw).context("failed to set the terminal to raw mode")?;
         Ok(Self(before))
     }
 }
 
 impl Drop for RawMode {
     fn drop(&mut self) {
-        // It may be gone, and we with it.
+        // The terminal may already be gone.
         let _ = tcsetattr(std::io::stdin(), SetArg::TCSADRAIN, &self.0);
     }
 }

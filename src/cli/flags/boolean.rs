@@ -1,14 +1,14 @@
-//! Boolean flags as kubectl takes them: `--force`, `--force=true` and `--force=false`.
+//! Boolean flags as kubectl accepts them: `--force`, `--force=true` and `--force=false`.
 
 use clap::{Arg, ArgAction, Command};
 
-/// Gives every flag of a command line, and of all its commands, an optional `=true` or `=false`; a flag may be repeated, and the
-/// last one counts.
-pub fn with_booleans(command: Command) -> Command {
-    command.args_override_self(true).mut_args(boolean).mut_subcommands(with_booleans)
+/// Lets every switch of `command` and its subcommands take an optional `=true` or `=false`. If a flag is repeated, the
+/// last one wins.
+pub fn with_boolean_values(command: Command) -> Command {
+    command.args_override_self(true).mut_args(allow_boolean_value).mut_subcommands(with_boolean_values)
 }
 
-fn boolean(arg: Arg) -> Arg {
+fn allow_boolean_value(arg: Arg) -> Arg {
     if !matches!(arg.get_action(), ArgAction::SetTrue) {
         return arg;
     }

@@ -3,22 +3,22 @@
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-/// What becomes of what an object owns (`propagationPolicy` of DeleteOptions).
+/// How to handle an object's dependents (`propagationPolicy` of DeleteOptions).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Cascade {
-    /// It goes afterwards
+    /// Delete the dependents after the object
     #[default]
     #[value(alias = "true")]
     Background,
-    /// It goes first
+    /// Delete the dependents first
     Foreground,
-    /// It stays
+    /// Keep the dependents
     #[value(alias = "false")]
     Orphan,
 }
 
-/// DeleteOptions. Without `force` a grace of 0 is sent as 1, so that the node confirms (as kubectl does). With a `uid` only that
-/// object is deleted, however often it is asked for: none that has taken its name.
+/// Builds DeleteOptions. As in kubectl, a grace period of 0 is sent as 1 without `force`, so that the node confirms.
+/// `uid` adds a precondition, so a retry cannot delete a new object with the same name.
 pub fn delete_options(cascade: Cascade, grace: Option<i64>, force: bool, dry_run: bool, uid: Option<&str>) -> Value {
     let policy = match cascade {
         Cascade::Background => "Background",

@@ -2,15 +2,15 @@
 
 use clap::ValueEnum;
 
-/// Try it without storing.
+/// Dry-run mode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum DryRun {
-    /// Do it
+    /// Apply the change
     #[default]
     None,
     /// Only print what would be sent
     Client,
-    /// Let the server check it, without storing
+    /// Have the server validate the request without persisting it
     Server,
 }
 
@@ -20,7 +20,7 @@ impl DryRun {
         (self == Self::Server).then(|| "All".to_owned())
     }
 
-    /// What a line about it ends with, as kubectl words it.
+    /// Suffix of the output line, as in kubectl.
     pub fn suffix(self) -> &'static str {
         match self {
             Self::None => "",

@@ -1,19 +1,19 @@
-//! Durations as Go writes them: `30s`, `1h30m`, `0`.
+//! Parsers for Go-style duration flags: `30s`, `1h30m`, `0`.
 
 use std::time::Duration;
 
-/// Reads a duration.
+/// Parses a duration.
 ///
 /// # Errors
-/// It is none; a number needs its unit.
-pub fn duration(text: &str) -> Result<Duration, String> {
+/// Fails on invalid input, including a number without a unit.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     raftsman_api::duration::parse(text).ok_or_else(|| format!("{text:?}: write a duration like 10s, 2m or 1h30m"))
 }
 
-/// The same for a patience, where a bare number is seconds (as kubectl's `--request-timeout` has it).
+/// Like [`parse_duration`], but a bare number means seconds, as for kubectl's `--request-timeout`.
 ///
 /// # Errors
-/// It is neither.
-pub fn timeout(text: &str) -> Result<Duration, String> {
-    text.parse().map(Duration::from_secs).or_else(|_| duration(text))
+/// Fails if `text` is neither a number nor a duration.
+pub fn parse_timeout(text: &str) -> Result<Duration, String> {
+    text.parse().map(Duration::from_secs).or_else(|_| parse_duration(text))
 }

@@ -5,21 +5,21 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use std::time::Duration;
 
 #[test]
-fn durations_are_read_as_go_writes_them() {
+fn parses_go_durations() {
     for (text, millis) in [("10s", 10_000), ("2m", 120_000), ("1h30m", 5_400_000), ("500ms", 500), ("0", 0), ("0s", 0)]
     {
-        assert_eq!(duration(text).unwrap(), Duration::from_millis(millis), "{text}");
+        assert_eq!(parse_duration(text).unwrap(), Duration::from_millis(millis), "{text}");
     }
     for text in ["", "10", "s", "3d", "-1s", "1.2.3s", "1e400s"] {
-        assert!(duration(text).is_err(), "{text}");
+        assert!(parse_duration(text).is_err(), "{text}");
     }
-    assert_eq!(timeout("10").unwrap(), Duration::from_secs(10));
-    assert_eq!(timeout("1m").unwrap(), Duration::from_secs(60));
-    assert!(timeout("soon").is_err());
+    assert_eq!(parse_timeout("10").unwrap(), Duration::from_secs(10));
+    assert_eq!(parse_timeout("1m").unwrap(), Duration::from_secs(60));
+    assert!(parse_timeout("soon").is_err());
 }
 
 #[derive(Debug, Parser)]
-struct Line {
+struct TestArgs {
     #[arg(short, long)]
     force: bool,
     #[arg(short = 't', long)]
@@ -28,14 +28,15 @@ struct Line {
 }
 
 #[test]
-fn a_boolean_may_say_its_value() {
+fn boolean_flag_accepts_explicit_value() {
     let read = |line: &str| {
-        let words = std::iter::once("x").chain(line.split_whitespace());
-        Line::from_arg_matches(&with_booleans(Line::command()).try_get_matches_from(words).unwrap()).unwrap()
+        let args = std::iter::once("x").chain(line.split_whitespace());
+        TestArgs::from_arg_matches(&with_boolean_values(TestArgs::command()).try_get_matches_from(args).unwrap())
+            .unwrap()
     };
     assert!(!read("").force);
     assert!(!read("--force=false").force && read("--force=true").force);
-    assert!(!read("--force --force=false").force, "the last one counts");
+    assert!(!read("--force --force=false").force, "the last one wins");
     let both = read("-ft name");
     assert!(both.force && both.tty);
     assert_eq!(read("--force name").what.as_deref(), Some("name"));

@@ -1,4 +1,4 @@
-//! kubectl's flags that several commands have, each read in one place.
+//! kubectl-compatible flags shared by several commands.
 
 mod boolean;
 mod cascade;
@@ -7,11 +7,11 @@ mod duration;
 mod leading;
 mod validate;
 
-pub use boolean::with_booleans;
+pub use boolean::with_boolean_values;
 pub use cascade::{Cascade, delete_options};
 pub use dry_run::DryRun;
-pub use duration::{duration, timeout};
-pub use leading::{length, verb, verb_first};
+pub use duration::{parse_duration, parse_timeout};
+pub use leading::{flag_len, move_leading_flags, subcommand_index};
 pub use validate::Validate;
 
 #[cfg(test)]

@@ -2,16 +2,16 @@
 
 use clap::ValueEnum;
 
-/// What becomes of fields that the server does not know.
+/// How the server handles unknown fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Validate {
-    /// They are refused
+    /// Reject the request
     #[default]
     #[value(alias = "true")]
     Strict,
-    /// They are left out, with a warning
+    /// Drop unknown fields with a warning
     Warn,
-    /// They are left out
+    /// Drop unknown fields silently
     #[value(alias = "false")]
     Ignore,
 }
@@ -19,11 +19,11 @@ pub enum Validate {
 impl Validate {
     /// The value of a request's `fieldValidation`.
     pub fn parameter(self) -> Option<String> {
-        let word = match self {
+        let value = match self {
             Self::Strict => "Strict",
             Self::Warn => "Warn",
             Self::Ignore => "Ignore",
         };
-        Some(word.to_owned())
+        Some(value.to_owned())
     }
 }

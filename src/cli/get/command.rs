@@ -1,16 +1,16 @@
-//! Flags, and which way an answer is printed.
+//! Flags of `raftsman get`, and the choice between table, object and watch output.
 
-use crate::connect::{Cluster, Failure, TABLE};
-use crate::get::list::{self, pages};
-use crate::get::plain;
+use crate::connect::{ACCEPT_TABLE, ClientError, Cluster};
+use crate::get::client_table;
+use crate::get::list::{self, fetch_pages};
 use crate::get::sort::sort;
-use crate::get::table::Printer;
+use crate::get::table::TablePrinter;
 use crate::get::watch;
 use crate::kubeconfig::Target;
-use crate::manifest::Sources;
-use crate::output::{Finish, Format, Objects, Printing};
+use crate::manifest::ManifestSources;
+use crate::output::{ErrorReporter, Format, ObjectPrinter, PrintFlags};
 use crate::raw;
-use crate::resources::{Catalog, Named, Resource, named_in, parse_arguments, query};
+use crate::resources::{Catalog, Resource, Selection, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
 use clap::Args;
 use http::Method;
@@ -29,210 +29,220 @@ pub struct GetOptions {
     #[arg(value_name = "TYPE NAME")]
     pub(super) what: Vec<String>,
     #[command(flatten)]
-    pub(super) sources: Sources,
-    /// In all namespaces
+    pub(super) sources: ManifestSources,
+    /// List objects across all namespaces
     #[arg(short = 'A', long)]
     pub(super) all_namespaces: bool,
-    /// Only with these labels
+    /// Label selector to filter on
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     pub(super) selector: Option<String>,
-    /// Only with these fields
+    /// Field selector to filter on
     #[arg(long, value_name = "SELECTOR")]
     pub(super) field_selector: Option<String>,
     #[command(flatten)]
-    pub(super) printing: Printing,
-    /// Take the server's own columns; false: only names and ages
+    pub(super) printing: PrintFlags,
+    /// Use the server's columns; if false, print only names and ages
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(super) server_print: bool,
-    /// Go on and show what changes
+    /// After listing, watch for changes
     #[arg(short, long)]
     pub(super) watch: bool,
-    /// Only what changes
+    /// Watch for changes without listing first
     #[arg(long)]
     pub(super) watch_only: bool,
-    /// With what happened to each: ADDED, MODIFIED or DELETED
+    /// With --watch, print each event's type: ADDED, MODIFIED or DELETED
     #[arg(long)]
     pub(super) output_watch_events: bool,
-    /// In the order of what this JSONPath finds in each object
+    /// Sort by this JSONPath
     #[arg(long, value_name = "PATH")]
     pub(super) sort_by: Option<String>,
-    /// With labels
+    /// Show all labels in the last column
     #[arg(long)]
     pub(super) show_labels: bool,
-    /// With these labels, a column each
+    /// Show each of these labels in its own column
     #[arg(short = 'L', long, value_name = "LABEL", value_delimiter = ',')]
     pub(super) label_columns: Vec<String>,
-    /// Without the first line
+    /// Do not print headers
     #[arg(long)]
     pub(super) no_headers: bool,
-    /// With TYPE/ in front of each name
+    /// Prefix each name with TYPE/
     #[arg(long)]
     pub(super) show_kind: bool,
-    /// What is not there is no error
+    /// Treat "not found" as success
     #[arg(long)]
     pub(super) ignore_not_found: bool,
-    /// This part of the objects that are named, such as status or scale
+    /// Get this subresource of the named objects, such as status or scale
     #[arg(long, value_name = "NAME")]
     pub(super) subresource: Option<String>,
-    /// So many objects per request; 0: all at once
+    /// Objects per list request; 0 disables pagination
     #[arg(long, value_name = "N", default_value_t = 500)]
     pub(super) chunk_size: u32,
-    /// What the server answers at this path, as it is
+    /// GET this path and print the response unmodified
     #[arg(long, value_name = "PATH", conflicts_with_all = ["what", "files", "selector", "watch", "output"])]
     raw: Option<String>,
 }
 
 impl GetOptions {
-    /// The namespace to ask in; `None` for all.
+    /// The namespace to list in; `None` for all.
     pub(super) fn scope<'a>(&self, cluster: &'a Cluster) -> Option<&'a str> {
         (!self.all_namespaces).then(|| cluster.namespace())
     }
 
-    /// Query of a list, with further pairs.
-    pub(super) fn query(&self, more: &[(&str, Option<String>)]) -> String {
+    /// Query string of a list request: the selectors and `extra_params`.
+    pub(super) fn query(&self, extra_params: &[(&str, Option<String>)]) -> String {
         let mut pairs = vec![("labelSelector", self.selector.clone()), ("fieldSelector", self.field_selector.clone())];
-        pairs.extend(more.iter().cloned());
+        pairs.extend(extra_params.iter().cloned());
         query(&pairs)
     }
 
-    /// The path to sort by.
-    pub(super) fn sorting(&self) -> anyhow::Result<Option<Template>> {
+    /// The parsed `--sort-by`.
+    pub(super) fn sort_path(&self) -> anyhow::Result<Option<Template>> {
         let path = self.sort_by.as_deref().filter(|path| !path.is_empty());
         Ok(path.map(Template::parse_path).transpose()?)
     }
 
-    /// A printer of the objects themselves; `None`: tables are printed.
-    fn objects(&self) -> anyhow::Result<Option<Objects>> {
+    /// The printer for whole objects; `None` for table output.
+    fn object_printer(&self) -> anyhow::Result<Option<ObjectPrinter>> {
         let format = self.printing.format()?.filter(|format| *format != Format::Wide);
-        Ok(format.map(|format| self.printing.in_format(format).without_headers(self.no_headers)))
+        Ok(format.map(|format| self.printing.printer_for(format).without_headers(self.no_headers)))
     }
 
-    /// What to ask for where a table is to be printed.
+    /// `Accept` header for table output.
     pub(super) fn accept(&self) -> &'static str {
-        if self.server_print { TABLE } else { "application/json" }
+        if self.server_print { ACCEPT_TABLE } else { "application/json" }
     }
 
-    /// The table to print of such an answer.
-    pub(super) fn table(&self, answer: Value) -> Value {
-        if self.server_print { answer } else { plain::table(&answer, &time::seconds(Timestamp::now())) }
+    /// Converts the response to a table, unless the server already did.
+    pub(super) fn to_table(&self, response: Value) -> Value {
+        if self.server_print {
+            response
+        } else {
+            client_table::table(&response, &time::format_seconds(Timestamp::now()))
+        }
     }
 
-    /// The path of a named object, or of the part of it that is asked for.
-    pub(super) fn object(&self, cluster: &Cluster, named: &Named, name: &str) -> String {
-        let path = named.resource.object(named.namespace(cluster), name);
+    /// Path of a named object, or of its requested subresource.
+    pub(super) fn object_path(&self, cluster: &Cluster, selection: &Selection, name: &str) -> String {
+        let path = selection.resource.object_path(selection.namespace(cluster), name);
         match &self.subresource {
-            Some(part) => format!("{path}/{}", crate::resources::escape(part)),
+            Some(subresource) => format!("{path}/{}", crate::resources::escape(subresource)),
             None => path,
         }
     }
 }
 
-/// Prints.
 pub async fn run(options: &GetOptions) -> anyhow::Result<ExitCode> {
     if let Some(path) = &options.raw {
-        return raw::send(&options.target, Method::GET, path, &Sources::default()).await;
+        return raw::send(&options.target, Method::GET, path, &ManifestSources::default()).await;
     }
     if options.output_watch_events && !options.watch && !options.watch_only {
-        bail!("--output-watch-events goes with --watch or --watch-only");
+        bail!("--output-watch-events requires --watch or --watch-only");
     }
-    if options.sources.given() && (!options.what.is_empty() || options.selector.is_some()) {
-        bail!("-f goes with neither names nor --selector: the manifests say what to show");
+    if options.sources.is_specified() && (!options.what.is_empty() || options.selector.is_some()) {
+        bail!("-f cannot be combined with names or --selector: the manifests specify what to get");
     }
     if options.all_namespaces && options.target.namespace().is_some() {
-        bail!("--all-namespaces and --namespace exclude each other");
+        bail!("--all-namespaces and --namespace are mutually exclusive");
     }
-    let objects = options.objects()?;
+    let objects = options.object_printer()?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = Finish::default();
-    let asked = if options.sources.given() {
-        named_in(&options.sources, None, &catalog, &cluster, &options.target, &mut finish)?
+    let mut finish = ErrorReporter::default();
+    let selections = if options.sources.is_specified() {
+        select_from_manifests(&options.sources, None, &catalog, &cluster, &options.target, &mut finish)?
     } else {
         parse_arguments(&catalog, &options.what)?
     };
-    if options.subresource.is_some() && asked.iter().any(|named| named.names.is_empty()) {
-        bail!("--subresource goes with names: TYPE NAME or TYPE/NAME");
+    if options.subresource.is_some() && selections.iter().any(|selection| selection.names.is_empty()) {
+        bail!("--subresource requires names: TYPE NAME or TYPE/NAME");
     }
-    if options.all_namespaces && asked.iter().any(|named| !named.names.is_empty() && named.resource.namespaced) {
-        bail!("a name is in one namespace: use --namespace, not --all-namespaces");
+    if options.all_namespaces
+        && selections.iter().any(|selection| !selection.names.is_empty() && selection.resource.namespaced)
+    {
+        bail!("an object cannot be retrieved by name across namespaces: use --namespace, not --all-namespaces");
     }
     if options.watch || options.watch_only {
         if options.sort_by.is_some() {
             eprintln!("warning: --sort-by is ignored with --watch");
         }
-        let [one] = &asked[..] else { bail!("--watch goes with one type only") };
-        return watch::run(&cluster, options, one, objects).await;
+        let [selection] = &selections[..] else { bail!("--watch supports only one resource type") };
+        return watch::run(&cluster, options, selection, objects).await;
     }
     match objects {
-        None => tables(&cluster, options, &asked, &mut finish).await?,
-        Some(objects) => list::print(&cluster, options, &asked, objects, &mut finish).await?,
+        None => print_tables(&cluster, options, &selections, &mut finish).await?,
+        Some(objects) => list::print(&cluster, options, &selections, objects, &mut finish).await?,
     }
-    Ok(finish.code())
+    Ok(finish.exit_code())
 }
 
-/// The query for one name among a collection, so that a table or a watch of it comes from the same place as a list.
-pub(super) fn path(
+/// Path and query of a list or watch request on a collection.
+pub(super) fn list_path(
     options: &GetOptions,
     cluster: &Cluster,
     resource: &Resource,
-    more: &[(&str, Option<String>)],
+    extra_params: &[(&str, Option<String>)],
 ) -> String {
-    format!("{}{}", resource.collection(options.scope(cluster)), options.query(more))
+    format!("{}{}", resource.collection_path(options.scope(cluster)), options.query(extra_params))
 }
 
-/// One table of a list, or one for each name.
-async fn tables_of(
+/// Fetches one table for a list, or one for each name.
+async fn fetch_tables(
     cluster: &Cluster,
     options: &GetOptions,
-    named: &Named,
-    more: &[(&str, Option<String>)],
-) -> Vec<Result<Value, Failure>> {
-    if named.names.is_empty() {
-        let pages = pages(cluster, options, named, options.accept(), more).await;
-        return vec![pages.map(|pages| joined(pages.into_iter().map(|page| options.table(page)), "rows"))];
+    selection: &Selection,
+    extra_params: &[(&str, Option<String>)],
+) -> Vec<Result<Value, ClientError>> {
+    if selection.names.is_empty() {
+        let pages = fetch_pages(cluster, options, selection, options.accept(), extra_params).await;
+        return vec![pages.map(|pages| merge_pages(pages.into_iter().map(|page| options.to_table(page)), "rows"))];
     }
     let mut tables = Vec::new();
-    for name in &named.names {
-        let path = format!("{}{}", options.object(cluster, named, name), query(more));
-        tables.push(cluster.get(&path, options.accept()).await.map(|object| options.table(object)));
+    for name in &selection.names {
+        let path = format!("{}{}", options.object_path(cluster, selection, name), query(extra_params));
+        tables.push(cluster.get(&path, options.accept()).await.map(|object| options.to_table(object)));
     }
     tables
 }
 
-/// The first page with the entries of all.
-fn joined(mut pages: impl Iterator<Item = Value>, entries: &str) -> Value {
+/// Appends the `entries` of all later pages to the first page.
+fn merge_pages(mut pages: impl Iterator<Item = Value>, entries: &str) -> Value {
     let mut first = pages.next().unwrap_or_default();
     for mut page in pages {
-        if let (Some(all), Some(more)) = (first[entries].as_array_mut(), page[entries].as_array_mut()) {
-            all.append(more);
+        if let (Some(all), Some(extra_params)) = (first[entries].as_array_mut(), page[entries].as_array_mut()) {
+            all.append(extra_params);
         }
     }
     first
 }
 
-async fn tables(cluster: &Cluster, options: &GetOptions, asked: &[Named], finish: &mut Finish) -> anyhow::Result<()> {
+async fn print_tables(
+    cluster: &Cluster,
+    options: &GetOptions,
+    selections: &[Selection],
+    finish: &mut ErrorReporter,
+) -> anyhow::Result<()> {
     let mut shown = 0;
-    let sorting = options.sorting()?;
+    let sort_path = options.sort_path()?;
     // To sort, the rows must carry their whole objects.
-    let whole: &[_] = if sorting.is_some() { &[("includeObject", Some("Object".to_owned()))] } else { &[] };
-    for named in asked {
-        let mut printer = Printer::new(options, &named.resource, asked.len() > 1);
-        for table in tables_of(cluster, options, named, whole).await {
+    let include_object: &[_] = if sort_path.is_some() { &[("includeObject", Some("Object".to_owned()))] } else { &[] };
+    for selection in selections {
+        let mut printer = TablePrinter::new(options, &selection.resource, selections.len() > 1);
+        for table in fetch_tables(cluster, options, selection, include_object).await {
             match table {
                 Ok(mut table) => {
-                    if let (Some(by), Some(rows)) = (&sorting, table["rows"].as_array_mut()) {
+                    if let (Some(by), Some(rows)) = (&sort_path, table["rows"].as_array_mut()) {
                         sort(rows, by, |row| &row["object"]);
                     }
                     printer.add(&table);
                 }
                 Err(error) if options.ignore_not_found && error.code() == Some(404) => {}
-                Err(error @ Failure::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.error(&error.into()),
+                Err(error @ ClientError::Connect(_)) => return Err(error.into()),
+                Err(error) => finish.report(&error.into()),
             }
         }
         let text = printer.finish();
         if !text.is_empty() {
-            // Tables of several types are parted by an empty line.
+            // Separate the tables of different types with a blank line.
             if shown > 0 {
                 crate::outln!();
             }
@@ -240,9 +250,9 @@ async fn tables(cluster: &Cluster, options: &GetOptions, asked: &[Named], finish
             shown += 1;
         }
     }
-    let one = asked.iter().any(|named| !named.names.is_empty());
-    if shown == 0 && !one && !options.ignore_not_found && finish.is_clean() {
-        let namespaced = asked.iter().all(|named| named.resource.namespaced);
+    let has_names = selections.iter().any(|selection| !selection.names.is_empty());
+    if shown == 0 && !has_names && !options.ignore_not_found && finish.is_clean() {
+        let namespaced = selections.iter().all(|selection| selection.resource.namespaced);
         match options.scope(cluster).filter(|_| namespaced) {
             Some(namespace) => eprintln!("No resources found in {namespace} namespace."),
             None => eprintln!("No resources found"),

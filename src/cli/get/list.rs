@@ -1,74 +1,78 @@
-//! Objects themselves, as kubectl prints them: one alone, or several in a `List`.
+//! Prints whole objects as kubectl does: one on its own, or several in a `List`.
 
-use crate::connect::{Cluster, Failure};
-use crate::get::command::{GetOptions, path};
+use crate::connect::{ClientError, Cluster};
+use crate::get::command::{GetOptions, list_path};
 use crate::get::sort::sort;
-use crate::output::{Finish, Objects};
-use crate::resources::Named;
+use crate::output::{ErrorReporter, ObjectPrinter};
+use crate::resources::Selection;
 use serde_json::{Value, json};
 
 pub(super) async fn print(
     cluster: &Cluster,
     options: &GetOptions,
-    asked: &[Named],
-    mut printer: Objects,
-    finish: &mut Finish,
+    selections: &[Selection],
+    mut printer: ObjectPrinter,
+    finish: &mut ErrorReporter,
 ) -> anyhow::Result<()> {
     let mut objects: Vec<(String, Value)> = Vec::new();
-    let mut single = asked.len() == 1;
-    for named in asked {
-        single &= named.names.len() == 1;
-        if named.names.is_empty() {
-            match items(cluster, options, named).await {
+    let mut single = selections.len() == 1;
+    for selection in selections {
+        single &= selection.names.len() == 1;
+        if selection.names.is_empty() {
+            match list_items(cluster, options, selection).await {
                 Ok(found) => objects.extend(found),
-                Err(error @ Failure::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.error(&error.into()),
+                Err(error @ ClientError::Connect(_)) => return Err(error.into()),
+                Err(error) => finish.report(&error.into()),
             }
         }
-        for name in &named.names {
-            match cluster.read(&options.object(cluster, named, name)).await {
-                Ok(object) => objects.push((named.resource.qualified(name), object)),
+        for name in &selection.names {
+            match cluster.read(&options.object_path(cluster, selection, name)).await {
+                Ok(object) => objects.push((selection.resource.qualified(name), object)),
                 Err(error) if options.ignore_not_found && error.code() == Some(404) => {}
-                Err(error @ Failure::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.error(&error.into()),
+                Err(error @ ClientError::Connect(_)) => return Err(error.into()),
+                Err(error) => finish.report(&error.into()),
             }
         }
     }
-    if let Some(by) = options.sorting()? {
+    if let Some(by) = options.sort_path()? {
         sort(&mut objects, &by, |(_, object)| object);
     }
     printer.print_all(objects, single, json!({"resourceVersion": ""}))
 }
 
-/// All objects of a type. Items of a list lack apiVersion and kind: they get them.
-async fn items(cluster: &Cluster, options: &GetOptions, named: &Named) -> Result<Vec<(String, Value)>, Failure> {
+/// Lists all objects of a type, adding the apiVersion and kind that list items lack.
+async fn list_items(
+    cluster: &Cluster,
+    options: &GetOptions,
+    selection: &Selection,
+) -> Result<Vec<(String, Value)>, ClientError> {
     let mut objects = Vec::new();
-    for mut page in pages(cluster, options, named, "application/json", &[]).await? {
+    for mut page in fetch_pages(cluster, options, selection, "application/json", &[]).await? {
         for mut item in page["items"].as_array_mut().map(std::mem::take).unwrap_or_default() {
-            item["apiVersion"] = Value::String(named.resource.api_version());
-            item["kind"] = Value::String(named.resource.kind.clone());
-            let name = named.resource.qualified(item["metadata"]["name"].as_str().unwrap_or_default());
+            item["apiVersion"] = Value::String(selection.resource.api_version());
+            item["kind"] = Value::String(selection.resource.kind.clone());
+            let name = selection.resource.qualified(item["metadata"]["name"].as_str().unwrap_or_default());
             objects.push((name, item));
         }
     }
     Ok(objects)
 }
 
-/// A list, page by page. A list that has become too old on the way is read again, all at once.
-pub(super) async fn pages(
+/// Fetches a list page by page. If the continue token expires, restarts without pagination.
+pub(super) async fn fetch_pages(
     cluster: &Cluster,
     options: &GetOptions,
-    named: &Named,
+    selection: &Selection,
     accept: &str,
-    more: &[(&str, Option<String>)],
-) -> Result<Vec<Value>, Failure> {
+    extra_params: &[(&str, Option<String>)],
+) -> Result<Vec<Value>, ClientError> {
     let mut pages: Vec<Value> = Vec::new();
     let mut limit = (options.chunk_size > 0).then(|| options.chunk_size.to_string());
     let mut token: Option<String> = None;
     loop {
         let mut pairs = vec![("limit", limit.clone()), ("continue", token.clone())];
-        pairs.extend(more.iter().cloned());
-        let page = match cluster.get(&path(options, cluster, &named.resource, &pairs), accept).await {
+        pairs.extend(extra_params.iter().cloned());
+        let page = match cluster.get(&list_path(options, cluster, &selection.resource, &pairs), accept).await {
             Ok(page) => page,
             Err(error) if token.is_some() && error.code() == Some(410) => {
                 pages.clear();

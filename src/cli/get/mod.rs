@@ -1,14 +1,15 @@
-//! `raftsman get`: the server's own tables, or the objects themselves; with `-w` what changes, across masters.
+//! `raftsman get`: prints server-side tables or whole objects. With `-w`, watches for changes and fails over between
+//! masters.
 
+mod client_table;
 mod columns;
 mod command;
 mod list;
-mod plain;
 mod sort;
 mod table;
 mod watch;
 
-pub use columns::Columns;
+pub use columns::CustomColumns;
 pub use command::{GetOptions, run};
 pub use raftsman_api::jsonpath::Template;
 

@@ -4,7 +4,7 @@ use raftsman_api::jsonpath::Template;
 use serde_json::Value;
 use std::cmp::Ordering;
 
-/// Sorts by what the path finds in each item's object; what lacks it comes first. Equals keep their order.
+/// Stable sort by the JSONPath `by` of each item's object. Items without a match come first.
 pub(super) fn sort<T>(items: &mut [T], by: &Template, object: impl Fn(&T) -> &Value) {
     items.sort_by(|a, b| compare(by.first(object(a)), by.first(object(b))));
 }
@@ -27,7 +27,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn numbers_are_no_texts_and_what_is_absent_comes_first() {
+    fn sorts_numerically_with_missing_values_first() {
         let mut items = [json!({"n": 10}), json!({"n": 9}), json!({}), json!({"n": 9.5})];
         sort(&mut items, &Template::parse_path(".n").unwrap(), |item| item);
         assert_eq!(items, [json!({}), json!({"n": 9}), json!({"n": 9.5}), json!({"n": 10})]);

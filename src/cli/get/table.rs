@@ -1,4 +1,4 @@
-//! Tables as the server sends them (meta/v1 Table), with the columns that the flags ask for.
+//! Prints server-side tables (meta/v1 Table) with the columns that the flags select.
 
 use crate::get::command::GetOptions;
 use crate::output::{columns, escape, first_line, padded};
@@ -6,9 +6,9 @@ use crate::resources::Resource;
 use serde_json::{Value, json};
 
 /// Collects the tables of one type and prints them as one.
-pub(super) struct Printer {
+pub(super) struct TablePrinter {
     wide: bool,
-    /// With what happened to each.
+    /// Show the EVENT column.
     events: bool,
     namespaces: bool,
     labels: bool,
@@ -21,7 +21,7 @@ pub(super) struct Printer {
     widths: Vec<usize>,
 }
 
-impl Printer {
+impl TablePrinter {
     pub(super) fn new(options: &GetOptions, resource: &Resource, several: bool) -> Self {
         let prefix = (options.show_kind || several).then(|| resource.qualified(""));
         Self {
@@ -38,12 +38,13 @@ impl Printer {
         }
     }
 
-    /// Takes a table's rows. The first table has the column definitions; later ones of a watch may lack them.
+    /// Adds a table's rows. The first table has the column definitions; later ones in a watch may lack them.
     pub(super) fn add(&mut self, table: &Value) {
         self.add_event(table, "ADDED");
     }
 
-    /// The same, where this happened to them. What is no table, because the server has none of it, has a name at least.
+    /// Adds a table's rows with this event type. An object for which the server has no table is shown by name and
+    /// creation time.
     pub(super) fn add_event(&mut self, table: &Value, event: &str) {
         if table["kind"] != "Table" && table["metadata"]["name"].is_string() {
             let columns = json!([{"name": "Name"}, {"name": "Created At"}]);
@@ -53,10 +54,12 @@ impl Printer {
         }
         let definitions = table["columnDefinitions"].as_array().map(Vec::as_slice).unwrap_or_default();
         if self.shown.is_empty() && !definitions.is_empty() {
-            let wanted = |definition: &&Value| self.wide || definition["priority"].as_i64().unwrap_or(0) == 0;
-            self.shown = (0..definitions.len()).filter(|at| definitions.get(*at).is_some_and(|d| wanted(&d))).collect();
+            let is_visible = |definition: &&Value| self.wide || definition["priority"].as_i64().unwrap_or(0) == 0;
+            self.shown = (0..definitions.len())
+                .filter(|index| definitions.get(*index).is_some_and(|d| is_visible(&d)))
+                .collect();
             if self.headers {
-                let names = self.shown.iter().map(|at| text(&definitions[*at]["name"]).to_uppercase());
+                let names = self.shown.iter().map(|index| text(&definitions[*index]["name"]).to_uppercase());
                 let labels =
                     self.label_columns.iter().map(|label| label.rsplit('/').next().unwrap_or(label).to_uppercase());
                 let header: Vec<String> = self
@@ -85,10 +88,10 @@ impl Printer {
         if self.namespaces {
             cells.push(text(&metadata["namespace"]));
         }
-        for (place, at) in self.shown.iter().enumerate() {
-            let cell = text(&row["cells"][*at]);
+        for (position, index) in self.shown.iter().enumerate() {
+            let cell = text(&row["cells"][*index]);
             match &self.prefix {
-                Some(prefix) if place == 0 => cells.push(format!("{prefix}{cell}")),
+                Some(prefix) if position == 0 => cells.push(format!("{prefix}{cell}")),
                 _ => cells.push(cell),
             }
         }
@@ -103,20 +106,20 @@ impl Printer {
         cells
     }
 
-    /// Everything that was added, aligned; empty without rows.
+    /// Renders all added rows, aligned. Empty if there are none.
     pub(super) fn finish(&mut self) -> String {
         let rows = std::mem::take(&mut self.rows);
         if rows.len() <= usize::from(self.headers) { String::new() } else { columns(&rows) }
     }
 
-    /// What was added since the last time, aligned with what came before.
+    /// Renders the rows added since the last call, aligned with earlier output.
     pub(super) fn drain(&mut self) -> String {
         let rows = std::mem::take(&mut self.rows);
         let mut lines = String::new();
         for row in &rows {
             self.widths.resize(self.widths.len().max(row.len()), 0);
-            for (at, cell) in row.iter().enumerate() {
-                self.widths[at] = self.widths[at].max(cell.chars().count());
+            for (index, cell) in row.iter().enumerate() {
+                self.widths[index] = self.widths[index].max(cell.chars().count());
             }
         }
         for row in &rows {

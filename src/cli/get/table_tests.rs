@@ -1,22 +1,22 @@
 #![allow(clippy::unwrap_used)]
 
 use crate::get::command::GetOptions;
-use crate::get::table::Printer;
+use crate::get::table::TablePrinter;
 use crate::resources::Resource;
 use clap::Parser;
 use serde_json::{Value, json};
 
 #[derive(Parser)]
-struct Line {
+struct GetArgs {
     #[command(flatten)]
     options: GetOptions,
 }
 
 fn printed(flags: &str, tables: &[Value]) -> String {
-    let words = std::iter::once("get").chain(flags.split_whitespace());
-    let options = Line::try_parse_from(words).unwrap().options;
+    let args = std::iter::once("get").chain(flags.split_whitespace());
+    let options = GetArgs::try_parse_from(args).unwrap().options;
     let resource = Resource { singular: "pod".to_owned(), namespaced: true, ..Resource::default() };
-    let mut printer = Printer::new(&options, &resource, false);
+    let mut printer = TablePrinter::new(&options, &resource, false);
     for table in tables {
         printer.add(table);
     }
@@ -51,7 +51,7 @@ fn an_empty_table_prints_nothing() {
 }
 
 #[test]
-fn a_cell_can_neither_drive_the_terminal_nor_forge_a_row() {
+fn escapes_control_characters_and_newlines_in_cells() {
     let columns = json!([{"name": "Message"}, {"name": "Age"}]);
     let rows = json!([{"cells": ["a\x1b[31m\nforged", "1s"]}]);
     let table = json!({"kind": "Table", "columnDefinitions": columns, "rows": rows});

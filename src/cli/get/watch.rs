@@ -1,69 +1,68 @@
-//! `get -w`: a list, and then every change, whichever master tells it.
+//! `get --watch`: lists, then prints every change, resuming on another master if one fails.
 
-use crate::connect::{Cluster, ConnectError, Failure};
-use crate::get::command::{GetOptions, path};
-use crate::get::table::Printer;
-use crate::output::{Format, Objects};
-use crate::resources::Named;
+use crate::connect::{ClientError, Cluster, ConnectError};
+use crate::get::command::{GetOptions, list_path};
+use crate::get::table::TablePrinter;
+use crate::output::{Format, ObjectPrinter};
+use crate::resources::Selection;
 use anyhow::bail;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-const PAUSE: Duration = Duration::from_millis(250);
-/// Attempts without any event in between.
-const ATTEMPTS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Limit on consecutive failures without any event.
+const MAX_RETRIES: u32 = 20;
 
-/// Ends only with an error, or when nobody reads any more.
+/// Runs until an error occurs or standard output is closed.
 pub(super) async fn run(
     cluster: &Cluster,
     options: &GetOptions,
-    named: &Named,
-    objects: Option<Objects>,
+    selection: &Selection,
+    objects: Option<ObjectPrinter>,
 ) -> anyhow::Result<ExitCode> {
-    if named.names.len() > 1 {
-        bail!("--watch goes with one name, or with all");
+    if selection.names.len() > 1 {
+        bail!("--watch supports one name or a whole collection");
     }
-    let printer = Printer::new(options, &named.resource, false);
-    let mut watch = Watch { cluster, options, named, printer, objects };
+    let printer = TablePrinter::new(options, &selection.resource, false);
+    let mut watch = Watch { cluster, options, selection, printer, objects };
     let mut version = watch.list(!options.watch_only).await?;
     let mut failures = 0;
     loop {
         match watch.follow(&mut version).await {
-            // It ends from time to time, and goes on from where it was.
+            // The server ends watches periodically; resume from the last version.
             Ok(()) => failures = 0,
-            Err(End::Gone) => version = watch.list(true).await?,
-            Err(End::Lost(moved)) => {
-                failures = if moved { 0 } else { failures + 1 };
-                if failures > ATTEMPTS {
-                    bail!("the watch breaks off again and again; `raftsman status` shows the masters");
+            Err(WatchEnd::Expired) => version = watch.list(true).await?,
+            Err(WatchEnd::Disconnected(made_progress)) => {
+                failures = if made_progress { 0 } else { failures + 1 };
+                if failures > MAX_RETRIES {
+                    bail!("the watch keeps disconnecting; check the masters with `raftsman status`");
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
-            Err(End::Failed(error)) => return Err(error),
-            Err(End::Closed) => return Ok(ExitCode::SUCCESS),
+            Err(WatchEnd::Failed(error)) => return Err(error),
+            Err(WatchEnd::OutputClosed) => return Ok(ExitCode::SUCCESS),
         }
     }
 }
 
-enum End {
-    /// Our version is too old: list again.
-    Gone,
-    /// The connection broke; true if events had come.
-    Lost(bool),
+enum WatchEnd {
+    /// The resource version is too old: list again.
+    Expired,
+    /// The connection broke. `true` if any event had arrived.
+    Disconnected(bool),
     Failed(anyhow::Error),
-    /// Nobody reads our output.
-    Closed,
+    OutputClosed,
 }
 
 struct Watch<'a> {
     cluster: &'a Cluster,
     options: &'a GetOptions,
-    named: &'a Named,
-    printer: Printer,
-    /// `None`: tables.
-    objects: Option<Objects>,
+    selection: &'a Selection,
+    printer: TablePrinter,
+    /// `None` for table output.
+    objects: Option<ObjectPrinter>,
 }
 
 impl Watch<'_> {
@@ -71,37 +70,38 @@ impl Watch<'_> {
         if self.objects.is_none() { self.options.accept() } else { "application/json" }
     }
 
-    /// The query; one name is a field selector, so that it is the same kind of list and watch.
-    fn path(&self, more: &[(&str, Option<String>)]) -> String {
-        let Some(name) = self.named.names.first() else {
-            return path(self.options, self.cluster, &self.named.resource, more);
+    /// Path and query of the request. A single name becomes a field selector, so that it is listed and watched like a
+    /// collection.
+    fn path(&self, extra_params: &[(&str, Option<String>)]) -> String {
+        let Some(name) = self.selection.names.first() else {
+            return list_path(self.options, self.cluster, &self.selection.resource, extra_params);
         };
-        let collection = self.named.resource.collection(Some(self.named.namespace(self.cluster)));
+        let collection = self.selection.resource.collection_path(Some(self.selection.namespace(self.cluster)));
         let mut pairs = vec![("fieldSelector", Some(format!("metadata.name={name}")))];
-        pairs.extend(more.iter().cloned());
+        pairs.extend(extra_params.iter().cloned());
         format!("{collection}{}", crate::resources::query(&pairs))
     }
 
-    /// Prints what is there; the version it stands for.
+    /// Lists, optionally prints the result, and returns its resource version.
     async fn list(&mut self, print: bool) -> anyhow::Result<String> {
         let mut list = self.cluster.get(&self.path(&[]), self.accept()).await?;
         if self.objects.is_none() {
-            list = self.options.table(list);
+            list = self.options.to_table(list);
         }
         if print {
             if self.objects.is_none() {
                 self.printer.add(&list);
             } else {
                 for item in list["items"].as_array().into_iter().flatten() {
-                    // Items of a list lack what each object of a watch has.
+                    // List items lack the apiVersion and kind that watched objects have.
                     let mut item = item.clone();
-                    item["apiVersion"] = Value::String(self.named.resource.api_version());
-                    item["kind"] = Value::String(self.named.resource.kind.clone());
-                    self.object(&item, "ADDED")?;
+                    item["apiVersion"] = Value::String(self.selection.resource.api_version());
+                    item["kind"] = Value::String(self.selection.resource.kind.clone());
+                    self.print_object(&item, "ADDED")?;
                 }
             }
         } else if self.objects.is_none() {
-            // The columns, without the rows.
+            // Print only the header.
             self.printer.add(&json!({"columnDefinitions": list["columnDefinitions"], "rows": []}));
         }
         if self.flush().is_err() {
@@ -110,40 +110,40 @@ impl Watch<'_> {
         Ok(list["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned())
     }
 
-    async fn follow(&mut self, version: &mut String) -> Result<(), End> {
-        let more = [
+    async fn follow(&mut self, version: &mut String) -> Result<(), WatchEnd> {
+        let extra_params = [
             ("watch", Some("true".to_owned())),
             ("allowWatchBookmarks", Some("true".to_owned())),
             ("resourceVersion", Some(version.clone())),
         ];
-        let mut lines = match self.cluster.lines(&self.path(&more), self.accept()).await {
+        let mut lines = match self.cluster.lines(&self.path(&extra_params), self.accept()).await {
             Ok(lines) => lines,
-            Err(error) => return Err(self.end(error)),
+            Err(error) => return Err(self.classify_error(error)),
         };
-        let mut moved = false;
+        let mut made_progress = false;
         loop {
             let line = match lines.next().await {
                 Ok(Some(line)) => line,
                 Ok(None) => return Ok(()),
                 Err(reason) => {
-                    tracing::debug!(reason, "the watch moves on");
-                    return Err(End::Lost(moved));
+                    tracing::debug!(reason, "watch disconnected; resuming");
+                    return Err(WatchEnd::Disconnected(made_progress));
                 }
             };
-            // A half line at the end of a broken answer: the next watch brings it whole.
+            // A truncated last line of a broken response. The next watch delivers the event again.
             let Ok(event) = serde_json::from_slice::<Value>(&line) else {
-                return Err(End::Lost(moved));
+                return Err(WatchEnd::Disconnected(made_progress));
             };
-            self.event(event, version)?;
-            moved = true;
+            self.handle_event(event, version)?;
+            made_progress = true;
         }
     }
 
-    fn event(&mut self, mut event: Value, version: &mut String) -> Result<(), End> {
+    fn handle_event(&mut self, mut event: Value, version: &mut String) -> Result<(), WatchEnd> {
         let object = event["object"].take();
         let kind = event["type"].as_str().unwrap_or_default();
         if kind == "ERROR" {
-            return Err(self.end(Failure::Status(Box::new(object))));
+            return Err(self.classify_error(ClientError::Status(Box::new(object))));
         }
         let newest =
             [&object["rows"][0]["object"]["metadata"]["resourceVersion"], &object["metadata"]["resourceVersion"]];
@@ -154,21 +154,21 @@ impl Watch<'_> {
             return Ok(());
         }
         if self.objects.is_none() {
-            self.printer.add_event(&self.options.table(object), kind);
-            self.flush().map_err(|_| End::Closed)
+            self.printer.add_event(&self.options.to_table(object), kind);
+            self.flush().map_err(|_| WatchEnd::OutputClosed)
         } else {
-            self.object(&object, kind).map_err(End::Failed)
+            self.print_object(&object, kind).map_err(WatchEnd::Failed)
         }
     }
 
-    fn object(&mut self, object: &Value, event: &str) -> anyhow::Result<()> {
+    fn print_object(&mut self, object: &Value, event: &str) -> anyhow::Result<()> {
         let Some(objects) = &mut self.objects else { return Ok(()) };
-        let name = self.named.resource.qualified(object["metadata"]["name"].as_str().unwrap_or_default());
-        let whole = matches!(
+        let name = self.selection.resource.qualified(object["metadata"]["name"].as_str().unwrap_or_default());
+        let prints_whole_objects = matches!(
             objects.format(),
             Format::Json | Format::Yaml | Format::JsonPath(_) | Format::JsonPathAsJson(_) | Format::GoTemplate(_)
         );
-        if self.options.output_watch_events && whole {
+        if self.options.output_watch_events && prints_whole_objects {
             return objects.print(&json!({"type": event, "object": object}), &name);
         }
         objects.print(object, &name)
@@ -180,15 +180,15 @@ impl Watch<'_> {
         out.flush()
     }
 
-    fn end(&self, error: Failure) -> End {
+    fn classify_error(&self, error: ClientError) -> WatchEnd {
         match &error {
-            Failure::Status(status) if status["code"] == 410 => End::Gone,
-            // Masters that were started again go on with it.
-            Failure::Connect(ConnectError::NoMajority { .. }) => End::Lost(false),
-            Failure::Status(status) if status["code"].as_u64().is_some_and(|code| code >= 500 || code == 429) => {
-                End::Lost(false)
+            ClientError::Status(status) if status["code"] == 410 => WatchEnd::Expired,
+            // The watch resumes once the masters are back.
+            ClientError::Connect(ConnectError::NoQuorum { .. }) => WatchEnd::Disconnected(false),
+            ClientError::Status(status) if status["code"].as_u64().is_some_and(|code| code >= 500 || code == 429) => {
+                WatchEnd::Disconnected(false)
             }
-            _ => End::Failed(error.into()),
+            _ => WatchEnd::Failed(error.into()),
         }
     }
 }

@@ -1,20 +1,20 @@
 #![allow(clippy::unwrap_used)]
 
-use crate::connect::fake::{Answer, Fake, Server};
+use crate::connect::fake::{FakeCluster, FakeResponse, Server};
 use crate::get::GetOptions;
 use crate::get::watch;
-use crate::resources::{Named, Resource};
+use crate::resources::{Resource, Selection};
 use clap::Parser;
 use serde_json::json;
 use std::time::Duration;
 
 #[derive(Parser)]
-struct Line {
+struct GetArgs {
     #[command(flatten)]
     options: GetOptions,
 }
 
-fn pods() -> Named {
+fn pods() -> Selection {
     let resource = Resource {
         version: "v1".to_owned(),
         plural: "pods".to_owned(),
@@ -23,7 +23,7 @@ fn pods() -> Named {
         namespaced: true,
         ..Resource::default()
     };
-    Named { resource, names: Vec::new(), namespace: None }
+    Selection { resource, names: Vec::new(), namespace: None }
 }
 
 fn event(kind: &str, version: &str) -> String {
@@ -31,8 +31,8 @@ fn event(kind: &str, version: &str) -> String {
     format!("{}\n", json!({"type": kind, "object": {"kind": "Table", "rows": [row]}}))
 }
 
-async fn asked(server: &Server, part: &str) -> String {
-    let find = || server.asked.lock().unwrap().iter().find(|line| line.contains(part)).cloned();
+async fn wait_for_request(server: &Server, fragment: &str) -> String {
+    let find = || server.requests.lock().unwrap().iter().find(|line| line.contains(fragment)).cloned();
     let wait = async {
         loop {
             if let Some(line) = find() {
@@ -41,32 +41,34 @@ async fn asked(server: &Server, part: &str) -> String {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), wait).await.unwrap_or_else(|_| unreachable!("never asked for {part}"))
+    tokio::time::timeout(Duration::from_secs(10), wait)
+        .await
+        .unwrap_or_else(|_| unreachable!("never asked for {fragment}"))
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_at_another_master_from_where_it_was() {
-    let fake = Fake::new();
+async fn resumes_on_another_master_from_last_version() {
+    let fake = FakeCluster::new();
     let list = json!({"kind": "Table", "metadata": {"resourceVersion": "5"}, "columnDefinitions": [{"name": "Name"}], "rows": []});
     let first = fake
         .server(move |line| match (line.contains("watch=true"), line.contains("/pods")) {
-            (true, _) => Answer::Broken(event("ADDED", "6") + &event("BOOKMARK", "9")),
-            (_, true) => Answer::Json(200, list.to_string()),
-            _ => Answer::Nothing,
+            (true, _) => FakeResponse::Truncated(event("ADDED", "6") + &event("BOOKMARK", "9")),
+            (_, true) => FakeResponse::Json(200, list.to_string()),
+            _ => FakeResponse::Disconnect,
         })
         .await;
-    let second = fake.server(|_| Answer::Open(event("MODIFIED", "12"))).await;
+    let second = fake.server(|_| FakeResponse::Stream(event("MODIFIED", "12"))).await;
     let cluster = fake.cluster(&[first.address, second.address]).await;
-    let options = Line::try_parse_from(["get", "pods", "-w"]).unwrap().options;
+    let options = GetArgs::try_parse_from(["get", "pods", "-w"]).unwrap().options;
     let task = tokio::spawn(async move { watch::run(&cluster, &options, &pods(), None).await });
-    assert!(asked(&first, "watch=true").await.contains("resourceVersion=5"));
-    assert!(asked(&second, "watch=true").await.contains("resourceVersion=9"));
+    assert!(wait_for_request(&first, "watch=true").await.contains("resourceVersion=5"));
+    assert!(wait_for_request(&second, "watch=true").await.contains("resourceVersion=9"));
     task.abort();
 }
 
 #[tokio::test]
-async fn a_version_that_is_too_old_is_listed_again() {
-    let fake = Fake::new();
+async fn relists_when_version_expires() {
+    let fake = FakeCluster::new();
     let gone =
         json!({"type": "ERROR", "object": {"kind": "Status", "code": 410, "reason": "Expired", "message": "too old"}});
     let list = |version: &str| json!({"metadata": {"resourceVersion": version}, "columnDefinitions": [{"name": "Name"}], "rows": []});
@@ -74,33 +76,33 @@ async fn a_version_that_is_too_old_is_listed_again() {
     let server = fake
         .server(move |line| {
             if line.contains("resourceVersion=50") {
-                Answer::Open(String::new())
+                FakeResponse::Stream(String::new())
             } else if line.contains("watch=true") {
-                Answer::Json(200, format!("{gone}\n"))
+                FakeResponse::Json(200, format!("{gone}\n"))
             } else {
-                Answer::Json(200, lists.lock().unwrap().pop().unwrap_or_default().to_string())
+                FakeResponse::Json(200, lists.lock().unwrap().pop().unwrap_or_default().to_string())
             }
         })
         .await;
     let cluster = fake.cluster(&[server.address]).await;
-    let options = Line::try_parse_from(["get", "pods", "-w"]).unwrap().options;
+    let options = GetArgs::try_parse_from(["get", "pods", "-w"]).unwrap().options;
     let task = tokio::spawn(async move { watch::run(&cluster, &options, &pods(), None).await });
-    asked(&server, "resourceVersion=50").await;
+    wait_for_request(&server, "resourceVersion=50").await;
     task.abort();
 }
 
 #[tokio::test]
-async fn without_the_servers_columns_whole_objects_are_watched() {
-    let fake = Fake::new();
+async fn watches_without_server_print() {
+    let fake = FakeCluster::new();
     let server = fake
         .server(|line| match line.contains("watch=true") {
-            true => Answer::Open(String::new()),
-            false => Answer::Json(200, json!({"metadata": {"resourceVersion": "7"}, "items": []}).to_string()),
+            true => FakeResponse::Stream(String::new()),
+            false => FakeResponse::Json(200, json!({"metadata": {"resourceVersion": "7"}, "items": []}).to_string()),
         })
         .await;
     let cluster = fake.cluster(&[server.address]).await;
-    let options = Line::try_parse_from(["get", "pods", "-w", "--server-print=false"]).unwrap().options;
+    let options = GetArgs::try_parse_from(["get", "pods", "-w", "--server-print=false"]).unwrap().options;
     let task = tokio::spawn(async move { watch::run(&cluster, &options, &pods(), None).await });
-    assert!(asked(&server, "watch=true").await.contains("resourceVersion=7"));
+    assert!(wait_for_request(&server, "watch=true").await.contains("resourceVersion=7"));
     task.abort();
 }

@@ -1,7 +1,7 @@
-//! `raftsman image` on a cluster of other machines: all its nodes are spoken to, directly and with the administrator's certificate.
+//! `raftsman image` for a remote cluster: talks to every node directly, with the admin certificate.
 
 mod nodes;
 mod table;
 
-pub use nodes::{Nodes, Said};
-pub use table::{Held, table};
+pub use nodes::{NodeImageClients, NodeResult};
+pub use table::{NodeImage, table};

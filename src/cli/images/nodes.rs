@@ -1,6 +1,6 @@
-//! The nodes' own service for images.
+//! Client for the image store service of all nodes.
 
-use super::Held;
+use super::NodeImage;
 use crate::connect::Cluster;
 use crate::kubeconfig::{Access, Target};
 use anyhow::{Context, bail};
@@ -20,20 +20,21 @@ use tokio::io::AsyncReadExt as _;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Response, Status};
 
-const CONNECT: Duration = Duration::from_secs(5);
-/// Sent at a time.
-const PIECE: usize = 256 << 10;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CHUNK_SIZE: usize = 256 << 10;
 
-/// What one node said to a request.
-pub type Said = (String, Result<Vec<String>, String>);
+/// A node's name, with the image names that it returned or its error.
+pub type NodeResult = (String, Result<Vec<String>, String>);
 
-/// All nodes of a cluster.
-pub struct Nodes(Vec<(String, ImageStoreClient<Channel>)>);
+/// An image store client for each node, by node name.
+pub struct NodeImageClients(Vec<(String, ImageStoreClient<Channel>)>);
 
-/// A certificate or key of a kubeconfig: in it, or in a file that it names.
-fn pem(data: Option<&str>, file: Option<&str>) -> anyhow::Result<Option<Vec<u8>>> {
+/// Reads a kubeconfig's certificate or key, either inline or from a file.
+fn read_pem(data: Option<&str>, file: Option<&str>) -> anyhow::Result<Option<Vec<u8>>> {
     match (data, file) {
-        (Some(data), _) => Ok(Some(STANDARD.decode(data).context("the kubeconfig's client certificate")?)),
+        (Some(data), _) => {
+            Ok(Some(STANDARD.decode(data).context("invalid client certificate data in the kubeconfig")?))
+        }
         (None, Some(file)) => Ok(Some(std::fs::read(file).with_context(|| file.to_owned())?)),
         (None, None) => Ok(None),
     }
@@ -41,15 +42,15 @@ fn pem(data: Option<&str>, file: Option<&str>) -> anyhow::Result<Option<Vec<u8>>
 
 fn identity(user: &AuthInfo) -> anyhow::Result<Identity> {
     use secrecy::ExposeSecret as _;
-    let certificate = pem(user.client_certificate_data.as_deref(), user.client_certificate.as_deref())?;
-    let key = pem(user.client_key_data.as_ref().map(|key| key.expose_secret()), user.client_key.as_deref())?;
+    let certificate = read_pem(user.client_certificate_data.as_deref(), user.client_certificate.as_deref())?;
+    let key = read_pem(user.client_key_data.as_ref().map(|key| key.expose_secret()), user.client_key.as_deref())?;
     match (certificate, key) {
         (Some(certificate), Some(key)) => Ok(Identity::from_pem(certificate, key)),
-        _ => bail!("nodes show and take images only by an administrator's certificate: use the admin kubeconfig"),
+        _ => bail!("image commands require an administrator's client certificate: use the admin kubeconfig"),
     }
 }
 
-/// Where a node's own service is.
+/// The address of the node's kubelet endpoint.
 fn address(node: &Node) -> Option<SocketAddr> {
     let status = node.status.as_ref()?;
     let mut internal = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
@@ -58,23 +59,24 @@ fn address(node: &Node) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, u16::try_from(port).ok()?))
 }
 
-impl Nodes {
-    /// Those of the kubeconfig's cluster that are ready to be spoken to.
+impl NodeImageClients {
+    /// Creates a client for each node of the kubeconfig's cluster.
     ///
     /// # Errors
-    /// No master answers, or the kubeconfig has no administrator's certificate.
+    /// Fails if no master responds, or the kubeconfig has no client certificate.
     pub async fn find(target: &Target) -> anyhow::Result<Self> {
         let access = Access::find(target).await?;
         let roots = access.config.root_cert.iter().flatten();
         let roots = roots.map(|der| Certificate::from_pem(pem::encode(&pem::Pem::new("CERTIFICATE", der.as_slice()))));
         let tls = ClientTlsConfig::new().ca_certificates(roots).identity(identity(&access.config.auth_info)?);
-        let list = Cluster::of(&access)?.read("/api/v1/nodes").await?;
-        let nodes: Vec<Node> = serde_json::from_value(list["items"].clone()).context("the list of nodes")?;
+        let list = Cluster::from_access(&access)?.read("/api/v1/nodes").await?;
+        let nodes: Vec<Node> =
+            serde_json::from_value(list["items"].clone()).context("failed to parse the node list")?;
         let mut all = Vec::new();
         for node in nodes {
             let name = node.metadata.name.clone().unwrap_or_default();
-            let address = address(&node).with_context(|| format!("node {name:?} has not said where it listens"))?;
-            let endpoint = Endpoint::from_shared(format!("https://{address}"))?.connect_timeout(CONNECT);
+            let address = address(&node).with_context(|| format!("node {name:?} has not reported its address"))?;
+            let endpoint = Endpoint::from_shared(format!("https://{address}"))?.connect_timeout(CONNECT_TIMEOUT);
             all.push((name, ImageStoreClient::new(endpoint.tls_config(tls.clone())?.connect_lazy())));
         }
         match all.is_empty() {
@@ -83,10 +85,10 @@ impl Nodes {
         }
     }
 
-    /// Only this one.
+    /// Keeps only the named node.
     ///
     /// # Errors
-    /// There is none of this name.
+    /// Fails if there is no such node.
     pub fn only(mut self, name: &str) -> anyhow::Result<Self> {
         let known: Vec<String> = self.0.iter().map(|(name, _)| name.clone()).collect();
         self.0.retain(|(node, _)| node == name);
@@ -96,38 +98,37 @@ impl Nodes {
         }
     }
 
-    /// How many there are.
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// Asks all at the same time.
-    async fn all<T, F: Future<Output = Result<T, Status>>>(
+    /// Calls all nodes concurrently.
+    async fn call_all<T, F: Future<Output = Result<T, Status>>>(
         &self,
-        ask: impl Fn(ImageStoreClient<Channel>) -> F,
+        call: impl Fn(ImageStoreClient<Channel>) -> F,
     ) -> Vec<(String, Result<T, String>)> {
-        let asked = self.0.iter().map(|(name, client)| {
-            let answer = ask(client.clone());
-            async move { (name.clone(), answer.await.map_err(|status| status.message().to_owned())) }
+        let calls = self.0.iter().map(|(name, client)| {
+            let response = call(client.clone());
+            async move { (name.clone(), response.await.map_err(|status| status.message().to_owned())) }
         });
-        join_all(asked).await
+        join_all(calls).await
     }
 
-    async fn names<F: Future<Output = Result<Response<ImageNames>, Status>>>(
+    async fn call_all_for_names<F: Future<Output = Result<Response<ImageNames>, Status>>>(
         &self,
-        ask: impl Fn(ImageStoreClient<Channel>) -> F,
-    ) -> Vec<Said> {
-        let all = self.all(ask).await.into_iter();
-        all.map(|(node, said)| (node, said.map(|names| names.into_inner().names))).collect()
+        call: impl Fn(ImageStoreClient<Channel>) -> F,
+    ) -> Vec<NodeResult> {
+        let all = self.call_all(call).await.into_iter();
+        all.map(|(node, result)| (node, result.map(|names| names.into_inner().names))).collect()
     }
 
-    /// What they have; errors by node.
-    pub async fn list(&self) -> (Vec<Held>, Vec<(String, String)>) {
+    /// Lists the images on all nodes. Also returns the errors, by node.
+    pub async fn list(&self) -> (Vec<NodeImage>, Vec<(String, String)>) {
         let (mut images, mut errors) = (Vec::new(), Vec::new());
-        for (node, said) in self.all(|mut client| async move { client.list(ListImagesRequest {}).await }).await {
-            match said {
+        for (node, result) in self.call_all(|mut client| async move { client.list(ListImagesRequest {}).await }).await {
+            match result {
                 Err(error) => errors.push((node, error)),
-                Ok(list) => images.extend(list.into_inner().images.into_iter().map(|image| Held {
+                Ok(list) => images.extend(list.into_inner().images.into_iter().map(|image| NodeImage {
                     node: node.clone(),
                     id: image.id,
                     names: image.names,
@@ -138,40 +139,40 @@ impl Nodes {
         (images, errors)
     }
 
-    /// Gives them the images of an archive.
+    /// Loads an image archive onto the nodes.
     ///
     /// # Errors
-    /// There is no such file.
-    pub async fn load(&self, archive: &Path) -> anyhow::Result<Vec<Said>> {
+    /// Fails if the file cannot be opened.
+    pub async fn load(&self, archive: &Path) -> anyhow::Result<Vec<NodeResult>> {
         std::fs::File::open(archive).with_context(|| archive.display().to_string())?;
         let load = |mut client: ImageStoreClient<Channel>| {
             let archive = archive.to_owned();
             async move {
                 let file = tokio::fs::File::open(archive).await?;
-                // What cannot be read ends the archive early, and the node says so.
-                let pieces = stream::unfold(file, |mut file| async move {
-                    let mut piece = Vec::with_capacity(PIECE);
-                    let read = (&mut file).take(PIECE as u64).read_to_end(&mut piece).await.unwrap_or(0);
-                    (read > 0).then(|| (Chunk { data: Bytes::from(piece) }, file))
+                // A read error truncates the archive, which the node reports.
+                let chunks = stream::unfold(file, |mut file| async move {
+                    let mut chunk = Vec::with_capacity(CHUNK_SIZE);
+                    let read = (&mut file).take(CHUNK_SIZE as u64).read_to_end(&mut chunk).await.unwrap_or(0);
+                    (read > 0).then(|| (Chunk { data: Bytes::from(chunk) }, file))
                 });
-                client.load(pieces.boxed()).await
+                client.load(chunks.boxed()).await
             }
         };
-        Ok(self.names(load).await)
+        Ok(self.call_all_for_names(load).await)
     }
 
-    /// Another name for an image.
-    pub async fn tag(&self, image: &str, name: &str) -> Vec<Said> {
-        self.names(|mut client| {
+    /// Adds a name to an image.
+    pub async fn tag(&self, image: &str, name: &str) -> Vec<NodeResult> {
+        self.call_all_for_names(|mut client| {
             let request = TagRequest { image: image.to_owned(), name: name.to_owned() };
             async move { client.tag(request).await }
         })
         .await
     }
 
-    /// Takes a name away, or all of an id.
-    pub async fn remove(&self, image: &str) -> Vec<Said> {
-        self.names(|mut client| {
+    /// Removes a name, or all names of an image ID.
+    pub async fn remove(&self, image: &str) -> Vec<NodeResult> {
+        self.call_all_for_names(|mut client| {
             let request = RemoveRequest { image: image.to_owned() };
             async move { client.remove(request).await }
         })

@@ -1,4 +1,4 @@
-//! Two requests to one master: one before anything is trusted, one after.
+//! HTTPS client for the two join requests: fetching the CA without verification, then joining with it.
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -18,23 +18,22 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// A connection and its handshake.
-const CONNECT: Duration = Duration::from_secs(5);
-/// A join may wait for a change of the members before it.
-const ANSWER: Duration = Duration::from_secs(90);
+/// Covers the TCP connection and the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A join may have to wait for an earlier membership change.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum JoinError {
-    /// The master refused for good.
+    /// A permanent rejection.
     #[error("{0}")]
-    Refused(String),
-    /// Not now, or it cannot be reached: worth asking again.
+    Rejected(String),
+    /// The master is busy or unreachable.
     #[error("{0:#}")]
-    Later(anyhow::Error),
+    Retryable(anyhow::Error),
 }
 
-/// One master, and what of it is believed.
+/// A client for one master.
 pub(super) struct MasterClient {
     server: String,
     host: String,
@@ -42,61 +41,62 @@ pub(super) struct MasterClient {
 }
 
 impl MasterClient {
-    /// Before the authority is known: whoever answers is believed to be there, and nothing more.
-    pub(super) fn unknown(server: &str) -> anyhow::Result<Self> {
+    /// Does not verify the server's certificate. Only for use before the CA is known.
+    pub(super) fn unverified(server: &str) -> anyhow::Result<Self> {
         let provider = Arc::new(ring::default_provider());
         let tls = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
             .with_no_client_auth();
-        Self::with(server, tls)
+        Self::new(server, tls)
     }
 
-    /// A master of the cluster of this authority (PEM), or nobody.
-    pub(super) fn trusting(server: &str, authority: &str) -> anyhow::Result<Self> {
+    /// Accepts only servers with a certificate from this CA.
+    pub(super) fn with_ca(server: &str, ca_pem: &str) -> anyhow::Result<Self> {
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(authority.as_bytes()) {
-            roots.add(certificate.context("the cluster's authority")?).context("the cluster's authority")?;
+        for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
+            roots
+                .add(certificate.context("invalid cluster CA certificate")?)
+                .context("invalid cluster CA certificate")?;
         }
         let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        Self::with(server, tls)
+        Self::new(server, tls)
     }
 
-    fn with(server: &str, tls: ClientConfig) -> anyhow::Result<Self> {
+    fn new(server: &str, tls: ClientConfig) -> anyhow::Result<Self> {
         let server =
             if server.contains(':') && !server.ends_with(']') { server.to_owned() } else { format!("{server}:6443") };
         let Some((host, _)) = server.rsplit_once(':') else {
-            bail!("--join {server:?}: say HOST:PORT of a master's API")
+            bail!("--join {server:?}: expected HOST:PORT of a master's API")
         };
         let host = host.trim_matches(['[', ']']).to_owned();
         Ok(Self { server, host, tls: TlsConnector::from(Arc::new(tls)) })
     }
 
-    /// Asks; the answer's JSON.
-    pub(super) async fn ask<T: DeserializeOwned>(
+    /// Sends a request and parses the JSON response.
+    pub(super) async fn request_json<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         bearer: Option<&str>,
         body: &impl Serialize,
     ) -> Result<T, JoinError> {
-        let (code, text) = self.send(method, path, bearer, body).await.map_err(JoinError::Later)?;
+        let (code, text) = self.send(method, path, bearer, body).await.map_err(JoinError::Retryable)?;
         if code == 200 {
-            let odd = |error: serde_json::Error| {
-                JoinError::Refused(format!("{}: the answer makes no sense: {error}", self.server))
-            };
-            return serde_json::from_slice(&text).map_err(odd);
+            let invalid =
+                |error: serde_json::Error| JoinError::Rejected(format!("{}: invalid response: {error}", self.server));
+            return serde_json::from_slice(&text).map_err(invalid);
         }
         let status: Value = serde_json::from_slice(&text).unwrap_or_default();
-        let message = status["message"].as_str().map_or_else(|| format!("it answered with {code}"), str::to_owned);
+        let message = status["message"].as_str().map_or_else(|| format!("HTTP status {code}"), str::to_owned);
         match code {
-            408 | 429 | 503 => Err(JoinError::Later(anyhow::anyhow!("{}: {message}", self.server))),
-            404 => Err(JoinError::Refused(format!("{} is no raftsman master: {message}", self.server))),
-            _ => Err(JoinError::Refused(message)),
+            408 | 429 | 503 => Err(JoinError::Retryable(anyhow::anyhow!("{}: {message}", self.server))),
+            404 => Err(JoinError::Rejected(format!("{} is not a raftsman master: {message}", self.server))),
+            _ => Err(JoinError::Rejected(message)),
         }
     }
 
@@ -107,19 +107,19 @@ impl MasterClient {
         bearer: Option<&str>,
         body: &impl Serialize,
     ) -> anyhow::Result<(u16, Bytes)> {
-        let whom = || format!("master {} cannot be reached", self.server);
-        let connected = tokio::time::timeout(CONNECT, async {
+        let unreachable = || format!("master {} cannot be reached", self.server);
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, async {
             let stream = TcpStream::connect(&self.server).await?;
             let name = ServerName::try_from(self.host.clone()).map_err(std::io::Error::other)?;
             self.tls.connect(name, stream).await
         });
         let stream = match connected.await {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(explained(error)).with_context(whom),
-            Err(_) => bail!("{}: no answer within {} s", whom(), CONNECT.as_secs()),
+            Ok(Err(error)) => return Err(with_clock_hint(error)).with_context(unreachable),
+            Err(_) => bail!("{}: no answer within {} s", unreachable(), CONNECT_TIMEOUT.as_secs()),
         };
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // Ends with the request's answer.
+        // Aborted once the response is complete.
         let connection = tokio::spawn(connection);
         let mut request = Request::builder().method(method).uri(path).header(header::HOST, &self.server);
         if let Some(token) = bearer {
@@ -127,32 +127,36 @@ impl MasterClient {
         }
         let body = Full::new(Bytes::from(serde_json::to_vec(body)?));
         let request = request.header(header::CONTENT_TYPE, "application/json").body(body)?;
-        let answered = tokio::time::timeout(ANSWER, async {
-            let answer = sender.send_request(request).await?;
-            let code = answer.status().as_u16();
-            Ok::<_, hyper::Error>((code, answer.into_body().collect().await?.to_bytes()))
+        let result = tokio::time::timeout(RESPONSE_TIMEOUT, async {
+            let response = sender.send_request(request).await?;
+            let code = response.status().as_u16();
+            Ok::<_, hyper::Error>((code, response.into_body().collect().await?.to_bytes()))
         });
-        let answered = answered.await;
+        let result = result.await;
         connection.abort();
-        answered
-            .with_context(|| format!("master {}: no answer within {} s", self.server, ANSWER.as_secs()))?
-            .with_context(whom)
+        result
+            .with_context(|| format!("master {}: no answer within {} s", self.server, RESPONSE_TIMEOUT.as_secs()))?
+            .with_context(unreachable)
     }
 }
 
-/// Certificates that are not valid now are mostly a matter of clocks.
-fn explained(error: std::io::Error) -> anyhow::Error {
+/// Adds a hint about the clock, the usual cause of an expired or not yet valid certificate.
+fn with_clock_hint(error: std::io::Error) -> anyhow::Error {
     let text = error.to_string();
-    let clocks = text.contains("expired") || text.contains("not valid yet");
+    let is_validity_error = text.contains("expired") || text.contains("not valid yet");
     let error = anyhow::Error::from(error);
-    if clocks { error.context("its certificate is not valid now: is the clock of this host right?") } else { error }
+    if is_validity_error {
+        error.context("its certificate is not valid now: is the clock of this host right?")
+    } else {
+        error
+    }
 }
 
-/// Believes that somebody is there, and checks only that the handshake is the same one's.
+/// Accepts any certificate, and checks only the handshake signatures against it.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AcceptAnyCertificate(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -3,13 +3,13 @@
 use super::client::{JoinError, MasterClient};
 use super::prepare::{JoinOptions, prepare};
 use super::token::JoinToken;
-use crate::connect::fake::{Answer, Fake};
+use crate::connect::fake::{FakeCluster, FakeResponse};
 use http::Method;
-use raftsman_api::config::{HostConfig, Joined, MasterAddress, Role};
+use raftsman_api::config::{HostConfig, JoinResponse, MasterAddress, Role};
 use std::os::unix::fs::PermissionsExt as _;
 
 #[test]
-fn a_token_that_was_cut_off_is_seen() {
+fn rejects_truncated_token() {
     let pin = "0".repeat(64);
     let whole = format!(" abc123.s3cret.{pin}\n");
     assert_eq!(JoinToken::parse(&whole).unwrap(), JoinToken { bearer: "abc123.s3cret".into(), pin: pin.clone() });
@@ -31,8 +31,8 @@ fn options(dir: &std::path::Path, token: &str) -> JoinOptions {
     }
 }
 
-fn joined() -> Joined {
-    Joined {
+fn joined() -> JoinResponse {
+    JoinResponse {
         store_quota: None,
         cluster: "c".into(),
         cluster_id: "c-1".into(),
@@ -52,53 +52,53 @@ fn joined() -> Joined {
 
 #[tokio::test]
 async fn a_host_joins_once_with_its_own_key() {
-    let fake = Fake::new();
-    let (authority, pin) = (fake.authority_pem(), fake.pin());
-    let answer = serde_json::to_string(&joined()).unwrap();
+    let fake = FakeCluster::new();
+    let (ca_pem, pin) = (fake.ca_pem(), fake.pin());
+    let response = serde_json::to_string(&joined()).unwrap();
     let server = fake
         .server(move |line| match line {
-            "GET /raftsman/v1/ca" => Answer::Json(200, serde_json::json!({ "certificate": authority }).to_string()),
-            "POST /raftsman/v1/join" => Answer::Json(200, answer.clone()),
-            _ => Answer::Nothing,
+            "GET /raftsman/v1/ca" => FakeResponse::Json(200, serde_json::json!({ "certificate": ca_pem }).to_string()),
+            "POST /raftsman/v1/join" => FakeResponse::Json(200, response.clone()),
+            _ => FakeResponse::Disconnect,
         })
         .await;
     let dir = tempfile::tempdir().unwrap();
-    let at = server.address.to_string();
+    let address = server.address.to_string();
     let options = options(dir.path(), &format!("abc123.s3cret.{pin}"));
-    let file = prepare(&options, &at, None).await.unwrap();
+    let file = prepare(&options, &address, None).await.unwrap();
     let config: HostConfig = serde_yaml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
-    assert_eq!(config.problems(), Vec::<String>::new());
-    assert!(config.joined && config.is(Role::Master) && config.own_master().unwrap().id == 4);
+    assert_eq!(config.validate(), Vec::<String>::new());
+    assert!(config.joined && config.has_role(Role::Master) && config.own_master().unwrap().id == 4);
     let mode = |name: &str| std::fs::metadata(dir.path().join("pki").join(name)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode("host.key"), mode("host.crt")), (0o600, 0o644));
-    // Started again it asks nobody.
-    let asked = server.asked.lock().unwrap().len();
-    assert_eq!(prepare(&options, &at, None).await.unwrap(), file);
-    assert_eq!(server.asked.lock().unwrap().len(), asked);
+    // A second start sends no request.
+    let request_count = server.requests.lock().unwrap().len();
+    assert_eq!(prepare(&options, &address, None).await.unwrap(), file);
+    assert_eq!(server.requests.lock().unwrap().len(), request_count);
 }
 
 #[tokio::test]
-async fn another_authority_than_the_tokens_gets_no_token() {
-    let fake = Fake::new();
-    let authority = fake.authority_pem();
+async fn does_not_send_token_on_ca_mismatch() {
+    let fake = FakeCluster::new();
+    let ca_pem = fake.ca_pem();
     let server =
-        fake.server(move |_| Answer::Json(200, serde_json::json!({ "certificate": authority }).to_string())).await;
+        fake.server(move |_| FakeResponse::Json(200, serde_json::json!({ "certificate": ca_pem }).to_string())).await;
     let dir = tempfile::tempdir().unwrap();
     let options = options(dir.path(), &format!("abc123.s3cret.{}", "0".repeat(64)));
     let error = prepare(&options, &server.address.to_string(), None).await.unwrap_err().to_string();
     assert!(error.contains("another cluster"), "{error}");
-    assert_eq!(*server.asked.lock().unwrap(), ["GET /raftsman/v1/ca"]);
+    assert_eq!(*server.requests.lock().unwrap(), ["GET /raftsman/v1/ca"]);
     assert!(!dir.path().join("config.yaml").exists());
 }
 
 #[tokio::test]
-async fn a_refusal_is_one_line_and_leaves_nothing_but_the_key() {
-    let fake = Fake::new();
-    let (authority, pin) = (fake.authority_pem(), fake.pin());
+async fn rejection_is_one_line_and_leaves_only_the_key() {
+    let fake = FakeCluster::new();
+    let (ca_pem, pin) = (fake.ca_pem(), fake.pin());
     let server = fake
         .server(move |line| match line {
-            "GET /raftsman/v1/ca" => Answer::Json(200, serde_json::json!({ "certificate": authority }).to_string()),
-            _ => Answer::Json(
+            "GET /raftsman/v1/ca" => FakeResponse::Json(200, serde_json::json!({ "certificate": ca_pem }).to_string()),
+            _ => FakeResponse::Json(
                 401,
                 r#"{"kind":"Status","code":401,"message":"the token was used already, by m9"}"#.into(),
             ),
@@ -112,12 +112,12 @@ async fn a_refusal_is_one_line_and_leaves_nothing_but_the_key() {
 }
 
 #[tokio::test]
-async fn only_what_may_pass_is_worth_asking_again() {
-    let fake = Fake::new();
-    for (code, passes) in [(408, true), (429, true), (503, true), (403, false)] {
-        let server = fake.server(move |_| Answer::Json(code, "{}".into())).await;
-        let master = MasterClient::unknown(&server.address.to_string()).unwrap();
-        let answer = master.ask::<serde_json::Value>(Method::GET, "/raftsman/v1/ca", None, &()).await;
-        assert_eq!(matches!(answer, Err(JoinError::Later(_))), passes, "{code}: {answer:?}");
+async fn retries_only_transient_errors() {
+    let fake = FakeCluster::new();
+    for (code, retryable) in [(408, true), (429, true), (503, true), (403, false)] {
+        let server = fake.server(move |_| FakeResponse::Json(code, "{}".into())).await;
+        let master = MasterClient::unverified(&server.address.to_string()).unwrap();
+        let response = master.request_json::<serde_json::Value>(Method::GET, "/raftsman/v1/ca", None, &()).await;
+        assert_eq!(matches!(response, Err(JoinError::Retryable(_))), retryable, "{code}: {response:?}");
     }
 }

@@ -1,8 +1,8 @@
-//! `raftsman serve --join`: a host gets what it needs from a cluster, by a token.
+//! `raftsman serve --join`: bootstraps a host into a cluster with a token.
 //!
-//! It trusts nobody at first: the authority that a master shows must have the hash that the token carries. Then it sends
-//! the token and a request for a certificate; its key stays here. Its configuration is written last: with it there, the
-//! host has joined, and only serves.
+//! The CA that the master presents must match the hash in the token. The host then sends the token and a certificate
+//! signing request; its private key never leaves it. The configuration is written last: once it exists, the host has
+//! joined and only serves.
 
 mod client;
 mod prepare;

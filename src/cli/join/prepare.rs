@@ -1,11 +1,11 @@
-//! From a token to a configuration.
+//! Joins the cluster and writes the host's certificates and configuration.
 
 use crate::join::client::{JoinError, MasterClient};
 use crate::join::token::JoinToken;
 use anyhow::{Context, bail};
 use clap::Args;
 use http::Method;
-use raftsman_api::config::{AuthorityAnswer, HostConfig, JoinRequest, Joined, Pki, Role};
+use raftsman_api::config::{CaResponse, HostConfig, JoinRequest, JoinResponse, Pki, Role};
 use raftsman_pki::{HostKey, pin, write_private, write_public};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -13,35 +13,35 @@ use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long a cluster that cannot take a host now is asked again.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_secs(1);
+/// How long to retry while the cluster cannot accept a host.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// How a host joins a cluster.
+/// Flags for joining a cluster.
 #[derive(Debug, Clone, Args)]
 pub struct JoinOptions {
-    /// Join the cluster of the master whose API is at HOST:PORT; a host that has joined only serves
+    /// Join the cluster through the master's API at HOST:PORT; ignored once the host has joined
     #[arg(long, value_name = "HOST:PORT", requires = "token")]
     pub join: Option<String>,
-    /// The token, as `raftsman members token create` prints it
+    /// Join token, as printed by `raftsman members token create`
     #[arg(long, value_name = "TOKEN", env = "RAFTSMAN_TOKEN", hide_env_values = true)]
     pub token: Option<String>,
     /// This host's name in the cluster [default: its host name]
     #[arg(long, value_name = "NAME", requires = "join")]
     pub name: Option<String>,
-    /// This host's address, reached by all others [default: the one from which it reaches the master]
+    /// This host's IP address, reachable from all other hosts [default: the source address towards the master]
     #[arg(long, value_name = "IP", requires = "join")]
     pub address: Option<IpAddr>,
-    /// Its address of the other family, where pods and Services have addresses of both
+    /// This host's address of the other IP family, in a dual-stack cluster
     #[arg(long, value_name = "IP", requires = "join")]
     pub second_address: Option<IpAddr>,
-    /// Where state, keys and configuration are kept
+    /// Directory for state, keys and configuration
     #[arg(long, value_name = "DIR", default_value = "/var/lib/raftsman")]
     pub data_dir: PathBuf,
     /// Join as a node, not as a master
     #[arg(long, requires = "join")]
     pub node: bool,
-    /// Join as a master that only learns, until `raftsman members promote`
+    /// Join as a non-voting learner, until `raftsman members promote`
     #[arg(long, requires = "join", conflicts_with = "node")]
     pub learner: bool,
 }
@@ -52,10 +52,10 @@ impl JoinOptions {
     }
 }
 
-/// Has the host join, unless it has; its configuration file, which `config` may name.
+/// Joins unless the host has already joined. Returns the path of its configuration file, which `config` overrides.
 ///
 /// # Errors
-/// In one line: what was wrong with the token, the name, the clock or the way to the master, and what to do.
+/// A one-line message on what was wrong with the token, name, clock or connection, and what to do.
 pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>) -> anyhow::Result<PathBuf> {
     let file = config.map_or_else(|| options.data_dir.join("config.yaml"), Path::to_owned);
     if file.exists() {
@@ -68,12 +68,12 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
     };
     let address = match options.address {
         Some(address) => address,
-        None => address_towards(server)?,
+        None => local_address_for(server)?,
     };
     let pki = options.data_dir.join("pki");
     let key = host_key(&pki, &name)?;
-    let authority = authority(server, &token).await?;
-    let asked = JoinRequest {
+    let ca_pem = fetch_ca(server, &token).await?;
+    let request = JoinRequest {
         name: name.clone(),
         address,
         second_address: options.second_address,
@@ -82,12 +82,12 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
         request: key.request.clone(),
         time: jiff::Timestamp::now().as_second(),
     };
-    let joined = join(&MasterClient::trusting(server, &authority)?, &token, &asked).await?;
-    write_public(&pki.join("ca.crt"), &authority)?;
+    let joined = join(&MasterClient::with_ca(server, &ca_pem)?, &token, &request).await?;
+    write_public(&pki.join("ca.crt"), &ca_pem)?;
     write_public(&pki.join("host.crt"), &joined.certificate)?;
-    let text =
-        serde_yaml::to_string(&configuration(options, &name, address, pki, joined)).context("configuration file")?;
-    // Last: with it the host has joined.
+    let text = serde_yaml::to_string(&host_config(options, &name, address, pki, joined))
+        .context("failed to serialize the configuration")?;
+    // Written last: its presence marks the host as joined.
     write_public(&file, &text)?;
     eprintln!(
         "joined as {} {name:?} at {address}; configuration: {}",
@@ -97,71 +97,73 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
     Ok(file)
 }
 
-/// The host's key: what an attempt before this one made is used again, so that its token still counts.
+/// Loads or generates the host's key. Reusing the key of an earlier attempt keeps the token valid.
 fn host_key(pki: &Path, name: &str) -> anyhow::Result<HostKey> {
     let path = pki.join("host.key");
     match std::fs::read_to_string(&path) {
         Ok(key) => HostKey::with_key(name, &key).with_context(|| path.display().to_string()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let made = HostKey::generate(name)?;
-            write_private(&path, &made.key)?;
-            Ok(made)
+            let generated = HostKey::generate(name)?;
+            write_private(&path, &generated.key)?;
+            Ok(generated)
         }
         Err(error) => Err(error).with_context(|| path.display().to_string()),
     }
 }
 
-/// The cluster's authority, PEM, if it is the one that the token names.
-async fn authority(server: &str, token: &JoinToken) -> anyhow::Result<String> {
-    let client = MasterClient::unknown(server)?;
-    let shown: AuthorityAnswer = patiently(|| client.ask(Method::GET, "/raftsman/v1/ca", None, &json!(null))).await?;
-    let found = pin(&shown.certificate).with_context(|| format!("the authority that {server} shows"))?;
+/// Fetches the cluster's CA certificate (PEM) and checks it against the token's hash.
+async fn fetch_ca(server: &str, token: &JoinToken) -> anyhow::Result<String> {
+    let client = MasterClient::unverified(server)?;
+    let response: CaResponse =
+        with_retries(|| client.request_json(Method::GET, "/raftsman/v1/ca", None, &json!(null))).await?;
+    let found = pin(&response.certificate).with_context(|| format!("invalid CA certificate from {server}"))?;
     if found != token.pin {
         bail!(
-            "{server} belongs to another cluster than the token, or somebody is in between: its authority has the hash \
-             {found}, the token says {}",
+            "{server} belongs to another cluster than the token, or the connection is being intercepted: its CA has the hash {found}, but the token expects {}",
             token.pin
         );
     }
-    Ok(shown.certificate)
+    Ok(response.certificate)
 }
 
-async fn join(client: &MasterClient, token: &JoinToken, asked: &JoinRequest) -> anyhow::Result<Joined> {
+async fn join(client: &MasterClient, token: &JoinToken, request: &JoinRequest) -> anyhow::Result<JoinResponse> {
     const PATH: &str = "/raftsman/v1/join";
-    match patiently(|| client.ask(Method::POST, PATH, Some(&token.bearer), asked)).await {
+    match with_retries(|| client.request_json(Method::POST, PATH, Some(&token.bearer), request)).await {
         Err(error) if error.to_string().contains("unknown field `secondAddress`") => {
             eprintln!(
                 "warning: the master runs an older version; this host's certificate will not name its second address"
             );
-            let asked = JoinRequest { second_address: None, ..asked.clone() };
-            patiently(|| client.ask(Method::POST, PATH, Some(&token.bearer), &asked)).await
+            let request = JoinRequest { second_address: None, ..request.clone() };
+            with_retries(|| client.request_json(Method::POST, PATH, Some(&token.bearer), &request)).await
         }
         joined => joined,
     }
 }
 
-/// Asks again while there is hope.
-async fn patiently<T, F: Future<Output = Result<T, JoinError>>>(mut ask: impl FnMut() -> F) -> anyhow::Result<T> {
-    let begun = Instant::now();
-    let mut said = String::new();
+/// Retries transient errors until [`JOIN_TIMEOUT`].
+async fn with_retries<T, F: Future<Output = Result<T, JoinError>>>(
+    mut attempt: impl FnMut() -> F,
+) -> anyhow::Result<T> {
+    let start = Instant::now();
+    let mut last_message = String::new();
     loop {
-        match ask().await {
-            Ok(answer) => return Ok(answer),
-            Err(JoinError::Refused(why)) => bail!("{why}"),
-            Err(JoinError::Later(why)) if begun.elapsed() > PATIENCE => return Err(why),
-            Err(JoinError::Later(why)) => {
-                let now = format!("{why:#}");
-                if now != said {
-                    eprintln!("waiting: {now}");
-                    said = now;
+        match attempt().await {
+            Ok(response) => return Ok(response),
+            Err(JoinError::Rejected(reason)) => bail!("{reason}"),
+            Err(JoinError::Retryable(reason)) if start.elapsed() > JOIN_TIMEOUT => return Err(reason),
+            Err(JoinError::Retryable(reason)) => {
+                let message = format!("{reason:#}");
+                if message != last_message {
+                    eprintln!("waiting: {message}");
+                    last_message = message;
                 }
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-fn configuration(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBuf, joined: Joined) -> HostConfig {
+fn host_config(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBuf, joined: JoinResponse) -> HostConfig {
     HostConfig {
         cluster: joined.cluster,
         cluster_id: joined.cluster_id,
@@ -189,7 +191,7 @@ fn configuration(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBu
         registries: Default::default(),
         cgroup_parent: None,
         pod_pids_limit: None,
-        kubelet: raftsman_api::config::KubeletConfig::usual(),
+        kubelet: raftsman_api::config::KubeletConfig::for_new_host(),
         static_pod_path: None,
         static_pod_url: None,
         level_at_most: None,
@@ -199,22 +201,22 @@ fn configuration(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBu
 }
 
 fn host_name() -> anyhow::Result<String> {
-    let name = nix::unistd::gethostname().context("find the host name")?.to_string_lossy().into_owned();
-    // The first label: what comes after it is the network's.
+    let name = nix::unistd::gethostname().context("failed to get the host name")?.to_string_lossy().into_owned();
+    // Use the first label; the rest is the domain.
     let label = name.split('.').next().unwrap_or_default().to_lowercase();
     if crate::cluster::is_dns_label(&label) {
         Ok(label)
     } else {
-        bail!("the host name {name:?} is no DNS label: give one with --name")
+        bail!("the host name {name:?} is not a DNS label: set one with --name")
     }
 }
 
-/// The address from which this host reaches a master. Nothing is sent.
-fn address_towards(server: &str) -> anyhow::Result<IpAddr> {
-    let why = || format!("find this host's address towards {server}; give it with --address");
+/// The source address for reaching `server`. Sends no packet.
+fn local_address_for(server: &str) -> anyhow::Result<IpAddr> {
+    let context = || format!("failed to find this host's address towards {server}; set it with --address");
     let server = if server.contains(':') { server.to_owned() } else { format!("{server}:6443") };
     let any = if server.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" };
-    let socket = UdpSocket::bind(any).with_context(why)?;
-    socket.connect(&server).with_context(why)?;
-    Ok(socket.local_addr().with_context(why)?.ip())
+    let socket = UdpSocket::bind(any).with_context(context)?;
+    socket.connect(&server).with_context(context)?;
+    Ok(socket.local_addr().with_context(context)?.ip())
 }

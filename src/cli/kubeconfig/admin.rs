@@ -1,4 +1,4 @@
-//! The kubeconfig that comes with a new cluster.
+//! Generates the admin kubeconfig of a new cluster.
 
 use crate::kubeconfig::MASTERS_EXTENSION;
 use base64::Engine as _;
@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use raftsman_pki::Credentials;
 use serde_json::{Value, json};
 
-/// The admin's kubeconfig: a context named after the cluster, and one per master, of `masters` (name, URL). The cluster's own
-/// server is the virtual one if there is one, else the first master.
+/// Builds a kubeconfig with one context for the cluster and one for each of `masters` (name, URL). The cluster's server
+/// is the virtual one if given, else the first master.
 pub fn admin_kubeconfig(
     cluster: &str,
     virtual_server: Option<&str>,

@@ -1,36 +1,36 @@
-//! Which kubeconfig files count: what the user names, else where they usually are.
+//! Locates kubeconfig files: those that the user names, else the default locations.
 
-use crate::kubeconfig::{AccessError, explain};
+use crate::kubeconfig::{AccessError, error_chain};
 use kube::config::{Kubeconfig, KubeconfigError};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// Where the local cluster named `local` keeps its kubeconfig.
-const LOCAL: &str = "/var/lib/raftsman/local/admin.kubeconfig";
+/// Kubeconfig of the local cluster named `local`.
+const LOCAL_KUBECONFIG: &str = "/var/lib/raftsman/local/admin.kubeconfig";
 
-/// Kubeconfig files, and who named them.
+/// The kubeconfig files to use.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Files {
-    /// The first to say something counts.
+pub struct KubeconfigFiles {
+    /// In order of precedence: the first file to set a value wins.
     pub paths: Vec<PathBuf>,
-    /// By `--kubeconfig` or `KUBECONFIG`; else they are where kubeconfigs usually are.
-    pub named: bool,
+    /// Named by `--kubeconfig` or `KUBECONFIG`, rather than found in a default location.
+    pub is_explicit: bool,
 }
 
-impl Files {
-    /// By the flag, this process's `KUBECONFIG` and home directory.
+impl KubeconfigFiles {
+    /// Resolves the files from the flag, `KUBECONFIG` and `HOME`.
     ///
     /// # Errors
-    /// None of the files that are named exists, or none is anywhere.
+    /// Fails if none of the named files exists, or no kubeconfig is found at all.
     pub fn find(flag: Option<&Path>) -> Result<Self, AccessError> {
         let home = std::env::var_os("HOME").map(PathBuf::from);
-        Self::among(flag, &std::env::var_os("KUBECONFIG").unwrap_or_default(), home.as_deref())
+        Self::resolve(flag, &std::env::var_os("KUBECONFIG").unwrap_or_default(), home.as_deref())
     }
 
-    /// As kubectl does: the flag's file alone; else all that `KUBECONFIG` lists, where those that do not exist are left out;
-    /// else the one in the home directory. Behind them comes the local cluster's own. kubectl goes on with nothing where no file
-    /// that is named exists; here that is an error, for another cluster than the one that was meant would answer.
-    pub(super) fn among(flag: Option<&Path>, environment: &OsStr, home: Option<&Path>) -> Result<Self, AccessError> {
+    /// As in kubectl: only the flag's file; else the existing files in `KUBECONFIG`; else the one in the home
+    /// directory. The local cluster's is the last fallback. Unlike in kubectl, it is an error if no named file exists,
+    /// because a different cluster than intended would be used.
+    pub(super) fn resolve(flag: Option<&Path>, environment: &OsStr, home: Option<&Path>) -> Result<Self, AccessError> {
         let listed: Vec<PathBuf> = match flag.filter(|flag| !flag.as_os_str().is_empty()) {
             Some(flag) => vec![flag.to_owned()],
             None => std::env::split_paths(environment).filter(|part| !part.as_os_str().is_empty()).collect(),
@@ -39,39 +39,39 @@ impl Files {
         if !listed.is_empty() {
             let paths = existing(&listed);
             if paths.is_empty() {
-                let by = if flag.is_some_and(|flag| listed[0] == flag) { "--kubeconfig" } else { "KUBECONFIG" };
-                return Err(AccessError::Gone { by, files: listed });
+                let origin = if flag.is_some_and(|flag| listed[0] == flag) { "--kubeconfig" } else { "KUBECONFIG" };
+                return Err(AccessError::NamedFilesMissing { origin, files: listed });
             }
-            return Ok(Self { paths, named: true });
+            return Ok(Self { paths, is_explicit: true });
         }
-        let usual: Vec<PathBuf> =
-            home.map(|home| home.join(".kube/config")).into_iter().chain([LOCAL.into()]).collect();
-        match existing(&usual).into_iter().next() {
-            Some(first) => Ok(Self { paths: vec![first], named: false }),
-            None => Err(AccessError::Missing { tried: join(&usual) }),
+        let defaults: Vec<PathBuf> =
+            home.map(|home| home.join(".kube/config")).into_iter().chain([LOCAL_KUBECONFIG.into()]).collect();
+        match existing(&defaults).into_iter().next() {
+            Some(first) => Ok(Self { paths: vec![first], is_explicit: false }),
+            None => Err(AccessError::NotFound { tried: join(&defaults) }),
         }
     }
 
-    /// Their names, for errors.
+    /// The paths, for error messages.
     pub fn names(&self) -> String {
         join(&self.paths)
     }
 
-    /// All of them together.
+    /// Reads and merges the files.
     ///
     /// # Errors
-    /// One cannot be read.
+    /// Fails if a file cannot be read.
     pub fn read(&self) -> Result<Kubeconfig, AccessError> {
         let mut merged = Kubeconfig::default();
         for file in &self.paths {
-            let unusable = |error: KubeconfigError| AccessError::Unusable {
+            let invalid = |error: KubeconfigError| AccessError::Invalid {
                 file: file.display().to_string(),
-                reason: explain(&error),
+                reason: error_chain(&error),
             };
-            let mut next = Kubeconfig::read_from(file).map_err(unusable)?;
-            // `current-context: ""`, as kubectl writes it, names none.
+            let mut next = Kubeconfig::read_from(file).map_err(invalid)?;
+            // kubectl writes `current-context: ""` for none.
             next.current_context = next.current_context.filter(|name| !name.is_empty());
-            merged = merged.merge(next).map_err(unusable)?;
+            merged = merged.merge(next).map_err(invalid)?;
         }
         Ok(merged)
     }
@@ -96,36 +96,38 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_named_and_missing_is_an_error_and_no_other_is_taken_instead() {
+    fn missing_named_file_is_an_error_without_fallback() {
         let dir = tempfile::tempdir().unwrap();
         let home = dir.path().join("home");
         std::fs::create_dir_all(home.join(".kube")).unwrap();
-        let usual = write(&home.join(".kube"), "config", "home", "home");
-        for (flag, environment, by) in
+        let default_file = write(&home.join(".kube"), "config", "home", "home");
+        for (flag, environment, origin) in
             [(None, "/nosuch:/nor/this", "KUBECONFIG"), (Some("/nosuch"), "", "--kubeconfig")]
         {
-            let error = Files::among(flag.map(Path::new), environment.as_ref(), Some(&home)).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("{by}: ")) && error.contains("/nosuch"), "{error}");
+            let error = KubeconfigFiles::resolve(flag.map(Path::new), environment.as_ref(), Some(&home))
+                .unwrap_err()
+                .to_string();
+            assert!(error.starts_with(&format!("{origin}: ")) && error.contains("/nosuch"), "{error}");
         }
-        // `KUBECONFIG=` and an empty flag name nothing.
+        // An empty `KUBECONFIG` or flag counts as unset.
         for (flag, environment) in [(None, ""), (None, ":"), (Some(""), "")] {
-            let found = Files::among(flag.map(Path::new), environment.as_ref(), Some(&home)).unwrap();
-            assert_eq!(found, Files { paths: vec![usual.clone()], named: false });
+            let found = KubeconfigFiles::resolve(flag.map(Path::new), environment.as_ref(), Some(&home)).unwrap();
+            assert_eq!(found, KubeconfigFiles { paths: vec![default_file.clone()], is_explicit: false });
         }
     }
 
     #[test]
-    fn several_files_are_merged_and_the_first_to_say_something_counts() {
+    fn merges_files_with_first_taking_precedence() {
         let dir = tempfile::tempdir().unwrap();
         let (a, b) = (write(dir.path(), "a", "''", "one"), write(dir.path(), "b", "two", "one"));
         let listed = format!("/nosuch:{}:{}", a.display(), b.display());
-        let files = Files::among(None, listed.as_ref(), None).unwrap();
-        assert_eq!(files, Files { paths: vec![a, b], named: true });
+        let files = KubeconfigFiles::resolve(None, listed.as_ref(), None).unwrap();
+        assert_eq!(files, KubeconfigFiles { paths: vec![a, b], is_explicit: true });
         let merged = files.read().unwrap();
         assert_eq!(merged.current_context.as_deref(), Some("two"));
         let server = merged.clusters[0].cluster.as_ref().unwrap().server.as_deref();
         assert_eq!((merged.clusters.len(), server), (1, Some("https://a:1")));
-        let none = Files { paths: vec!["/dev/null".into()], named: true };
-        assert!(none.read().unwrap().clusters.is_empty(), "an empty file says nothing");
+        let none = KubeconfigFiles { paths: vec!["/dev/null".into()], is_explicit: true };
+        assert!(none.read().unwrap().clusters.is_empty(), "an empty file is valid");
     }
 }

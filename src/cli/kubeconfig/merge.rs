@@ -1,9 +1,9 @@
-//! Adding a cluster to a kubeconfig that has others.
+//! Merges a cluster into an existing kubeconfig.
 
 use serde_json::{Value, json};
 
-/// The file with what another one has, whose context is the current one from then on. Entries of the same name are replaced, for a new
-/// cluster may have an old one's name; whatever else the file says stays.
+/// Adds the entries of `other` to `file` and switches to its current context. Entries with the same name are replaced,
+/// as a new cluster may reuse an old name; everything else is kept.
 #[must_use]
 pub fn merged(mut file: Value, other: &Value) -> Value {
     if !file.is_object() {
@@ -12,7 +12,7 @@ pub fn merged(mut file: Value, other: &Value) -> Value {
     for list in ["clusters", "contexts", "users"] {
         let new = other[list].as_array().cloned().unwrap_or_default();
         let old = file[list].as_array().cloned().unwrap_or_default();
-        let others = old.into_iter().filter(|entry| !new.iter().any(|own| own["name"] == entry["name"]));
+        let others = old.into_iter().filter(|entry| !new.iter().any(|added| added["name"] == entry["name"]));
         file[list] = others.chain(new.iter().cloned()).collect();
     }
     file["current-context"] = other["current-context"].clone();
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_stay_and_a_namesake_is_replaced() {
+    fn replaces_same_name_and_keeps_others() {
         let entry = |name: &str, server: &str| json!({"name": name, "cluster": {"server": server}});
         let ours = json!({"current-context": "local", "clusters": [entry("local", "new")], "contexts": [{"name": "local"}], "users": []});
         let file = json!({

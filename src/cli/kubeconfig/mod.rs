@@ -1,27 +1,27 @@
-//! Kubeconfig files: the one that we write, and finding and reading the user's.
+//! Kubeconfig files: generates the admin's, and finds and reads the user's.
 //!
-//! A file of ours has one context per master (`NAME-m1`, …) and one named after the cluster. The latter's cluster entry
-//! carries all masters' URLs in an extension named [`MASTERS_EXTENSION`], so that our own commands move on when one is
-//! down; other clients ignore it and talk to the first.
+//! A generated file has one context per master (`NAME-m1`, …) and one named after the cluster. The latter's cluster
+//! entry lists all masters' URLs in the extension [`MASTERS_EXTENSION`], which raftsman's commands use for failover.
+//! Other clients ignore it and use the entry's server.
 
 mod access;
 mod admin;
 mod files;
-mod meant;
+mod ignored_flags;
 mod merge;
 mod options;
 mod overrides;
-mod unused;
+mod selected;
 
-use access::explain;
+use access::error_chain;
 pub use access::{Access, AccessError};
 pub use admin::admin_kubeconfig;
-pub use files::Files;
-pub use meant::Meant;
+pub use files::KubeconfigFiles;
+pub use ignored_flags::IgnoredFlags;
 pub use merge::merged;
 pub use options::Target;
 pub use overrides::Overrides;
-pub use unused::Unused;
+pub use selected::SelectedCluster;
 
 /// Name of the kubeconfig extension on a cluster entry that lists all masters: `{"servers": ["https://…", …]}`.
 pub const MASTERS_EXTENSION: &str = "raftsman.io/masters";

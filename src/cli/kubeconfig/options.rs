@@ -1,6 +1,6 @@
-//! Which cluster, as whom, in which namespace: flags that all commands share.
+//! Flags shared by all commands that select the cluster, user and namespace.
 
-use crate::flags::timeout;
+use crate::flags::parse_timeout;
 use crate::kubeconfig::Overrides;
 use clap::Args;
 use std::path::PathBuf;
@@ -9,39 +9,40 @@ use std::time::Duration;
 /// Flags that all commands share.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Target {
-    /// The kubeconfig file; else KUBECONFIG, ~/.kube/config, or the local cluster's own
+    /// Path to the kubeconfig [default: KUBECONFIG, then ~/.kube/config, then the local cluster's]
     #[arg(long, value_name = "FILE", help_heading = "Cluster", global = true)]
     pub kubeconfig: Option<PathBuf>,
-    /// The kubeconfig's context
+    /// Kubeconfig context to use
     #[arg(long, value_name = "NAME", help_heading = "Cluster", global = true)]
     pub context: Option<String>,
-    /// The namespace
+    /// Namespace to use
     #[arg(short, long, value_name = "NAME", help_heading = "Cluster", global = true)]
     pub namespace: Option<String>,
-    /// How long one request may take: 10s, 1m; 0: as long as it takes
-    #[arg(long, value_name = "DURATION", help_heading = "Cluster", global = true, value_parser = timeout)]
+    /// Timeout for each request, such as 10s or 1m; 0 means none
+    #[arg(long, value_name = "DURATION", help_heading = "Cluster", global = true, value_parser = parse_timeout)]
     pub request_timeout: Option<Duration>,
-    /// What goes over the kubeconfig
+    /// Kubeconfig overrides
     #[command(flatten)]
     pub overrides: Box<Overrides>,
 }
 
 impl Target {
-    /// The namespace that the flag says. As in kubectl, `-n ''` says none: scripts pass on variables that may be empty.
+    /// The `--namespace` flag. As in kubectl, `-n ''` counts as unset, because scripts pass variables that may be
+    /// empty.
     pub fn namespace(&self) -> Option<&str> {
         self.namespace.as_deref().filter(|namespace| !namespace.is_empty())
     }
 
-    /// The same flags without those that are empty.
+    /// A copy with empty flags unset.
     pub(super) fn without_empty(&self) -> Self {
-        let mut said = self.clone();
-        let overrides = said.overrides.texts();
-        for text in overrides.into_iter().chain([&mut said.context, &mut said.namespace]) {
+        let mut target = self.clone();
+        let overrides = target.overrides.string_flags();
+        for text in overrides.into_iter().chain([&mut target.context, &mut target.namespace]) {
             if text.as_ref().is_some_and(String::is_empty) {
                 *text = None;
             }
         }
-        said.kubeconfig = said.kubeconfig.filter(|file| !file.as_os_str().is_empty());
-        said
+        target.kubeconfig = target.kubeconfig.filter(|file| !file.as_os_str().is_empty());
+        target
     }
 }

@@ -1,22 +1,22 @@
-//! Flags that go over what the kubeconfig says: which server, and as whom.
+//! Flags that override the kubeconfig's server and credentials.
 
-use crate::kubeconfig::Unused;
+use crate::kubeconfig::IgnoredFlags;
 use clap::Args;
 use kube::config::{AuthInfo, Kubeconfig};
 
-/// Flags that go over what the kubeconfig says.
+/// Flags that override the kubeconfig.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Overrides {
-    /// The URL of one server, instead of all masters that the kubeconfig has
+    /// URL of a single server to use instead of the kubeconfig's masters
     #[arg(short, long, value_name = "URL", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub server: Option<String>,
-    /// The kubeconfig's cluster
+    /// Kubeconfig cluster to use
     #[arg(long, value_name = "NAME", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub cluster: Option<String>,
-    /// The kubeconfig's user
+    /// Kubeconfig user to use
     #[arg(long, value_name = "NAME", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub user: Option<String>,
-    /// A bearer token, instead of the user's credentials
+    /// Bearer token to use instead of the user's credentials
     #[arg(
         long = "token",
         id = "bearer-token",
@@ -26,31 +26,32 @@ pub struct Overrides {
         hide_short_help = true
     )]
     pub token: Option<String>,
-    /// Act as this user
+    /// User to impersonate
     #[arg(long = "as", value_name = "USER", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub impersonate: Option<String>,
-    /// Act as a member of this group; may be repeated
+    /// Group to impersonate; may be repeated
     #[arg(long = "as-group", value_name = "GROUP", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub impersonate_groups: Vec<String>,
-    /// Act as the user with this uid
+    /// UID to impersonate
     #[arg(long = "as-uid", value_name = "UID", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub impersonate_uid: Option<String>,
-    /// The file with the authority of the servers' certificates
+    /// Path to the CA certificate for verifying servers
     #[arg(long, value_name = "FILE", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub certificate_authority: Option<String>,
-    /// The file with our certificate
+    /// Path to the client certificate
     #[arg(long, value_name = "FILE", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub client_certificate: Option<String>,
-    /// The file with its key
+    /// Path to the client key
     #[arg(long, value_name = "FILE", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub client_key: Option<String>,
-    /// The name that the servers' certificates must have
+    /// Server name to expect in the servers' certificates
     #[arg(long, value_name = "NAME", help_heading = "Cluster", global = true, hide_short_help = true)]
     pub tls_server_name: Option<String>,
-    /// Trust whoever answers
+    /// Do not verify the server's certificate (insecure)
     #[arg(long, help_heading = "Cluster", global = true, hide_short_help = true)]
     pub insecure_skip_tls_verify: bool,
-    /// With --password: as whom a proxy before the servers knows us, instead of the user's credentials
+    /// Username for basic authentication to a proxy in front of the servers; requires --password and replaces the
+    /// user's credentials
     #[arg(
         long,
         value_name = "NAME",
@@ -60,7 +61,7 @@ pub struct Overrides {
         hide_short_help = true
     )]
     pub username: Option<String>,
-    /// The password of --username
+    /// Password for --username
     #[arg(
         long,
         value_name = "PASSWORD",
@@ -70,20 +71,19 @@ pub struct Overrides {
         hide_short_help = true
     )]
     pub password: Option<String>,
-    /// Do nothing unless the server has our own version
+    /// Require the server's version to match the client's
     #[arg(long, help_heading = "Cluster", global = true, hide_short_help = true)]
     pub match_server_version: bool,
-    /// Exit with an error after a server has warned of something
+    /// Exit with an error if the server sent a warning
     #[arg(long, help_heading = "Cluster", global = true, hide_short_help = true)]
     pub warnings_as_errors: bool,
-    /// What is taken and not used
+    /// Flags that are accepted and ignored
     #[command(flatten)]
-    pub unused: Unused,
+    pub unused: IgnoredFlags,
 }
 
 impl Overrides {
-    /// Every flag that is a text.
-    pub(super) fn texts(&mut self) -> [&mut Option<String>; 12] {
+    pub(super) fn string_flags(&mut self) -> [&mut Option<String>; 12] {
         [
             &mut self.server,
             &mut self.cluster,
@@ -100,12 +100,12 @@ impl Overrides {
         ]
     }
 
-    /// Writes the flags over what the kubeconfig says of its clusters and users.
-    pub(super) fn write_over(&self, kubeconfig: &mut Kubeconfig) {
+    /// Applies the flags to all clusters and users of the kubeconfig.
+    pub(super) fn apply_to(&self, kubeconfig: &mut Kubeconfig) {
         for cluster in kubeconfig.clusters.iter_mut().filter_map(|entry| entry.cluster.as_mut()) {
             if self.server.is_some() {
                 cluster.server.clone_from(&self.server);
-                // The one that is named, and no other.
+                // Use only this server: drop the list of masters.
                 cluster.extensions = None;
             }
             if self.certificate_authority.is_some() {
@@ -123,7 +123,7 @@ impl Overrides {
         }
         for user in kubeconfig.auth_infos.iter_mut().filter_map(|entry| entry.auth_info.as_mut()) {
             if let Some(token) = &self.token {
-                // A server takes a certificate before a token: then the token would say nothing.
+                // Drop the other credentials: a server would prefer a certificate to the token.
                 *user = AuthInfo { token: Some(token.clone().into()), ..AuthInfo::default() };
             }
             if let (Some(name), Some(password)) = (&self.username, &self.password) {

@@ -1,9 +1,9 @@
-//! `raftsman logs`: of one pod, of those behind a workload or a selector, or whatever fits in the whole cluster; `-f` goes on at
-//! another master.
+//! `raftsman logs`: prints the logs of a pod, of the pods of a workload or selector, or searches the whole cluster.
+//! `-f` fails over between masters.
 
-mod arrivals;
 mod command;
 mod follow;
+mod pod_watch;
 mod resume;
 mod search;
 

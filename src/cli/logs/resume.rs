@@ -1,64 +1,65 @@
-//! Going on with a log where it broke off, without a line twice and without one missing.
+//! Resumes an interrupted log stream without duplicating or losing lines.
 
-/// Remembers the newest line by its time, and how many lines have had that very time.
+/// Tracks the newest timestamp and how many lines had exactly that timestamp.
 ///
-/// The server's `sinceTime` counts whole seconds, so what it sends again begins a little before: those lines are left out.
+/// `sinceTime` has a resolution of seconds, so a resumed response starts slightly early; the repeated lines are
+/// dropped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Resume {
+pub(super) struct ResumeState {
     newest: Option<(String, usize)>,
-    /// Of the lines with the newest time, how many are still to be left out.
+    /// Lines with the newest timestamp that are still to be dropped.
     skip: usize,
-    /// Nothing new has come since the answer began.
+    /// The resumed response has had no new line yet.
     resumed: bool,
 }
 
-impl Resume {
+impl ResumeState {
     /// `sinceTime` for the next request: the newest line's time.
     pub(super) fn since(&self) -> Option<&str> {
         self.newest.as_ref().map(|(time, _)| time.as_str())
     }
 
-    /// A new answer begins.
-    pub(super) fn again(&mut self) {
+    /// Call before reading a resumed response.
+    pub(super) fn start_resume(&mut self) {
         self.resumed = true;
         self.skip = self.newest.as_ref().map_or(0, |(_, count)| *count);
     }
 
-    /// The line, if it is new. Lines begin with an RFC 3339 time of nanoseconds in UTC and a space.
-    pub(super) fn accept<'a>(&mut self, line: &'a [u8]) -> Option<Line<'a>> {
+    /// Returns the line if it is new. Lines start with an RFC 3339 timestamp (UTC, nanoseconds) and a space.
+    pub(super) fn accept<'a>(&mut self, line: &'a [u8]) -> Option<TimestampedLine<'a>> {
         let split = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());
         let time = String::from_utf8_lossy(&line[..split]).into_owned();
         let text = line.get(split + 1..).unwrap_or_default();
         if let Some((newest, count)) = &mut self.newest {
-            match key(&time).cmp(&key(newest)) {
+            match sort_key(&time).cmp(&sort_key(newest)) {
                 std::cmp::Ordering::Less if self.resumed => return None,
                 std::cmp::Ordering::Equal if self.skip > 0 => {
                     self.skip -= 1;
                     return None;
                 }
                 std::cmp::Ordering::Equal => *count += 1,
-                // Clocks may step back in the middle of an answer: the line is new all the same.
+                // The clock may step back within a response; the line is still new.
                 std::cmp::Ordering::Less => {}
                 std::cmp::Ordering::Greater => self.newest = Some((time, 1)),
             }
         } else {
             self.newest = Some((time, 1));
         }
-        // From here on the answer goes on where the one before broke off.
+        // The response has passed the point where the previous one broke off.
         self.resumed = false;
-        Some(Line { whole: line, text })
+        Some(TimestampedLine { raw: line, text })
     }
 }
 
-/// Writers drop zeros at the end of the fraction: a key that compares as the time does.
-fn key(time: &str) -> String {
+/// Pads the fraction, whose trailing zeros writers drop, so that keys sort chronologically.
+fn sort_key(time: &str) -> String {
     let (seconds, fraction) = time.trim_end_matches('Z').split_once('.').unwrap_or((time.trim_end_matches('Z'), ""));
     format!("{seconds}.{fraction:0<9}")
 }
 
-/// A line, with and without its time.
+/// A log line with and without its timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Line<'a> {
-    pub(super) whole: &'a [u8],
+pub(super) struct TimestampedLine<'a> {
+    pub(super) raw: &'a [u8],
     pub(super) text: &'a [u8],
 }

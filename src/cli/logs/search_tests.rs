@@ -1,20 +1,20 @@
 #![allow(clippy::unwrap_used)]
 
-use crate::connect::fake::{Answer, Fake};
+use crate::connect::fake::{FakeCluster, FakeResponse};
 use crate::logs::LogsOptions;
-use crate::logs::arrivals::Arrivals;
+use crate::logs::pod_watch::PodWatch;
 use crate::logs::search::{self, find};
 use clap::Parser;
 use serde_json::{Value, json};
 
 #[derive(Parser)]
-struct Line {
+struct LogsArgs {
     #[command(flatten)]
     options: LogsOptions,
 }
 
 fn options(line: &str) -> LogsOptions {
-    Line::try_parse_from(std::iter::once("logs").chain(line.split_whitespace())).unwrap().options
+    LogsArgs::try_parse_from(std::iter::once("logs").chain(line.split_whitespace())).unwrap().options
 }
 
 fn pod(namespace: &str, name: &str) -> Value {
@@ -27,20 +27,20 @@ fn pod(namespace: &str, name: &str) -> Value {
     })
 }
 
-/// What is found, and what was asked for.
-async fn found(line: &str) -> (String, bool, Vec<String>) {
-    let fake = Fake::new();
+/// Returns the output, whether there was no error, and the requests.
+async fn run_search(line: &str) -> (String, bool, Vec<String>) {
+    let fake = FakeCluster::new();
     let server = fake
         .server(|line| {
-            let refused = json!({"kind": "Status", "code": 500, "message": "node n3 does not answer"});
+            let server_error = json!({"kind": "Status", "code": 500, "message": "node n3 does not answer"});
             if line.contains("/pods/lost/") {
-                Answer::Json(500, refused.to_string())
+                FakeResponse::Json(500, server_error.to_string())
             } else if line.contains("/pods/web/") {
                 let log =
                     "2026-01-01T00:00:01.5Z Error: one\n2026-01-01T00:00:03Z fine\n2026-01-01T00:00:04Z error: two";
-                Answer::Json(200, log.to_owned())
+                FakeResponse::Json(200, log.to_owned())
             } else {
-                Answer::Json(
+                FakeResponse::Json(
                     200,
                     "2026-01-01T00:00:01.25Z error: first\n2026-01-01T00:00:03.5Z error: last\n".to_owned(),
                 )
@@ -51,11 +51,11 @@ async fn found(line: &str) -> (String, bool, Vec<String>) {
     let pods = [pod("a", "web"), pod("b", "db"), pod("b", "lost")];
     let (mut text, mut clean) = (String::new(), true);
     find(&cluster, &options(line), &pods, |lines| text.push_str(&joined(lines)), |_| clean = false).await;
-    let asked = server.asked.lock().unwrap().clone();
-    (text, clean, asked)
+    let requested = server.requests.lock().unwrap().clone();
+    (text, clean, requested)
 }
 
-fn joined(lines: &[search::Line]) -> String {
+fn joined(lines: &[search::MatchedLine]) -> String {
     lines.iter().map(|line| format!("{}{}", line.label, String::from_utf8_lossy(&line.text))).collect()
 }
 
@@ -69,39 +69,39 @@ fn pods_on_two_nodes() -> Vec<Value> {
     (0..20).map(|number| on("n2", &format!("lost-{number}"))).chain([on("n1", "live")]).collect()
 }
 
-fn master(lost: Answer) -> impl Fn(&str) -> Answer + Send + Sync + 'static {
+fn master(lost: FakeResponse) -> impl Fn(&str) -> FakeResponse + Send + Sync + 'static {
     move |line| {
         if line.contains("/pods/lost-") {
             lost.clone()
         } else {
-            Answer::Json(200, "2026-01-01T00:00:01Z hit\n".to_owned())
+            FakeResponse::Json(200, "2026-01-01T00:00:01Z hit\n".to_owned())
         }
     }
 }
 
 #[tokio::test]
-async fn an_unreachable_node_is_named_once_and_not_asked_through_every_master() {
+async fn reports_unreachable_node_once_without_trying_every_master() {
     let message = "node n2 (192.0.2.2:6445) cannot be reached: Connection refused";
     let status = json!({"kind": "Status", "code": 503, "reason": "ServiceUnavailable", "message": message});
-    let fake = Fake::new();
+    let fake = FakeCluster::new();
     let mut servers = Vec::new();
     for _ in 0..3 {
-        servers.push(fake.server(master(Answer::Json(503, status.to_string()))).await);
+        servers.push(fake.server(master(FakeResponse::Json(503, status.to_string()))).await);
     }
     let cluster = fake.cluster(&servers.iter().map(|server| server.address).collect::<Vec<_>>()).await;
     let (mut text, mut errors) = (String::new(), Vec::new());
-    let report = |error: anyhow::Error| errors.push(crate::output::whole(&error));
+    let report = |error: anyhow::Error| errors.push(crate::output::format_error(&error));
     find(&cluster, &options("-A"), &pods_on_two_nodes(), |lines| text.push_str(&joined(lines)), report).await;
     assert_eq!((text.as_str(), errors.len()), ("[a/live/main] hit\n", 1), "{errors:?}");
     assert!(errors[0].starts_with("20 of the 20 logs on node n2") && !errors[0].contains("majority"), "{errors:?}");
-    let asked = servers.iter().flat_map(|server| server.asked.lock().unwrap().clone());
-    assert!(asked.filter(|line| line.contains("/pods/lost-")).count() <= 16, "eight logs at two masters");
+    let requested = servers.iter().flat_map(|server| server.requests.lock().unwrap().clone());
+    assert!(requested.filter(|line| line.contains("/pods/lost-")).count() <= 16, "eight logs at two masters");
 }
 
 #[tokio::test]
 async fn lines_of_live_nodes_do_not_wait_for_a_silent_node() {
-    let fake = Fake::new();
-    let server = fake.server(master(Answer::Open(String::new()))).await;
+    let fake = FakeCluster::new();
+    let server = fake.server(master(FakeResponse::Stream(String::new()))).await;
     let cluster = fake.cluster(&[server.address]).await;
     let (options, pods) = (options("-A"), pods_on_two_nodes());
     let (sender, mut batches) = tokio::sync::mpsc::unbounded_channel();
@@ -113,45 +113,54 @@ async fn lines_of_live_nodes_do_not_wait_for_a_silent_node() {
 }
 
 #[tokio::test]
-async fn lines_that_match_stand_in_the_order_of_their_times() {
-    let (text, clean, asked) = found("-A --grep (?i)^error:.*[a-z]$").await;
-    let wanted =
+async fn sorts_matching_lines_by_time() {
+    let (text, clean, requested) = run_search("-A --grep (?i)^error:.*[a-z]$").await;
+    let expected =
         "[b/db/main] error: first\n[a/web/main] Error: one\n[b/db/main] error: last\n[a/web/main] error: two\n";
-    assert_eq!(text, wanted);
+    assert_eq!(text, expected);
     assert!(!clean, "one of them could not be read");
-    assert!(asked.iter().all(|line| !line.contains("container=waits") && !line.contains("tailLines")), "{asked:?}");
-    let (text, _, asked) = found("-A -c main --timestamps --limit-bytes 30").await;
+    assert!(
+        requested.iter().all(|line| !line.contains("container=waits") && !line.contains("tailLines")),
+        "{requested:?}"
+    );
+    let (text, _, requested) = run_search("-A -c main --timestamps --limit-bytes 30").await;
     assert!(text.starts_with("[b/db/main] 2026-01-01T00:00:01.25Z error:\n"), "{text}");
-    assert!(asked.iter().all(|line| line.contains("tailLines=10") && !line.contains("limitBytes")), "{asked:?}");
-    assert_eq!(found("-A -c other").await.0, "");
+    assert!(
+        requested.iter().all(|line| line.contains("tailLines=10") && !line.contains("limitBytes")),
+        "{requested:?}"
+    );
+    assert_eq!(run_search("-A -c other").await.0, "");
 }
 
 #[tokio::test]
-async fn pods_that_come_later_are_told_of_across_breaks() {
-    let fake = Fake::new();
+async fn pod_watch_survives_disconnect_and_expiry() {
+    let fake = FakeCluster::new();
     let event = |kind: &str, object: &Value| format!("{}\n", json!({"type": kind, "object": object}));
     let gone = json!({"kind": "Status", "code": 410});
     let server = fake
         .server(move |line| {
             if line.contains("resourceVersion=5") {
-                Answer::Broken(event("ADDED", &pod("a", "new")) + "{\"type")
+                FakeResponse::Truncated(event("ADDED", &pod("a", "new")) + "{\"type")
             } else if line.contains("resourceVersion=6") {
-                Answer::Json(200, event("ERROR", &gone))
+                FakeResponse::Json(200, event("ERROR", &gone))
             } else {
-                Answer::Json(200, json!({"metadata": {"resourceVersion": "5"}, "items": [pod("a", "old")]}).to_string())
+                FakeResponse::Json(
+                    200,
+                    json!({"metadata": {"resourceVersion": "5"}, "items": [pod("a", "old")]}).to_string(),
+                )
             }
         })
         .await;
     let cluster = fake.cluster(&[server.address]).await;
     let options = options("--node n1 -l app=web");
-    let mut arrivals = Arrivals::new(&cluster, &options);
+    let mut pod_watch = PodWatch::new(&cluster, &options);
     let name = |pod: Value| pod["metadata"]["name"].as_str().unwrap().to_owned();
-    assert_eq!(arrivals.list().await.unwrap().into_iter().map(name).collect::<Vec<_>>(), ["old"]);
-    // Then what was known is too old, and all are listed again.
-    for wanted in ["new", "old", "new"] {
-        assert_eq!(name(arrivals.next().await.unwrap()), wanted);
+    assert_eq!(pod_watch.list().await.unwrap().into_iter().map(name).collect::<Vec<_>>(), ["old"]);
+    // After `new`, the version expires and all pods are listed again.
+    for expected in ["new", "old", "new"] {
+        assert_eq!(name(pod_watch.next().await.unwrap()), expected);
     }
-    let asked = server.asked.lock().unwrap();
+    let requested = server.requests.lock().unwrap();
     let first = "GET /api/v1/namespaces/default/pods?labelSelector=app%3Dweb&fieldSelector=spec.nodeName%3Dn1";
-    assert_eq!(asked.first().map(String::as_str), Some(first));
+    assert_eq!(requested.first().map(String::as_str), Some(first));
 }

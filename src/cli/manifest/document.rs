@@ -1,20 +1,20 @@
-//! One text, many documents.
+//! Parses a manifest into Kubernetes objects.
 
-use super::part::parts;
+use super::split::raw_documents;
 use serde_json::Value;
 
-/// Where a document is, for errors.
+/// Position of a document, for error messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct Location {
     source: String,
     number: usize,
-    of: usize,
+    total: usize,
     line: usize,
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for Location {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.of > 1 {
+        if self.total > 1 {
             write!(f, "{}, document {} (line {})", self.source, self.number, self.line)
         } else {
             write!(f, "{}", self.source)
@@ -22,61 +22,59 @@ impl std::fmt::Display for Place {
     }
 }
 
-/// A document that says what it is.
+/// One object of a manifest, with its identifying fields.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Document {
     /// `FILE`, or `FILE, document 2 (line 14)`.
-    pub place: String,
-    /// `apiVersion`.
+    pub location: String,
     pub api_version: String,
-    /// `kind`.
     pub kind: String,
     /// `metadata.name`, empty if there is only a `generateName`.
     pub name: String,
     /// `metadata.namespace`.
     pub namespace: Option<String>,
-    /// All of it.
+    /// The whole object.
     pub value: Value,
 }
 
-/// What is wrong with a document, and where.
+/// An invalid document and its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{place}: {problem}")]
+#[error("{location}: {problem}")]
 pub struct DocumentError {
-    /// Which document.
-    pub place: String,
-    /// What is wrong.
+    pub location: String,
     pub problem: String,
 }
 
-/// Cuts a text into documents and reads each; empty ones do not count. Lists are taken apart.
+/// Splits `text` into documents and parses each. Skips empty documents and expands lists.
 pub fn parse(source: &str, text: &str) -> Vec<Result<Document, DocumentError>> {
-    let parts = parts(text);
+    let parts = raw_documents(text);
     let mut documents = Vec::new();
-    for (at, part) in parts.iter().enumerate() {
-        let place = Place { source: source.to_owned(), number: at + 1, of: parts.len(), line: part.line };
+    for (index, part) in parts.iter().enumerate() {
+        let location = Location { source: source.to_owned(), number: index + 1, total: parts.len(), line: part.line };
         match part.decode() {
-            Ok(value) => expand(&place.to_string(), value, &mut documents),
-            Err(problem) => documents.push(Err(DocumentError { place: place.to_string(), problem })),
+            Ok(value) => expand(&location.to_string(), value, &mut documents),
+            Err(problem) => documents.push(Err(DocumentError { location: location.to_string(), problem })),
         }
     }
     documents
 }
 
-fn expand(place: &str, value: Value, documents: &mut Vec<Result<Document, DocumentError>>) {
+fn expand(location: &str, value: Value, documents: &mut Vec<Result<Document, DocumentError>>) {
     let is_list = value["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) && value["items"].is_array();
     if !is_list {
-        documents.push(identify(place, value).map_err(|problem| DocumentError { place: place.to_owned(), problem }));
+        documents.push(
+            identify(location, value).map_err(|problem| DocumentError { location: location.to_owned(), problem }),
+        );
         return;
     }
-    for (at, item) in value["items"].as_array().into_iter().flatten().enumerate() {
-        expand(&format!("{place}, items[{at}]"), item.clone(), documents);
+    for (index, item) in value["items"].as_array().into_iter().flatten().enumerate() {
+        expand(&format!("{location}, items[{index}]"), item.clone(), documents);
     }
 }
 
-fn identify(place: &str, value: Value) -> Result<Document, String> {
+fn identify(location: &str, value: Value) -> Result<Document, String> {
     if !value.is_object() {
-        return Err(format!("an object with apiVersion, kind and metadata is expected, this is {}", kind_of(&value)));
+        return Err(format!("an object with apiVersion, kind and metadata is expected, this is {}", type_name(&value)));
     }
     let text = |path: &str, example: &str| match value.pointer(path) {
         Some(Value::String(text)) if !text.is_empty() => Ok(text.clone()),
@@ -85,7 +83,7 @@ fn identify(place: &str, value: Value) -> Result<Document, String> {
             let problem = match found {
                 None | Some(Value::Null) => "is missing".to_owned(),
                 Some(Value::String(_)) => "is empty".to_owned(),
-                Some(other) => format!("is {}, a string is expected", kind_of(other)),
+                Some(other) => format!("is {}, a string is expected", type_name(other)),
             };
             Err(format!("{field}: {problem}; for example {example}"))
         }
@@ -100,13 +98,13 @@ fn identify(place: &str, value: Value) -> Result<Document, String> {
         None | Some(Value::Null) => None,
         Some(Value::String(namespace)) => Some(namespace.clone()).filter(|namespace| !namespace.is_empty()),
         Some(other) => {
-            return Err(format!("{kind} {name}: metadata.namespace: is {}, a string is expected", kind_of(other)));
+            return Err(format!("{kind} {name}: metadata.namespace: is {}, a string is expected", type_name(other)));
         }
     };
-    Ok(Document { place: place.to_owned(), api_version, kind, name, namespace, value })
+    Ok(Document { location: location.to_owned(), api_version, kind, name, namespace, value })
 }
 
-fn kind_of(value: &Value) -> &'static str {
+fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "nothing",
         Value::Bool(_) => "a boolean",

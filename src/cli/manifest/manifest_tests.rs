@@ -7,7 +7,7 @@ fn problems(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_broken_document_is_named_and_the_others_stay() {
+fn invalid_document_does_not_affect_others() {
     let text = "# a comment\n---\napiVersion: v1\nkind: Pod\nmetadata: {name: a}\n---\napiVersion: v1\nkind: [\n---\n\
                 apiVersion: v1\nkind: Service\nmetadata:\n  name: b\n";
     let documents = parse("x.yaml", text);
@@ -19,14 +19,14 @@ fn a_broken_document_is_named_and_the_others_stay() {
 }
 
 #[test]
-fn a_tab_is_called_a_tab() {
+fn error_mentions_tab_indentation() {
     let all = problems("apiVersion: v1\nkind: Pod\nmetadata:\n\tname: a\n");
     assert!(all[0].contains("line 4") && all[0].contains("tab"), "{all:?}");
 }
 
 #[test]
-fn what_is_missing_or_of_a_wrong_type_is_named_by_its_path() {
-    for (text, part) in [
+fn error_names_missing_or_mistyped_field() {
+    for (text, expected) in [
         ("kind: Pod\nmetadata: {name: a}", "apiVersion: is missing"),
         ("apiVersion: v1\nmetadata: {name: a}", "kind: is missing"),
         ("apiVersion: v1\nkind: Pod", "metadata.name: is missing"),
@@ -35,12 +35,12 @@ fn what_is_missing_or_of_a_wrong_type_is_named_by_its_path() {
         ("- a\n- b", "this is a list"),
     ] {
         let all = problems(text);
-        assert!(all.len() == 1 && all[0].contains(part), "{text}: {all:?}");
+        assert!(all.len() == 1 && all[0].contains(expected), "{text}: {all:?}");
     }
 }
 
 #[test]
-fn empty_documents_do_not_count_and_lists_are_taken_apart() {
+fn skips_empty_documents_and_expands_lists() {
     assert!(parse("x", "").is_empty());
     assert!(parse("x", "---\n# only words\n---\n\n").is_empty());
     let list =

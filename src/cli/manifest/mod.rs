@@ -1,11 +1,11 @@
-//! Manifests: files, directories and standard input, cut into documents; a broken one does not spoil the others.
+//! Reads manifests from files, directories and standard input. An invalid document does not affect the others.
 
 mod document;
-mod part;
 mod source;
+mod split;
 
 pub use document::{Document, DocumentError, parse};
-pub use source::{Sources, read, read_selected};
+pub use source::{ManifestSources, read, read_selected};
 
 #[cfg(test)]
 mod manifest_tests;

@@ -1,4 +1,4 @@
-//! Where manifests come from.
+//! Manifest sources: `-f` files, directories and standard input.
 
 use crate::manifest::{Document, DocumentError, parse};
 use anyhow::{Context, bail};
@@ -8,42 +8,39 @@ use raftsman_api::yaml;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// `-f` and what goes with it.
+/// `-f` and related flags.
 #[derive(Debug, Clone, Default, Args)]
-pub struct Sources {
+pub struct ManifestSources {
     /// Files or directories with manifests; `-` is standard input
     #[arg(short = 'f', long = "filename", value_name = "FILE", value_delimiter = ',')]
     pub files: Vec<PathBuf>,
-    /// Go into directories below directories, too
+    /// Process directories recursively
     #[arg(short = 'R', long)]
     pub recursive: bool,
-    /// Not known here: `kustomize build DIR | raftsman apply -f -` does it
+    /// Not supported: use `kustomize build DIR | raftsman apply -f -`
     #[arg(short = 'k', long, value_name = "DIR", hide = true)]
     pub kustomize: Option<PathBuf>,
 }
 
-impl Sources {
-    /// Something is named.
-    pub fn given(&self) -> bool {
+impl ManifestSources {
+    pub fn is_specified(&self) -> bool {
         !self.files.is_empty() || self.kustomize.is_some()
     }
 }
 
-/// Reads all of them. A broken document is an error in its place.
+/// Reads all sources. An invalid document yields an `Err` at its position.
 ///
 /// # Errors
-/// A file cannot be read, or there is nothing in any of them.
-pub fn read(sources: &Sources) -> anyhow::Result<Vec<Result<Document, DocumentError>>> {
+/// Fails if a file cannot be read, or the sources contain no documents.
+pub fn read(sources: &ManifestSources) -> anyhow::Result<Vec<Result<Document, DocumentError>>> {
     if let Some(dir) = &sources.kustomize {
         let dir = dir.display();
-        bail!(
-            "-k {dir}: raftsman makes no kustomizations: `kustomize build {dir}` does, and -f - takes what it prints"
-        );
+        bail!("-k {dir}: kustomizations are not supported: pipe `kustomize build {dir}` into -f -");
     }
     let mut documents = Vec::new();
     for source in &sources.files {
         if let Some(url) = source.to_str().filter(|text| text.starts_with("http://") || text.starts_with("https://")) {
-            bail!("-f {url}: raftsman fetches no manifests: `curl -fsSL {url}` does, and -f - takes what it prints");
+            bail!("-f {url}: URLs are not supported: pipe `curl -fsSL {url}` into -f -");
         }
         if source == Path::new("-") {
             let mut bytes = Vec::new();
@@ -52,9 +49,9 @@ pub fn read(sources: &Sources) -> anyhow::Result<Vec<Result<Document, DocumentEr
             continue;
         }
         for file in files(source, sources.recursive)? {
-            let about = file.display().to_string();
-            let bytes = std::fs::read(&file).with_context(|| about.clone())?;
-            documents.extend(parse(&about, &text(&bytes).with_context(|| about.clone())?));
+            let name = file.display().to_string();
+            let bytes = std::fs::read(&file).with_context(|| name.clone())?;
+            documents.extend(parse(&name, &text(&bytes).with_context(|| name.clone())?));
         }
     }
     if documents.is_empty() {
@@ -64,12 +61,12 @@ pub fn read(sources: &Sources) -> anyhow::Result<Vec<Result<Document, DocumentEr
     Ok(documents)
 }
 
-/// As [`read`], and of these only the objects with the labels that a selector asks for. Broken documents stay.
+/// Like [`read`], but keeps only objects that match the label selector, and invalid documents.
 ///
 /// # Errors
-/// As of [`read`], or the selector is none.
+/// As for [`read`], or if the selector is invalid.
 pub fn read_selected(
-    sources: &Sources,
+    sources: &ManifestSources,
     selector: Option<&str>,
 ) -> anyhow::Result<Vec<Result<Document, DocumentError>>> {
     let selector = Selector::parse(selector.unwrap_or_default()).context("--selector")?;
@@ -79,10 +76,10 @@ pub fn read_selected(
 }
 
 fn text(bytes: &[u8]) -> anyhow::Result<String> {
-    yaml::text(bytes).map_err(anyhow::Error::msg)
+    yaml::decode_text(bytes).map_err(anyhow::Error::msg)
 }
 
-/// The file itself, or the manifests in a directory by name.
+/// The file itself, or the manifests in a directory, sorted by name.
 fn files(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
     let metadata = std::fs::metadata(source).with_context(|| format!("-f {}", source.display()))?;
     if !metadata.is_dir() {
@@ -96,7 +93,10 @@ fn files(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
             if recursive {
                 found.extend(files(&path, true)?);
             }
-        } else if path.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|known| end == *known)) {
+        } else if path
+            .extension()
+            .is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known))
+        {
             found.push(path);
         }
     }

@@ -1,4 +1,4 @@
-//! Which cluster a command about masters means: a local one by `--name` or `--dir`, else the kubeconfig's.
+//! Selects the cluster for commands about masters: a local one by `--name` or `--dir`, else the kubeconfig's.
 
 use crate::cluster::is_dns_label;
 use crate::connect::Cluster;
@@ -7,16 +7,16 @@ use anyhow::ensure;
 use clap::Args;
 use std::path::{Path, PathBuf};
 
-/// Where local clusters are, each in a directory of its name.
+/// Each local cluster has a directory here, named after it.
 const LOCAL_ROOT: &str = "/var/lib/raftsman";
 
 /// The flags that choose a cluster.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ClusterChoice {
-    /// A cluster of this machine, instead of the kubeconfig's
+    /// Use this local cluster instead of the kubeconfig's
     #[arg(long = "name", id = "local-name", value_name = "NAME", help_heading = "Cluster")]
     name: Option<String>,
-    /// Where that cluster's state is [default: /var/lib/raftsman/NAME]
+    /// State directory of the local cluster [default: /var/lib/raftsman/NAME]
     #[arg(long = "dir", id = "local-dir", value_name = "DIR", help_heading = "Cluster")]
     dir: Option<PathBuf>,
     #[command(flatten)]
@@ -30,10 +30,10 @@ impl From<Target> for ClusterChoice {
 }
 
 impl ClusterChoice {
-    /// The flags, with the local cluster's kubeconfig if one was chosen.
+    /// The target flags, with the local cluster's kubeconfig if one was chosen.
     ///
     /// # Errors
-    /// There is no such local cluster. No other is taken instead.
+    /// Fails if there is no such local cluster; there is no fallback.
     pub fn target(&self) -> anyhow::Result<Target> {
         let dir = match (&self.dir, &self.name) {
             (Some(dir), _) => dir.clone(),
@@ -47,7 +47,7 @@ impl ClusterChoice {
             (None, None) => return Ok(self.target.clone()),
         };
         let kubeconfig = dir.join("admin.kubeconfig");
-        // An unreadable one is left for the error that names the reason.
+        // Let an unreadable file pass, so that the later error names the cause.
         ensure!(
             kubeconfig.try_exists().unwrap_or(true),
             "there is no local cluster in {}; --name and --dir choose one that `raftsman up` made",
@@ -58,10 +58,10 @@ impl ClusterChoice {
         Ok(Target { kubeconfig: Some(kubeconfig), context, ..self.target.clone() })
     }
 
-    /// Connects to it.
+    /// Connects to the chosen cluster.
     ///
     /// # Errors
-    /// There is no such cluster, or its kubeconfig cannot be used.
+    /// Fails if there is no such cluster or its kubeconfig is unusable.
     pub async fn open(&self) -> anyhow::Result<Cluster> {
         Cluster::open(&self.target()?).await
     }
@@ -74,7 +74,7 @@ mod tests {
     use clap::Parser;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestArgs {
         #[command(subcommand)]
         command: Command,
     }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn commands_about_masters_take_a_local_clusters_name_and_never_another_cluster() {
+    async fn unknown_local_cluster_name_is_an_error_without_fallback() {
         let commands = [
             "members list",
             "members add m4 10.0.0.4",
@@ -96,7 +96,8 @@ mod tests {
             "encryption status",
         ];
         for command in commands {
-            let line = Line::try_parse_from(format!("raftsman {command} --name no-such-cluster").split(' ')).unwrap();
+            let line =
+                TestArgs::try_parse_from(format!("raftsman {command} --name no-such-cluster").split(' ')).unwrap();
             let error = format!("{:#}", crate::run(line.command).await.unwrap_err());
             assert!(error.contains("no local cluster in /var/lib/raftsman/no-such-cluster"), "{command}: {error}");
         }
@@ -107,8 +108,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let kubeconfig = dir.path().join("admin.kubeconfig");
         std::fs::write(&kubeconfig, "").unwrap();
-        let words = ["raftsman", "--kubeconfig", "/other", "--name", "two", "--dir", dir.path().to_str().unwrap()];
-        let target = Flags::try_parse_from(words).unwrap().choice.target().unwrap();
+        let args = ["raftsman", "--kubeconfig", "/other", "--name", "two", "--dir", dir.path().to_str().unwrap()];
+        let target = Flags::try_parse_from(args).unwrap().choice.target().unwrap();
         assert_eq!((target.kubeconfig, target.context.as_deref()), (Some(kubeconfig), Some("two")));
     }
 }

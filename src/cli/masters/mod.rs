@@ -1,18 +1,18 @@
-//! The masters one by one: what each says of itself, and starting all of them again, one after the other.
+//! Operations on individual masters: status, quorum, rolling restart and upgrade.
 
 mod choice;
+mod probe;
 mod quorum;
 mod rolling;
 mod roster;
-mod seen;
 mod upgrade;
 
 pub use choice::ClusterChoice;
+pub use probe::{MasterStatus, probe_masters, vip_holder};
 pub use quorum::Quorum;
-pub use rolling::{Restart, Rolling, Step, restart_all};
-pub use roster::{Place, Roster};
-pub use seen::{Seen, ask, carrier};
+pub use rolling::{Restart, RestartStep, RollingRestart, restart_all};
+pub use roster::{MasterEndpoint, Roster};
 pub use upgrade::Upgrade;
 
 #[cfg(test)]
-pub(crate) use seen::tests;
+pub(crate) use probe::tests;

@@ -1,110 +1,109 @@
-//! Starting all masters again, one after the other: the leader last, and each only when all are well.
+//! Rolling restart of the masters: one at a time, the leader last, each only when all are healthy.
 
 use crate::connect::Cluster;
-use crate::masters::{Place, Seen, ask};
+use crate::masters::{MasterEndpoint, MasterStatus, probe_masters};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
-/// Between two looks at masters that are not well yet.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Without progress for so long, it is given up.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Who lacks no more log entries than this has caught up: it takes them in faster than they come.
-const CAUGHT_UP: u64 = 1000;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Give up after this long without progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+/// A master at most this many log entries behind counts as caught up: it replicates faster than entries arrive.
+const MAX_LAG: u64 = 1000;
 
-/// How a master is ended and started again.
+/// A way to restart a master.
 #[async_trait::async_trait]
 pub trait Restart: Sync {
-    /// Ends its process and sees to it that a new one is started; need not wait until that is ready.
-    async fn restart(&self, master: &Place) -> anyhow::Result<()>;
+    /// Stops the master's process and ensures that a new one starts. Need not wait for readiness.
+    async fn restart(&self, master: &MasterEndpoint) -> anyhow::Result<()>;
 }
 
-/// What is done next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
-    /// Nothing yet, for this reason.
+pub enum RestartStep {
+    /// Wait, for this reason.
     Wait(String),
-    /// This one is started again.
+    /// Restart the master with this index.
     Restart(usize),
-    /// All were.
+    /// All masters have been restarted.
     Finished,
 }
 
-/// Which masters were started again so far.
+/// Progress of a rolling restart.
 #[derive(Debug, Clone)]
-pub struct Rolling<'a> {
-    masters: &'a [Place],
-    done: Vec<bool>,
+pub struct RollingRestart<'a> {
+    masters: &'a [MasterEndpoint],
+    restarted: Vec<bool>,
 }
 
-impl<'a> Rolling<'a> {
-    /// None yet.
-    pub fn new(masters: &'a [Place]) -> Self {
-        Self { masters, done: vec![false; masters.len()] }
+impl<'a> RollingRestart<'a> {
+    pub fn new(masters: &'a [MasterEndpoint]) -> Self {
+        Self { masters, restarted: vec![false; masters.len()] }
     }
 
-    /// It was started again.
-    pub fn done(&mut self, at: usize) {
-        if let Some(done) = self.done.get_mut(at) {
+    pub fn mark_restarted(&mut self, index: usize) {
+        if let Some(done) = self.restarted.get_mut(index) {
             *done = true;
         }
     }
 
-    /// What to do, by what all masters say.
-    pub fn next(&self, seen: &[Seen]) -> Step {
-        let ill = self.masters.iter().zip(seen).find(|(_, seen)| !seen.is_ready());
-        if let Some((Place { name, .. }, seen)) = ill {
-            return Step::Wait(format!("master {name} is not ready: {}", seen.readiness()));
+    /// Decides the next step from the status of all masters.
+    pub fn next(&self, status: &[MasterStatus]) -> RestartStep {
+        let unready = self.masters.iter().zip(status).find(|(_, status)| !status.is_ready());
+        if let Some((MasterEndpoint { name, .. }, status)) = unready {
+            return RestartStep::Wait(format!("master {name} is not ready: {}", status.readiness()));
         }
-        let Some(leader) = seen.iter().position(Seen::leads) else {
-            return Step::Wait("no master leads".to_owned());
+        let Some(leader) = status.iter().position(MasterStatus::is_leader) else {
+            return RestartStep::Wait("no master leads".to_owned());
         };
-        let id = seen[leader].member();
-        if let Some((other, _)) = self.masters.iter().zip(seen).find(|(_, seen)| seen.leader() != id) {
-            return Step::Wait(format!("master {} does not follow {} yet", other.name, self.masters[leader].name));
+        let id = status[leader].member();
+        if let Some((other, _)) = self.masters.iter().zip(status).find(|(_, status)| status.leader() != id) {
+            return RestartStep::Wait(format!(
+                "master {} does not follow {} yet",
+                other.name, self.masters[leader].name
+            ));
         }
-        let behind = self.masters.iter().zip(seen).find_map(|(Place { name, .. }, other)| {
-            let lag = seen[leader].lag_of(other.member()?).filter(|lag| *lag > CAUGHT_UP)?;
+        let behind = self.masters.iter().zip(status).find_map(|(MasterEndpoint { name, .. }, other)| {
+            let lag = status[leader].lag_of(other.member()?).filter(|lag| *lag > MAX_LAG)?;
             Some(format!("master {name} still lacks {lag} log entries"))
         });
         if let Some(behind) = behind {
-            return Step::Wait(behind);
+            return RestartStep::Wait(behind);
         }
-        let follower = (0..seen.len()).find(|at| *at != leader && !self.done[*at]);
+        let follower = (0..status.len()).find(|index| *index != leader && !self.restarted[*index]);
         match follower {
-            Some(at) => Step::Restart(at),
-            None if !self.done[leader] => Step::Restart(leader),
-            None => Step::Finished,
+            Some(index) => RestartStep::Restart(index),
+            None if !self.restarted[leader] => RestartStep::Restart(leader),
+            None => RestartStep::Finished,
         }
     }
 }
 
-/// Starts these masters again, which must be all that vote; `say` hears of each step.
+/// Restarts `masters`, which must include all voters. Calls `report` after each step.
 ///
 /// # Errors
-/// They do not become well, or one cannot be started again; what was done stays done.
+/// Fails if the masters do not become healthy or one cannot be restarted. Completed restarts are not undone.
 pub async fn restart_all(
     api: &Cluster,
-    masters: &[Place],
+    masters: &[MasterEndpoint],
     restart: &dyn Restart,
-    mut say: impl FnMut(&str),
+    mut report: impl FnMut(&str),
 ) -> anyhow::Result<()> {
-    let mut rolling = Rolling::new(masters);
-    let mut progress = Instant::now();
+    let mut rolling = RollingRestart::new(masters);
+    let mut last_progress = Instant::now();
     loop {
-        match rolling.next(&ask(api, masters.iter().map(|master| master.at)).await) {
-            Step::Finished => return Ok(()),
-            Step::Restart(at) => {
-                let begun = Instant::now();
-                restart.restart(&masters[at]).await?;
-                rolling.done(at);
-                say(&format!("master {} started again ({} ms)", masters[at].name, begun.elapsed().as_millis()));
-                progress = Instant::now();
+        match rolling.next(&probe_masters(api, masters.iter().map(|master| master.server_index)).await) {
+            RestartStep::Finished => return Ok(()),
+            RestartStep::Restart(index) => {
+                let start = Instant::now();
+                restart.restart(&masters[index]).await?;
+                rolling.mark_restarted(index);
+                report(&format!("master {} restarted ({} ms)", masters[index].name, start.elapsed().as_millis()));
+                last_progress = Instant::now();
             }
-            Step::Wait(why) if progress.elapsed() > PATIENCE => {
-                bail!("{why}, for {} s: heal that first, then again", PATIENCE.as_secs());
+            RestartStep::Wait(reason) if last_progress.elapsed() > PROGRESS_TIMEOUT => {
+                bail!("{reason}, for {} s: fix that first, then retry", PROGRESS_TIMEOUT.as_secs());
             }
-            Step::Wait(_) => tokio::time::sleep(PAUSE).await,
+            RestartStep::Wait(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -112,50 +111,55 @@ pub async fn restart_all(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::masters::seen::tests::{seen, silent};
+    use crate::masters::probe::tests::{down_master, ready_master};
 
-    fn masters() -> Vec<Place> {
-        (0..3).map(|at| Place { at, member: None, name: format!("m{}", at + 1) }).collect()
+    fn masters() -> Vec<MasterEndpoint> {
+        (0..3)
+            .map(|index| MasterEndpoint { server_index: index, member: None, name: format!("m{}", index + 1) })
+            .collect()
     }
 
     #[test]
-    fn one_after_the_other_and_the_leader_last() {
+    fn restarts_one_at_a_time_with_leader_last() {
         let masters = masters();
-        let mut rolling = Rolling::new(&masters);
-        let well = |leader: u64| (1..=3).map(|id| seen(id, 3, Some(leader))).collect::<Vec<_>>();
-        assert_eq!(rolling.next(&well(1)), Step::Restart(1));
-        rolling.done(1);
-        let down = [seen(1, 3, Some(1)), silent(), seen(3, 3, Some(1))];
-        assert_eq!(rolling.next(&down), Step::Wait("master m2 is not ready: refused".to_owned()));
-        // Meanwhile another one was elected: it is the last now.
-        assert_eq!(rolling.next(&well(3)), Step::Restart(0));
-        rolling.done(0);
-        assert_eq!(rolling.next(&well(3)), Step::Restart(2));
-        rolling.done(2);
-        assert_eq!(rolling.next(&down), Step::Wait("master m2 is not ready: refused".to_owned()));
-        assert_eq!(rolling.next(&well(2)), Step::Finished);
+        let mut rolling = RollingRestart::new(&masters);
+        let healthy = |leader: u64| (1..=3).map(|id| ready_master(id, 3, Some(leader))).collect::<Vec<_>>();
+        assert_eq!(rolling.next(&healthy(1)), RestartStep::Restart(1));
+        rolling.mark_restarted(1);
+        let down = [ready_master(1, 3, Some(1)), down_master(), ready_master(3, 3, Some(1))];
+        assert_eq!(rolling.next(&down), RestartStep::Wait("master m2 is not ready: refused".to_owned()));
+        // Another leader was elected meanwhile; it now goes last.
+        assert_eq!(rolling.next(&healthy(3)), RestartStep::Restart(0));
+        rolling.mark_restarted(0);
+        assert_eq!(rolling.next(&healthy(3)), RestartStep::Restart(2));
+        rolling.mark_restarted(2);
+        assert_eq!(rolling.next(&down), RestartStep::Wait("master m2 is not ready: refused".to_owned()));
+        assert_eq!(rolling.next(&healthy(2)), RestartStep::Finished);
     }
 
     #[test]
-    fn waits_for_one_leader_whom_all_follow() {
+    fn waits_until_all_follow_one_leader() {
         let masters = masters();
-        let rolling = Rolling::new(&masters);
-        let none = [seen(1, 3, None), seen(2, 3, None), seen(3, 3, None)];
-        assert_eq!(rolling.next(&none), Step::Wait("no master leads".to_owned()));
-        let split = [seen(1, 4, Some(1)), seen(2, 3, Some(3)), seen(3, 4, Some(1))];
-        assert_eq!(rolling.next(&split), Step::Wait("master m2 does not follow m1 yet".to_owned()));
+        let rolling = RollingRestart::new(&masters);
+        let none = [ready_master(1, 3, None), ready_master(2, 3, None), ready_master(3, 3, None)];
+        assert_eq!(rolling.next(&none), RestartStep::Wait("no master leads".to_owned()));
+        let split = [ready_master(1, 4, Some(1)), ready_master(2, 3, Some(3)), ready_master(3, 4, Some(1))];
+        assert_eq!(rolling.next(&split), RestartStep::Wait("master m2 does not follow m1 yet".to_owned()));
     }
 
     #[test]
-    fn waits_for_who_lags() {
+    fn waits_for_lagging_follower() {
         let masters = masters();
-        let mut all: Vec<Seen> = (1..=3).map(|id| seen(id, 3, Some(1))).collect();
+        let mut all: Vec<MasterStatus> = (1..=3).map(|id| ready_master(id, 3, Some(1))).collect();
         let members =
             |matched: u64| serde_json::json!([{ "id": 2, "matched": 90_000 }, { "id": 3, "matched": matched }]);
         all[0].set("last_log", 90_000.into());
         all[0].set("members", members(1_000));
-        assert_eq!(Rolling::new(&masters).next(&all), Step::Wait("master m3 still lacks 89000 log entries".to_owned()));
+        assert_eq!(
+            RollingRestart::new(&masters).next(&all),
+            RestartStep::Wait("master m3 still lacks 89000 log entries".to_owned())
+        );
         all[0].set("members", members(89_500));
-        assert_eq!(Rolling::new(&masters).next(&all), Step::Restart(1));
+        assert_eq!(RollingRestart::new(&masters).next(&all), RestartStep::Restart(1));
     }
 }

@@ -1,59 +1,62 @@
-//! Which server is which master: every member at one place of the connection.
+//! Maps each member to one of the client's server indexes.
 
-use crate::masters::Seen;
-use crate::members::Row;
+use crate::masters::MasterStatus;
+use crate::members::MemberRow;
 use anyhow::bail;
 
-/// A master, and where the connection has it.
+/// A master and the server through which it is reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
-    /// Its place among the servers.
-    pub at: usize,
-    /// Who it must be; `None`: that is known by other means.
+pub struct MasterEndpoint {
+    /// Index among the client's servers.
+    pub server_index: usize,
+    /// The expected member ID; `None` if the identity is established by other means.
     pub member: Option<u64>,
-    /// What it is called.
     pub name: String,
 }
 
-/// All masters that can be told something.
+/// The masters that can be addressed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roster {
-    /// Every voter, and the learners that are ready: each once.
-    pub masters: Vec<Place>,
-    /// Learners that are not: the cluster does without them.
-    pub without: Vec<String>,
+    /// All voters and the ready learners, each once.
+    pub masters: Vec<MasterEndpoint>,
+    /// Learners that are unreachable or not ready. The cluster does not depend on them.
+    pub skipped_learners: Vec<String>,
 }
 
 impl Roster {
-    /// By what all servers say. `own` are the places of masters' own addresses: elsewhere (a virtual address) answers one
-    /// of them, too, and soon another. Who is a member no more is left out.
+    /// Matches members with the status of each server. `direct_indexes` are the masters' own addresses, which are
+    /// preferred: a virtual IP also responds as a master, but may move. Former members are left out.
     ///
     /// # Errors
-    /// A voter is not reached.
-    pub fn of(members: &[Row], seen: &[Seen], own: &[usize]) -> anyhow::Result<Self> {
+    /// Fails if a voter is unreachable.
+    pub fn build(members: &[MemberRow], statuses: &[MasterStatus], direct_indexes: &[usize]) -> anyhow::Result<Self> {
         let mut roster = Self::default();
         let mut missing = Vec::new();
         for row in members {
-            let answers = |at: &usize| seen.get(*at).is_some_and(|seen| seen.member() == Some(row.id));
-            let at = own.iter().copied().find(answers).or_else(|| (0..seen.len()).find(answers));
-            let who = || format!("{} ({})", row.name, row.address);
-            match at {
-                Some(at) if row.voter || seen[at].is_ready() => {
-                    roster.masters.push(Place { at, member: Some(row.id), name: row.name.clone() });
+            let is_member =
+                |index: &usize| statuses.get(*index).is_some_and(|statuses| statuses.member() == Some(row.id));
+            let index = direct_indexes.iter().copied().find(is_member).or_else(|| (0..statuses.len()).find(is_member));
+            let label = || format!("{} ({})", row.name, row.address);
+            match index {
+                Some(index) if row.voter || statuses[index].is_ready() => {
+                    roster.masters.push(MasterEndpoint {
+                        server_index: index,
+                        member: Some(row.id),
+                        name: row.name.clone(),
+                    });
                 }
-                None if row.voter => missing.push(who()),
-                _ => roster.without.push(who()),
+                None if row.voter => missing.push(label()),
+                _ => roster.skipped_learners.push(label()),
             }
         }
         if !missing.is_empty() {
             bail!(
-                "not reached: {}; every master that votes must be well before any is started again: `raftsman status` \
-                 shows them, and `raftsman members remove` takes out who is lost for good",
+                "not reached: {}; every voting master must be healthy before any is restarted: check them with `raftsman status`, and remove a permanently lost one with `raftsman members remove`",
                 missing.join(", ")
             );
         }
         if roster.masters.is_empty() {
-            bail!("the masters do not say who they are: do more than half of them run and reach one another?");
+            bail!("no master reported its identity: check that a majority is running and can reach each other");
         }
         Ok(roster)
     }
@@ -63,42 +66,53 @@ impl Roster {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::masters::seen::tests::{seen, silent};
+    use crate::masters::probe::tests::{down_master, ready_master};
 
-    fn row(id: u64, voter: bool) -> Row {
-        Row { id, name: format!("m{id}"), address: format!("10.0.0.{id}:6444"), voter, ..Row::default() }
+    fn row(id: u64, voter: bool) -> MemberRow {
+        MemberRow { id, name: format!("m{id}"), address: format!("10.0.0.{id}:6444"), voter, ..MemberRow::default() }
     }
 
-    fn places(roster: &Roster) -> Vec<(usize, Option<u64>)> {
-        roster.masters.iter().map(|place| (place.at, place.member)).collect()
+    fn endpoints(roster: &Roster) -> Vec<(usize, Option<u64>)> {
+        roster.masters.iter().map(|endpoint| (endpoint.server_index, endpoint.member)).collect()
     }
 
     #[test]
-    fn a_master_that_the_kubeconfig_does_not_name_is_one_too_and_a_removed_one_is_none() {
-        // The kubeconfig has m1, m2, m3 and a virtual address; m3 was removed, m4 has joined and was learnt of.
+    fn includes_discovered_master_and_excludes_removed_one() {
+        // The kubeconfig has m1, m2, m3 and a virtual IP. m3 was removed; m4 joined and was discovered.
         let voters = [row(1, true), row(2, true), row(4, true)];
-        let all = [seen(1, 3, Some(2)), seen(2, 3, Some(2)), silent(), seen(2, 3, Some(2)), seen(4, 3, Some(2))];
-        let roster = Roster::of(&voters, &all, &[0, 1, 4]).unwrap();
-        assert_eq!(places(&roster), [(0, Some(1)), (1, Some(2)), (4, Some(4))]);
-        let removed =
-            [seen(1, 3, Some(2)), seen(2, 3, Some(2)), seen(3, 2, None), seen(2, 3, Some(2)), seen(4, 3, Some(2))];
-        assert_eq!(Roster::of(&voters, &removed, &[0, 1, 4]).unwrap(), roster);
+        let all = [
+            ready_master(1, 3, Some(2)),
+            ready_master(2, 3, Some(2)),
+            down_master(),
+            ready_master(2, 3, Some(2)),
+            ready_master(4, 3, Some(2)),
+        ];
+        let roster = Roster::build(&voters, &all, &[0, 1, 4]).unwrap();
+        assert_eq!(endpoints(&roster), [(0, Some(1)), (1, Some(2)), (4, Some(4))]);
+        let removed = [
+            ready_master(1, 3, Some(2)),
+            ready_master(2, 3, Some(2)),
+            ready_master(3, 2, None),
+            ready_master(2, 3, Some(2)),
+            ready_master(4, 3, Some(2)),
+        ];
+        assert_eq!(Roster::build(&voters, &removed, &[0, 1, 4]).unwrap(), roster);
     }
 
     #[test]
-    fn a_master_is_told_at_its_own_address_not_at_a_virtual_one() {
-        let virtual_first = [seen(2, 3, Some(2)), seen(1, 3, Some(2)), seen(2, 3, Some(2))];
-        let roster = Roster::of(&[row(1, true), row(2, true)], &virtual_first, &[1, 2]).unwrap();
-        assert_eq!(places(&roster), [(1, Some(1)), (2, Some(2))]);
+    fn prefers_direct_address_to_virtual_ip() {
+        let virtual_first = [ready_master(2, 3, Some(2)), ready_master(1, 3, Some(2)), ready_master(2, 3, Some(2))];
+        let roster = Roster::build(&[row(1, true), row(2, true)], &virtual_first, &[1, 2]).unwrap();
+        assert_eq!(endpoints(&roster), [(1, Some(1)), (2, Some(2))]);
     }
 
     #[test]
-    fn a_voter_that_is_not_reached_is_named_and_a_learner_is_left_out() {
-        let all = [seen(1, 3, Some(1)), seen(2, 3, Some(1)), silent()];
-        let error = Roster::of(&[row(1, true), row(2, true), row(4, true)], &all, &[0, 1, 2]).unwrap_err();
+    fn unreachable_voter_fails_and_learner_is_skipped() {
+        let all = [ready_master(1, 3, Some(1)), ready_master(2, 3, Some(1)), down_master()];
+        let error = Roster::build(&[row(1, true), row(2, true), row(4, true)], &all, &[0, 1, 2]).unwrap_err();
         assert!(error.to_string().starts_with("not reached: m4 (10.0.0.4:6444);"), "{error}");
-        let roster = Roster::of(&[row(1, true), row(2, true), row(4, false)], &all, &[0, 1, 2]).unwrap();
-        assert_eq!((roster.masters.len(), roster.without), (2, vec!["m4 (10.0.0.4:6444)".to_owned()]));
-        assert!(Roster::of(&[], &all, &[0, 1, 2]).is_err());
+        let roster = Roster::build(&[row(1, true), row(2, true), row(4, false)], &all, &[0, 1, 2]).unwrap();
+        assert_eq!((roster.masters.len(), roster.skipped_learners), (2, vec!["m4 (10.0.0.4:6444)".to_owned()]));
+        assert!(Roster::build(&[], &all, &[0, 1, 2]).is_err());
     }
 }

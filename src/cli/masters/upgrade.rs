@@ -1,8 +1,8 @@
-//! `raftsman upgrade`: every master's process is ended and started again by its machine's service manager.
+//! `raftsman upgrade`: stops each master's process in turn, so that its service manager starts the installed binary.
 
 use crate::connect::Cluster;
-use crate::masters::{ClusterChoice, Place, Restart, Roster, ask, restart_all};
-use crate::members::{PATH, rows};
+use crate::masters::{ClusterChoice, MasterEndpoint, Restart, Roster, probe_masters, restart_all};
+use crate::members::{MEMBERS_PATH, parse_members};
 use anyhow::{Context, bail};
 use clap::Args;
 use http::{Method, Request};
@@ -10,13 +10,13 @@ use kube::client::Body;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_millis(100);
-/// A service manager has started the next process by then.
-const PATIENCE: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time allowed for the service manager to start the new process.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts all masters again, one after the other, with the program that is installed on each by now; the leader last, and
-/// each only when all are well; none, if one that votes is not reached. The machines' service manager does it; of a local
-/// cluster, `raftsman host restart --all`.
+/// Restart all masters one at a time with the binary now installed on each. The leader goes last, and each restart
+/// waits until all are healthy. Nothing is restarted if a voter is unreachable. Requires a service manager on the
+/// machines; for a local cluster, use `raftsman host restart --all`.
 #[derive(Debug, Args)]
 pub struct Upgrade {
     #[command(flatten)]
@@ -24,31 +24,32 @@ pub struct Upgrade {
 }
 
 impl Upgrade {
-    /// Does it.
+    /// Runs the rolling restart.
     ///
     /// # Errors
-    /// A master does not become ready again, or nobody would start it.
+    /// Fails if a master does not become ready again, or nothing would restart it.
     pub async fn run(&self) -> anyhow::Result<ExitCode> {
         let api = self.choice.open().await?;
-        let members = rows(&api.read(PATH).await?);
-        // A kubeconfig is older than the cluster's newest masters.
-        let own = api.meet().await?;
-        let Roster { masters, without } = Roster::of(&members, &ask(&api, 0..api.masters().known()).await, &own)?;
-        restart_all(&api, &masters, &ByApi(&api), |line| crate::outln!("{line}")).await?;
-        for learner in without {
-            crate::outln!("{learner} only learns and is not ready: it was not started again");
+        let members = parse_members(&api.read(MEMBERS_PATH).await?);
+        // The kubeconfig may predate the newest masters.
+        let direct_indexes = api.discover_masters().await?;
+        let Roster { masters, skipped_learners } =
+            Roster::build(&members, &probe_masters(&api, 0..api.masters().count()).await, &direct_indexes)?;
+        restart_all(&api, &masters, &ApiRestart(&api), |line| crate::outln!("{line}")).await?;
+        for learner in skipped_learners {
+            crate::outln!("{learner} is a learner and not ready: it was not restarted");
         }
-        crate::outln!("all {} masters run again and are ready", masters.len());
+        crate::outln!("all {} masters are restarted and ready", masters.len());
         Ok(ExitCode::SUCCESS)
     }
 }
 
-struct ByApi<'a>(&'a Cluster);
+struct ApiRestart<'a>(&'a Cluster);
 
-impl ByApi<'_> {
-    /// When the master's process began, if it is the one that answers.
-    async fn started(&self, master: &Place) -> Option<u64> {
-        let (_, body) = self.0.masters().ask(master.at, "/raftsman/v1/status").await.ok()?;
+impl ApiRestart<'_> {
+    /// The master's process start time, if the expected member responds.
+    async fn start_time(&self, master: &MasterEndpoint) -> Option<u64> {
+        let (_, body) = self.0.masters().get_from(master.server_index, "/raftsman/v1/status").await.ok()?;
         let status: serde_json::Value = serde_json::from_slice(&body).ok()?;
         let same = master.member.is_none_or(|member| status["member"] == member);
         status["started"].as_u64().filter(|_| same)
@@ -56,28 +57,28 @@ impl ByApi<'_> {
 }
 
 #[async_trait::async_trait]
-impl Restart for ByApi<'_> {
-    async fn restart(&self, master: &Place) -> anyhow::Result<()> {
+impl Restart for ApiRestart<'_> {
+    async fn restart(&self, master: &MasterEndpoint) -> anyhow::Result<()> {
         let name = &master.name;
-        let before = self.started(master).await.with_context(|| format!("{name} does not say when it was started"))?;
+        let before = self.start_time(master).await.with_context(|| format!("{name} does not report its start time"))?;
         let request = Request::builder().method(Method::POST).uri("/raftsman/v1/restart").body(Body::empty())?;
-        match self.0.masters().tell(master.at, request).await {
+        match self.0.masters().send_to(master.server_index, request).await {
             Ok((202, _)) => {}
             Ok((code, body)) => {
                 let status: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-                bail!("{name}: {}", status["message"].as_str().unwrap_or(&format!("answered {code}")));
+                bail!("{name}: {}", status["message"].as_str().unwrap_or(&format!("HTTP status {code}")));
             }
-            Err(reason) => bail!("{name} cannot be told to start again: {reason}"),
+            Err(reason) => bail!("failed to request a restart of {name}: {reason}"),
         }
-        let begin = Instant::now();
-        while self.started(master).await.is_none_or(|now| now == before) {
-            if begin.elapsed() > PATIENCE {
+        let start = Instant::now();
+        while self.start_time(master).await.is_none_or(|now| now == before) {
+            if start.elapsed() > RESTART_TIMEOUT {
                 bail!(
-                    "{name} has ended, and was not started again within {} s: look at its service there",
-                    PATIENCE.as_secs()
+                    "{name} stopped and was not restarted within {} s: check its service on that machine",
+                    RESTART_TIMEOUT.as_secs()
                 );
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

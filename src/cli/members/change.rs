@@ -1,9 +1,9 @@
-//! The commands that change the masters.
+//! Commands that change the membership.
 
-use crate::connect::{Cluster, Failure};
+use crate::connect::{ClientError, Cluster};
 use crate::kubeconfig::Target;
-use crate::members::token::{NewToken, Purpose, create_token, how_to_join};
-use crate::members::{Common, PATH, id_of};
+use crate::members::token::{NewToken, TokenPurpose, create_token, join_command};
+use crate::members::{CommonFlags, MEMBERS_PATH, resolve_member_id};
 use anyhow::bail;
 use clap::Args;
 use http::Method;
@@ -11,15 +11,15 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// How long a learner that catches up is waited for, in all.
-const CATCH_UP: Duration = Duration::from_secs(600);
+/// Total time to wait for a learner to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// One master.
+/// Options that name one master.
 #[derive(Debug, Args)]
-pub struct OneOptions {
+pub struct MemberOptions {
     #[command(flatten)]
-    common: Common,
-    /// Its name or id
+    common: CommonFlags,
+    /// Name or ID of the master
     master: String,
 }
 
@@ -27,12 +27,12 @@ pub struct OneOptions {
 #[derive(Debug, Args)]
 pub struct AddOptions {
     #[command(flatten)]
-    common: Common,
-    /// Its host name, which its certificate carries
+    common: CommonFlags,
+    /// Host name, as in the master's certificate
     name: String,
-    /// Its address, or ADDRESS:PORT of its peer service
+    /// IP address, or ADDRESS:PORT of the peer service
     address: String,
-    /// It only learns, until it is promoted
+    /// Add it as a non-voting learner
     #[arg(long)]
     learner: bool,
 }
@@ -41,8 +41,8 @@ pub struct AddOptions {
 #[derive(Debug, Args)]
 pub struct PromoteOptions {
     #[command(flatten)]
-    one: OneOptions,
-    /// Also when it lags: until it has caught up, the cluster survives less
+    one: MemberOptions,
+    /// Promote even if it lags; the cluster tolerates fewer failures until it has caught up
     #[arg(long)]
     force: bool,
 }
@@ -51,29 +51,29 @@ pub struct PromoteOptions {
 #[derive(Debug, Args)]
 pub struct ReplaceOptions {
     #[command(flatten)]
-    one: OneOptions,
-    /// A learner that takes its place; without: a token for a new host is made
+    one: MemberOptions,
+    /// The learner that replaces it; if omitted, a join token for a new host is created
     with: Option<String>,
 }
 
 /// `raftsman members update`.
 #[derive(Debug, Args)]
 pub struct UpdateOptions {
-    // Not `Common`: here --name is the master's.
+    // Not `CommonFlags`: here `--name` is the master's name.
     #[command(flatten)]
     target: Target,
-    /// json: as the server says it
+    /// Output format; json prints the server's response
     #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
     output: Option<String>,
-    /// Its name or id
+    /// Name or ID of the master
     master: String,
-    /// Its host name from now on
+    /// New host name
     #[arg(long, value_name = "NAME", required_unless_present = "address")]
     name: Option<String>,
-    /// Its address from now on, or ADDRESS:PORT of its peer service
+    /// New IP address, or ADDRESS:PORT of the peer service
     #[arg(long, value_name = "ADDRESS")]
     address: Option<String>,
-    /// Also when it does not answer there yet
+    /// Update even if the master does not respond at the new address yet
     #[arg(long)]
     force: bool,
 }
@@ -82,44 +82,51 @@ pub struct UpdateOptions {
 #[derive(Debug, Args)]
 pub struct TransferOptions {
     #[command(flatten)]
-    common: Common,
-    /// Who is to lead; without: the voter that is nearest
+    common: CommonFlags,
+    /// The new leader [default: the nearest voter]
     master: Option<String>,
 }
 
-/// Asks for a change. Asked for twice it is made once, so an answer that was lost is asked for again, and so is a learner
-/// that is still catching up.
+/// Requests a membership change. Changes are idempotent, so this retries after a lost response, and while a learner is
+/// catching up.
 ///
 /// # Errors
-/// The server's refusal.
-pub async fn ask(cluster: &Cluster, change: &Value) -> Result<Value, Failure> {
-    let begun = Instant::now();
+/// Returns the server's error.
+pub async fn request_change(cluster: &Cluster, change: &Value) -> Result<Value, ClientError> {
+    let start = Instant::now();
     loop {
-        let answer = cluster.write(Method::POST, PATH, "application/json", change).await;
-        let again = match &answer {
-            Err(Failure::Connect(crate::connect::ConnectError::Unknown { .. })) => {
-                begun.elapsed() < Duration::from_secs(60)
+        let response = cluster.write(Method::POST, MEMBERS_PATH, "application/json", change).await;
+        let should_retry = match &response {
+            Err(ClientError::Connect(crate::connect::ConnectError::OutcomeUnknown { .. })) => {
+                start.elapsed() < Duration::from_secs(60)
             }
-            Err(failure) => {
-                failure.code() == Some(503) && failure.message().contains("catches up") && begun.elapsed() < CATCH_UP
+            Err(error) => {
+                error.code() == Some(503)
+                    && error.message().contains("catches up")
+                    && start.elapsed() < CATCH_UP_TIMEOUT
             }
             Ok(_) => false,
         };
-        if !again {
-            return answer;
+        if !should_retry {
+            return response;
         }
-        if let Err(failure) = &answer {
-            eprintln!("{}", failure.message());
+        if let Err(error) = &response {
+            eprintln!("{}", error.message());
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
 
-/// Asks and says what was done.
-async fn done(common: &Common, cluster: &Cluster, change: Value, what: &str) -> anyhow::Result<ExitCode> {
-    let changed = ask(cluster, &change).await?;
-    if !common.json(&changed)? {
-        crate::outln!("{what}{}", if changed["already"] == true { " (it was so already)" } else { "" });
+/// Requests the change and prints the result.
+async fn change_and_report(
+    common: &CommonFlags,
+    cluster: &Cluster,
+    change: Value,
+    message: &str,
+) -> anyhow::Result<ExitCode> {
+    let changed = request_change(cluster, &change).await?;
+    if !common.print_if_json(&changed)? {
+        crate::outln!("{message}{}", if changed["already"] == true { " (no change)" } else { "" });
         if let Some(advice) = changed["advice"].as_str().filter(|advice| !advice.is_empty()) {
             crate::outln!("Note: {advice}.");
         }
@@ -131,11 +138,11 @@ pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
     let cluster = options.common.choice.open().await?;
     let change = json!({
         "change": "add", "name": options.name, "address": options.address, "voter": !options.learner,
-        // An answer that is lost must not make it look taken.
+        // Idempotency key: a retry after a lost response must not be rejected as a duplicate.
         "key": format!("cli-{:016x}", rand::random::<u64>()),
     });
-    let changed = ask(&cluster, &change).await?;
-    if !options.common.json(&changed)? {
+    let changed = request_change(&cluster, &change).await?;
+    if !options.common.print_if_json(&changed)? {
         let (id, name) = (changed["member"].as_u64().unwrap_or_default(), &options.name);
         crate::outln!("master {name} is a member with id {id}");
         crate::outln!(
@@ -147,29 +154,30 @@ pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
 }
 
 pub(super) async fn promote(options: &PromoteOptions) -> anyhow::Result<ExitCode> {
-    let OneOptions { common, master } = &options.one;
+    let MemberOptions { common, master } = &options.one;
     let cluster = common.choice.open().await?;
-    let change = json!({ "change": "promote", "member": id_of(&cluster, master).await?, "force": options.force });
-    done(common, &cluster, change, &format!("master {master} votes")).await
+    let change =
+        json!({ "change": "promote", "member": resolve_member_id(&cluster, master).await?, "force": options.force });
+    change_and_report(common, &cluster, change, &format!("master {master} is a voter")).await
 }
 
-pub(super) async fn demote(options: &OneOptions) -> anyhow::Result<ExitCode> {
-    let OneOptions { common, master } = options;
+pub(super) async fn demote(options: &MemberOptions) -> anyhow::Result<ExitCode> {
+    let MemberOptions { common, master } = options;
     let cluster = common.choice.open().await?;
-    let change = json!({ "change": "demote", "member": id_of(&cluster, master).await? });
-    done(common, &cluster, change, &format!("master {master} learns and does not vote")).await
+    let change = json!({ "change": "demote", "member": resolve_member_id(&cluster, master).await? });
+    change_and_report(common, &cluster, change, &format!("master {master} is a learner")).await
 }
 
-pub(super) async fn remove(options: &OneOptions) -> anyhow::Result<ExitCode> {
-    let OneOptions { common, master } = options;
+pub(super) async fn remove(options: &MemberOptions) -> anyhow::Result<ExitCode> {
+    let MemberOptions { common, master } = options;
     let cluster = common.choice.open().await?;
-    let change = json!({ "change": "remove", "member": id_of(&cluster, master).await? });
-    let code = done(common, &cluster, change, &format!("master {master} is a member no more")).await?;
-    warn_of_keys(master);
+    let change = json!({ "change": "remove", "member": resolve_member_id(&cluster, master).await? });
+    let code = change_and_report(common, &cluster, change, &format!("master {master} is removed")).await?;
+    warn_about_keys(master);
     Ok(code)
 }
 
-fn warn_of_keys(master: &str) {
+fn warn_about_keys(master: &str) {
     eprintln!(
         "Warning: the machine of {master} keeps the cluster's keys (ca.key, sa.key), and whoever has them can issue \
          credentials for any user or host. Wipe its disk once it has left. If it was compromised, build a new cluster with new keys."
@@ -177,47 +185,47 @@ fn warn_of_keys(master: &str) {
 }
 
 pub(super) async fn replace(options: &ReplaceOptions) -> anyhow::Result<ExitCode> {
-    let OneOptions { common, master } = &options.one;
+    let MemberOptions { common, master } = &options.one;
     let cluster = common.choice.open().await?;
-    let old = id_of(&cluster, master).await?;
-    warn_of_keys(master);
+    let old = resolve_member_id(&cluster, master).await?;
+    warn_about_keys(master);
     if let Some(with) = &options.with {
-        let change = json!({ "change": "replace", "member": old, "with": id_of(&cluster, with).await? });
-        return done(common, &cluster, change, &format!("master {with} has the place of {master}")).await;
+        let change = json!({ "change": "replace", "member": old, "with": resolve_member_id(&cluster, with).await? });
+        return change_and_report(common, &cluster, change, &format!("master {with} has replaced {master}")).await;
     }
     if master.parse::<u64>().is_ok() {
-        bail!("name the master by its name: the token is for the place of that name");
+        bail!("specify the master by name: the token replaces the master of that name");
     }
-    let token = NewToken { purpose: Purpose::Master, replaces: Some(master.clone()), ..NewToken::default() };
-    let made = create_token(&cluster, &common.choice.target()?, &token).await?;
-    if !common.json(&json!(made))? {
-        crate::outln!("On the new host, which takes the place of {master} when it has caught up:\n");
-        crate::outln!("  {} --name {master}", how_to_join(&cluster, &made, Purpose::Master));
+    let token = NewToken { purpose: TokenPurpose::Master, replaces: Some(master.clone()), ..NewToken::default() };
+    let created = create_token(&cluster, &common.choice.target()?, &token).await?;
+    if !common.print_if_json(&json!(created))? {
+        crate::outln!("Run this on the new host, which replaces {master} once it has caught up:\n");
+        crate::outln!("  {} --name {master}", join_command(&cluster, &created, TokenPurpose::Master));
     }
     Ok(ExitCode::SUCCESS)
 }
 
 pub(super) async fn update(options: &UpdateOptions) -> anyhow::Result<ExitCode> {
-    let common = &Common { choice: options.target.clone().into(), output: options.output.clone() };
+    let common = &CommonFlags { choice: options.target.clone().into(), output: options.output.clone() };
     let master = &options.master;
     let cluster = common.choice.open().await?;
     let change = json!({
-        "change": "update", "member": id_of(&cluster, master).await?, "name": options.name, "address": options.address,
+        "change": "update", "member": resolve_member_id(&cluster, master).await?, "name": options.name, "address": options.address,
         "force": options.force,
     });
-    done(common, &cluster, change, &format!("master {master} is known there now")).await
+    change_and_report(common, &cluster, change, &format!("master {master} is updated")).await
 }
 
 pub(super) async fn transfer(options: &TransferOptions) -> anyhow::Result<ExitCode> {
     let cluster = options.common.choice.open().await?;
     let to = match &options.master {
-        Some(master) => Some(id_of(&cluster, master).await?),
+        Some(master) => Some(resolve_member_id(&cluster, master).await?),
         None => None,
     };
-    let changed = ask(&cluster, &json!({ "change": "transfer", "to": to })).await?;
-    if !options.common.json(&changed)? {
+    let changed = request_change(&cluster, &json!({ "change": "transfer", "to": to })).await?;
+    if !options.common.print_if_json(&changed)? {
         let leader = changed["member"].as_u64().unwrap_or_default();
-        let all = super::rows(&cluster.read(PATH).await?);
+        let all = super::parse_members(&cluster.read(MEMBERS_PATH).await?);
         let name = all.iter().find(|row| row.id == leader).map_or_else(|| leader.to_string(), |row| row.name.clone());
         crate::outln!("master {name} leads");
     }

@@ -1,6 +1,6 @@
 //! `raftsman members list`.
 
-use crate::members::{Common, PATH};
+use crate::members::{CommonFlags, MEMBERS_PATH};
 use crate::output::columns;
 use crate::status::Masters;
 use clap::Args;
@@ -12,66 +12,62 @@ use std::process::ExitCode;
 #[derive(Debug, Args)]
 pub struct ListOptions {
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(super) common: CommonFlags,
 }
 
-/// One master, as the masters say.
+/// One master in the response of `/raftsman/v1/members`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Row {
-    /// Member id.
+pub struct MemberRow {
     pub id: u64,
-    /// Host name.
     pub name: String,
     /// `host:port` of its peer service.
     pub address: String,
     /// leader, voter or learner.
     pub role: String,
-    /// It votes.
     pub voter: bool,
-    /// Log entries that it does not have yet.
+    /// Number of log entries behind the leader.
     pub lag: Option<u64>,
-    /// Since it last answered the leader.
+    /// Time since the master last responded to the leader.
     pub last_seen_millis: Option<u64>,
-    /// Its program's version.
+    /// Version of its binary.
     pub version: Option<String>,
-    /// What its program said that it can do.
+    /// Feature level that its binary supports.
     pub level: Option<u32>,
-    /// It gives linearizable answers.
+    /// Whether it serves linearizable reads.
     pub ready: Option<bool>,
-    /// Why not.
+    /// Why it is not ready.
     pub reason: Option<String>,
-    /// Days until its certificate ends.
+    /// Days until its certificate expires.
     pub certificate_days: Option<i64>,
-    /// Free bytes where its state is.
+    /// Free bytes on the disk that holds its state.
     pub disk_free: Option<u64>,
-    /// All bytes there.
+    /// Total bytes of that disk.
     pub disk_total: Option<u64>,
-    /// Its newest applied log entry.
+    /// Index of its last applied log entry.
     pub applied: Option<u64>,
-    /// Its newest revision.
+    /// Its latest store revision.
     pub revision: Option<u64>,
-    /// Why it told nothing of itself.
+    /// Why it did not report its status.
     pub error: Option<String>,
-    /// Failures of its duties as leader.
+    /// Failures of its leader tasks.
     pub warnings: Vec<String>,
-    /// It leads, and its scheduler and controllers do not run.
+    /// It is the leader, but its scheduler and controllers are not running.
     pub controllers_down: bool,
 }
 
-/// The masters of an answer.
-pub fn rows(answer: &Value) -> Vec<Row> {
-    let all = answer["members"].as_array().into_iter().flatten();
+pub fn parse_members(response: &Value) -> Vec<MemberRow> {
+    let all = response["members"].as_array().into_iter().flatten();
     all.filter_map(|row| serde_json::from_value(row.clone()).ok()).collect()
 }
 
-/// A cell, `-` for nothing.
+/// Formats a table cell, with `-` for `None`.
 pub(crate) fn cell(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// How long ago, in few characters.
-pub(crate) fn ago(millis: Option<u64>) -> String {
+/// Formats an elapsed time, such as `61s ago`.
+pub(crate) fn format_ago(millis: Option<u64>) -> String {
     match millis {
         None => "-".to_owned(),
         Some(millis) if millis < 1000 => "now".to_owned(),
@@ -80,13 +76,16 @@ pub(crate) fn ago(millis: Option<u64>) -> String {
     }
 }
 
-/// As people read it.
-pub fn table(rows: &[Row]) -> String {
+/// Formats the members as a table.
+pub fn table(members: &[MemberRow]) -> String {
     let mut lines = vec![["ID", "NAME", "ADDRESS", "ROLE", "LAG", "LAST SEEN", "VERSION"].map(str::to_owned)];
-    for row in rows {
+    for row in members {
         // A leader does not send itself heartbeats.
-        let seen =
-            if row.role == "leader" && row.error.is_none() { "now".to_owned() } else { ago(row.last_seen_millis) };
+        let last_seen = if row.role == "leader" && row.error.is_none() {
+            "now".to_owned()
+        } else {
+            format_ago(row.last_seen_millis)
+        };
         let version = row.version.as_ref().map(|version| format!("v{version}"));
         lines.push([
             row.id.to_string(),
@@ -94,21 +93,21 @@ pub fn table(rows: &[Row]) -> String {
             row.address.clone(),
             row.role.clone(),
             cell(row.lag),
-            seen,
+            last_seen,
             cell(version),
         ]);
     }
     columns(&lines)
 }
 
-/// Removes the leader from a master's answer if that leader is gone or has lost its majority: masters go on naming the last one
-/// they knew. Returns why there is none.
-pub(super) fn correct_leader(answer: &mut Value) -> Option<String> {
-    let masters = Masters::of(answer, &Value::Null);
-    // A leader that is only slow to describe itself still serves the reads that make the others ready.
-    let serving = masters.lost.is_none() && masters.lines.iter().any(|line| line.row.ready == Some(true));
+/// Clears the leader in a response if it is gone or has lost quorum, since masters keep naming the last leader they
+/// knew. Returns why there is no leader.
+pub(super) fn correct_leader(response: &mut Value) -> Option<String> {
+    let masters = Masters::from_responses(response, &Value::Null);
+    // A leader that is merely slow to report its status still serves the reads that make the others ready.
+    let serving = masters.lost_quorum.is_none() && masters.lines.iter().any(|line| line.row.ready == Some(true));
     let reason = masters.why_no_leader().filter(|_| !serving)?;
-    let fields = answer.as_object_mut()?;
+    let fields = response.as_object_mut()?;
     fields.insert("leader".to_owned(), Value::Null);
     for row in fields.get_mut("members").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(line) = masters.lines.iter().find(|line| row["id"] == line.row.id) {
@@ -119,10 +118,10 @@ pub(super) fn correct_leader(answer: &mut Value) -> Option<String> {
 }
 
 pub(super) async fn run(options: &ListOptions) -> anyhow::Result<ExitCode> {
-    let mut answer = options.common.choice.open().await?.read(PATH).await?;
-    let no_leader = correct_leader(&mut answer);
-    if !options.common.json(&answer)? {
-        crate::out!("{}", table(&rows(&answer)));
+    let mut response = options.common.choice.open().await?.read(MEMBERS_PATH).await?;
+    let no_leader = correct_leader(&mut response);
+    if !options.common.print_if_json(&response)? {
+        crate::out!("{}", table(&parse_members(&response)));
     }
     match no_leader {
         Some(reason) => anyhow::bail!("{reason}"),

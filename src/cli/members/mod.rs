@@ -1,4 +1,4 @@
-//! `raftsman members`: who the masters are, and changing that.
+//! `raftsman members`: lists and changes the Raft membership.
 
 mod change;
 mod list;
@@ -11,50 +11,50 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 use std::process::ExitCode;
 
-pub use change::ask;
-pub use list::{Row, rows, table};
-pub use token::{NewToken, Purpose, create_token};
+pub use change::request_change;
+pub use list::{MemberRow, parse_members, table};
+pub use token::{NewToken, TokenPurpose, create_token};
 
-/// Where members are read and changed.
-pub const PATH: &str = "/raftsman/v1/members";
+pub const MEMBERS_PATH: &str = "/raftsman/v1/members";
 
-/// What to do with the masters.
+/// Subcommands of `raftsman members`.
 #[derive(Debug, Subcommand)]
 pub enum MembersCommand {
-    /// Show the masters: who leads, who lags, which version each runs
+    /// List the masters with their role, lag and version
     List(list::ListOptions),
-    /// Take in a master whose keys and configuration were made with `raftsman pki`; others join by `raftsman serve --join`
+    /// Add a master whose keys and configuration were generated with `raftsman pki`; others join with `raftsman serve
+    /// --join`
     Add(change::AddOptions),
-    /// Let a learner vote
+    /// Promote a learner to voter
     Promote(change::PromoteOptions),
-    /// Let a voter only learn
-    Demote(change::OneOptions),
-    /// Take a master out of the cluster, for ever; the leader hands over first
-    Remove(change::OneOptions),
-    /// Put another master in the place of one: a learner, or a new host that joins with the token that this prints
+    /// Demote a voter to learner
+    Demote(change::MemberOptions),
+    /// Remove a master from the cluster permanently; a leader transfers leadership first
+    Remove(change::MemberOptions),
+    /// Replace a master with a learner, or with a new host that joins with the printed token
     Replace(change::ReplaceOptions),
-    /// Give a master another name or address
+    /// Change a master's name or address
     Update(change::UpdateOptions),
-    /// Let another master lead
+    /// Transfer leadership to another master
     Transfer(change::TransferOptions),
-    /// Tokens with which hosts join
+    /// Manage join tokens
     #[command(subcommand)]
     Token(token::TokenCommand),
 }
 
-/// Flags of every command here.
+/// Cluster selection and output format.
 #[derive(Debug, Clone, Default, Args)]
-pub struct Common {
+pub struct CommonFlags {
     #[command(flatten)]
     pub(crate) choice: ClusterChoice,
-    /// json: as the server says it
+    /// Output format; json prints the server's response
     #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
     pub(crate) output: Option<String>,
 }
 
-impl Common {
-    /// Prints as JSON where that was asked for.
-    pub(crate) fn json(&self, value: &Value) -> anyhow::Result<bool> {
+impl CommonFlags {
+    /// Prints `value` if `-o json` was given, and returns whether it did.
+    pub(crate) fn print_if_json(&self, value: &Value) -> anyhow::Result<bool> {
         if self.output.is_none() {
             return Ok(false);
         }
@@ -63,10 +63,10 @@ impl Common {
     }
 }
 
-/// Runs it.
+/// Runs `raftsman members`.
 ///
 /// # Errors
-/// What was wrong, with which master, and what to do.
+/// Names the problem, the master concerned, and what to do.
 pub async fn run(command: MembersCommand) -> anyhow::Result<ExitCode> {
     match command {
         MembersCommand::List(options) => list::run(&options).await,
@@ -81,27 +81,27 @@ pub async fn run(command: MembersCommand) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// The id of a master by its name or id.
+/// Resolves a master's name or ID to its ID.
 ///
 /// # Errors
-/// There is none, or several have the name.
-pub async fn id_of(cluster: &Cluster, who: &str) -> anyhow::Result<u64> {
-    let all = rows(&cluster.read(PATH).await?);
-    let named: Vec<&Row> = all.iter().filter(|row| row.name == who).collect();
+/// Fails if no master, or more than one, has the name.
+pub async fn resolve_member_id(cluster: &Cluster, name_or_id: &str) -> anyhow::Result<u64> {
+    let all = parse_members(&cluster.read(MEMBERS_PATH).await?);
+    let named: Vec<&MemberRow> = all.iter().filter(|row| row.name == name_or_id).collect();
     match named.as_slice() {
-        [one] => return Ok(one.id),
+        [member] => return Ok(member.id),
         [] => {}
         several => {
             let ids: Vec<String> = several.iter().map(|row| row.id.to_string()).collect();
-            bail!("several masters are named {who:?}: say which by its id ({})", ids.join(", "));
+            bail!("several masters are named {name_or_id:?}: specify one by its ID ({})", ids.join(", "));
         }
     }
-    if let Ok(id) = who.parse::<u64>() {
-        // The server knows those that were removed, too.
+    if let Ok(id) = name_or_id.parse::<u64>() {
+        // Not checked here: the server also knows removed members.
         return Ok(id);
     }
     let names: Vec<&str> = all.iter().map(|row| row.name.as_str()).collect();
-    bail!("there is no master {who:?}; there are {}", names.join(", "))
+    bail!("there is no master {name_or_id:?}; there are {}", names.join(", "))
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
-//! `raftsman members token`: tokens with which hosts join.
+//! `raftsman members token`: join tokens.
 //!
-//! A token is `ID.SECRET.PIN`. The cluster keeps a hash of the secret, in a Secret of type `bootstrap.kubernetes.io/token`;
-//! the pin is the hash of the authority's public key, by which a host knows whom it talks to.
+//! A token is `ID.SECRET.PIN`. The cluster stores a hash of the secret in a Secret of type
+//! `bootstrap.kubernetes.io/token`. The pin is the hash of the CA's public key, with which a joining host authenticates
+//! the cluster.
 
 use crate::connect::Cluster;
 use crate::kubeconfig::{Access, Target};
-use crate::members::Common;
-use crate::output::{Finish, columns};
+use crate::members::CommonFlags;
+use crate::output::{ErrorReporter, columns};
 use anyhow::{Context, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,28 +20,26 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::process::ExitCode;
 
-const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
-const TYPE: &str = "bootstrap.kubernetes.io/token";
-const PREFIX: &str = "bootstrap-token-";
+const SECRETS_PATH: &str = "/api/v1/namespaces/kube-system/secrets";
+const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
+const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
 
-/// What a token lets a host be.
+/// The role in which a token lets a host join.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Purpose {
-    /// A master.
+pub enum TokenPurpose {
     #[default]
     Master,
-    /// A node.
     Node,
 }
 
-/// What to do with tokens.
+/// Subcommands of `raftsman members token`.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make one, for one host
+    /// Create a token for one host
     Create(CreateOptions),
-    /// Show those that there are
-    List(Common),
-    /// Take some back
+    /// List the tokens
+    List(CommonFlags),
+    /// Revoke tokens
     Revoke(RevokeOptions),
 }
 
@@ -48,17 +47,17 @@ pub enum TokenCommand {
 #[derive(Debug, Args)]
 pub struct CreateOptions {
     #[command(flatten)]
-    common: Common,
-    /// For a node, not for a master
+    common: CommonFlags,
+    /// Create a token for a node instead of a master
     #[arg(long)]
     node: bool,
-    /// The new master takes the place of this one when it has caught up
+    /// The master that the new one replaces once it has caught up
     #[arg(long, value_name = "MASTER", conflicts_with = "node")]
     replaces: Option<String>,
-    /// How long it is good for: 15m, 24h, 2d
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = life)]
+    /// How long the token is valid, such as 15m, 24h or 2d
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_ttl)]
     ttl: SignedDuration,
-    /// What it is for, for people
+    /// Free-form description
     #[arg(long, value_name = "TEXT", default_value = "")]
     description: String,
 }
@@ -67,47 +66,41 @@ pub struct CreateOptions {
 #[derive(Debug, Args)]
 pub struct RevokeOptions {
     #[command(flatten)]
-    common: Common,
-    /// Their ids, or whole tokens
+    common: CommonFlags,
+    /// Token IDs or whole tokens
     #[arg(required = true, value_name = "TOKEN")]
     tokens: Vec<String>,
 }
 
-/// A token to be made.
+/// Parameters for creating a token.
 #[derive(Debug, Clone)]
 pub struct NewToken {
-    /// What it lets a host be.
-    pub purpose: Purpose,
-    /// The master whose place is taken.
+    pub purpose: TokenPurpose,
+    /// The master that the joining host replaces.
     pub replaces: Option<String>,
-    /// How long it is good for.
     pub ttl: SignedDuration,
-    /// What it is for, for people.
     pub description: String,
 }
 
 impl Default for NewToken {
     fn default() -> Self {
         let ttl = SignedDuration::from_hours(24);
-        Self { purpose: Purpose::default(), replaces: None, ttl, description: String::new() }
+        Self { purpose: TokenPurpose::default(), replaces: None, ttl, description: String::new() }
     }
 }
 
-/// A token that was made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Token {
-    /// What the host needs; shown this once.
+    /// The whole token. Shown only once.
     pub token: String,
-    /// Its id.
     pub id: String,
-    /// When it ends.
     pub expiration: String,
 }
 
-/// A time to live: at least a minute, at most 30 days.
-fn life(text: &str) -> Result<SignedDuration, String> {
-    let at = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (count, unit) = text.split_at(at);
+/// Parses a time to live of at least a minute and at most 30 days.
+fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
+    let index = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let (count, unit) = text.split_at(index);
     let seconds = match unit {
         "s" => 1,
         "m" => 60,
@@ -130,71 +123,74 @@ pub(super) async fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Makes a token and keeps its hash in the cluster.
+/// Generates a token and stores its hash in the cluster.
 ///
 /// # Errors
-/// The cluster refuses, or the kubeconfig has no authority to pin.
+/// Fails if the server rejects it, or the kubeconfig has no CA to pin.
 pub async fn create_token(cluster: &Cluster, target: &Target, new: &NewToken) -> anyhow::Result<Token> {
-    let pin = pin(target).await?;
-    let (id, secret) = (letters(6), letters(32));
+    let pin = ca_pin(target).await?;
+    let (id, secret) = (random_string(6), random_string(32));
     let hash: String = Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
-    let end = Timestamp::now().checked_add(new.ttl).context("time to live")?;
+    let end = Timestamp::now().checked_add(new.ttl).context("time to live is out of range")?;
     let expiration = format!("{:.0}", end);
     let mut data = json!({
         "token-id": id, "token-hash": hash, "expiration": expiration,
-        "usage-raftsman-join": if new.purpose == Purpose::Master { "master" } else { "node" },
+        "usage-raftsman-join": if new.purpose == TokenPurpose::Master { "master" } else { "node" },
         "description": new.description,
     });
     if let Some(replaces) = &new.replaces {
-        super::id_of(cluster, replaces).await?;
+        super::resolve_member_id(cluster, replaces).await?;
         data["replaces"] = replaces.as_str().into();
     }
     let secret_object = json!({
-        "apiVersion": "v1", "kind": "Secret", "type": TYPE, "stringData": data,
-        "metadata": { "name": format!("{PREFIX}{id}"), "namespace": "kube-system" },
+        "apiVersion": "v1", "kind": "Secret", "type": SECRET_TYPE, "stringData": data,
+        "metadata": { "name": format!("{SECRET_NAME_PREFIX}{id}"), "namespace": "kube-system" },
     });
-    let path = format!("{SECRETS}?fieldManager=raftsman-members");
+    let path = format!("{SECRETS_PATH}?fieldManager=raftsman-members");
     cluster.write(Method::POST, &path, "application/json", &secret_object).await?;
     Ok(Token { token: format!("{id}.{secret}.{pin}"), id, expiration })
 }
 
-/// The hash of the authority that the kubeconfig trusts.
-async fn pin(target: &Target) -> anyhow::Result<String> {
+/// Hash of the CA that the kubeconfig trusts.
+async fn ca_pin(target: &Target) -> anyhow::Result<String> {
     let access = Access::find(target).await?;
-    let Some(authority) = access.config.root_cert.as_ref().and_then(|all| all.first()) else {
-        bail!("the kubeconfig has no certificate-authority-data: a token carries the authority's hash");
+    let Some(ca) = access.config.root_cert.as_ref().and_then(|all| all.first()) else {
+        bail!("the kubeconfig has no certificate-authority-data: a token needs the CA's hash");
     };
-    Ok(raftsman_pki::pin_der(authority)?)
+    Ok(raftsman_pki::pin_der(ca)?)
 }
 
-fn letters(count: usize) -> String {
-    const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
-    // Seeded and reseeded by the system, and made for secrets.
+fn random_string(count: usize) -> String {
+    const ALPHABET: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
+    // A cryptographically secure generator, seeded and reseeded by the OS.
     let mut random = rand::rng();
-    (0..count).map(|_| char::from(LETTERS[random.random_range(0..LETTERS.len())])).collect()
+    (0..count).map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())])).collect()
 }
 
-/// The command that joins with a token.
-pub(super) fn how_to_join(cluster: &Cluster, token: &Token, purpose: Purpose) -> String {
+pub(super) fn join_command(cluster: &Cluster, token: &Token, purpose: TokenPurpose) -> String {
     let server = cluster.masters().servers().next().and_then(|server| server.authority()).map(ToString::to_string);
     let server = server.unwrap_or_else(|| "MASTER:6443".to_owned());
-    let node = if purpose == Purpose::Node { " --node" } else { "" };
+    let node = if purpose == TokenPurpose::Node { " --node" } else { "" };
     format!("raftsman serve --join {server} --token {}{node}", token.token)
 }
 
 async fn create(options: &CreateOptions) -> anyhow::Result<ExitCode> {
     let cluster = options.common.choice.open().await?;
-    let purpose = if options.node { Purpose::Node } else { Purpose::Master };
+    let purpose = if options.node { TokenPurpose::Node } else { TokenPurpose::Master };
     let new = NewToken {
         purpose,
         replaces: options.replaces.clone(),
         ttl: options.ttl,
         description: options.description.clone(),
     };
-    let made = create_token(&cluster, &options.common.choice.target()?, &new).await?;
-    if !options.common.json(&json!(made))? {
-        crate::outln!("{}", made.token);
-        eprintln!("\nGood for one host until {}. There:\n  {}", made.expiration, how_to_join(&cluster, &made, purpose));
+    let created = create_token(&cluster, &options.common.choice.target()?, &new).await?;
+    if !options.common.print_if_json(&json!(created))? {
+        crate::outln!("{}", created.token);
+        eprintln!(
+            "\nValid for one host until {}. Run this on the host:\n  {}",
+            created.expiration,
+            join_command(&cluster, &created, purpose)
+        );
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -204,35 +200,35 @@ fn field(secret: &Value, name: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Tokens as rows: id, purpose, end, use, description.
+/// One row per token: ID, purpose, expiration, used by, description.
 pub(super) fn token_rows(secrets: &Value, now: Timestamp) -> Vec<[String; 5]> {
     let all = secrets["items"].as_array().into_iter().flatten();
     all.filter(|secret| !field(secret, "token-hash").is_empty())
         .map(|secret| {
             let end = field(secret, "expiration");
-            let ended = end.parse::<Timestamp>().is_ok_and(|end| end <= now);
+            let expired = end.parse::<Timestamp>().is_ok_and(|end| end <= now);
             let replaces = field(secret, "replaces");
             let mut purpose = field(secret, "usage-raftsman-join");
             if !replaces.is_empty() {
                 purpose = format!("{purpose} for {replaces}");
             }
-            let by = field(secret, "used-by");
-            let used = if by.is_empty() { "-".to_owned() } else { by };
-            let end = if ended { format!("{end} (ended)") } else { end };
+            let used_by = field(secret, "used-by");
+            let used = if used_by.is_empty() { "-".to_owned() } else { used_by };
+            let end = if expired { format!("{end} (ended)") } else { end };
             [field(secret, "token-id"), purpose, end, used, field(secret, "description")]
         })
         .collect()
 }
 
-async fn list(common: &Common) -> anyhow::Result<ExitCode> {
+async fn list(common: &CommonFlags) -> anyhow::Result<ExitCode> {
     let cluster = common.choice.open().await?;
-    let secrets = cluster.read(&format!("{SECRETS}?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken")).await?;
+    let secrets = cluster.read(&format!("{SECRETS_PATH}?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken")).await?;
     let rows = token_rows(&secrets, Timestamp::now());
     let names = ["id", "purpose", "expiration", "usedBy", "description"];
     let as_json: Vec<Value> =
         rows.iter().map(|row| names.iter().zip(row).map(|(n, v)| ((*n).to_owned(), json!(v))).collect()).collect();
-    if !common.json(&json!(as_json))? {
-        let mut lines = vec![["ID", "PURPOSE", "ENDS", "USED BY", "DESCRIPTION"].map(str::to_owned)];
+    if !common.print_if_json(&json!(as_json))? {
+        let mut lines = vec![["ID", "PURPOSE", "EXPIRES", "USED BY", "DESCRIPTION"].map(str::to_owned)];
         lines.extend(rows);
         crate::out!("{}", columns(&lines));
     }
@@ -241,19 +237,22 @@ async fn list(common: &Common) -> anyhow::Result<ExitCode> {
 
 async fn revoke(options: &RevokeOptions) -> anyhow::Result<ExitCode> {
     let cluster = options.common.choice.open().await?;
-    let mut finish = Finish::default();
+    let mut finish = ErrorReporter::default();
     for token in &options.tokens {
         let id = token.split('.').next().unwrap_or_default();
-        let plain = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-        if !plain {
-            finish.error(&anyhow::anyhow!("{id:?} is no token's id"));
+        let is_valid = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+        if !is_valid {
+            finish.report(&anyhow::anyhow!("{id:?} is not a valid token ID"));
             continue;
         }
-        match cluster.write(Method::DELETE, &format!("{SECRETS}/{PREFIX}{id}"), "application/json", &json!({})).await {
+        match cluster
+            .write(Method::DELETE, &format!("{SECRETS_PATH}/{SECRET_NAME_PREFIX}{id}"), "application/json", &json!({}))
+            .await
+        {
             Ok(_) => crate::outln!("token {id} revoked"),
-            Err(failure) if failure.code() == Some(404) => finish.error(&anyhow::anyhow!("there is no token {id}")),
-            Err(failure) => finish.error(&failure.into()),
+            Err(error) if error.code() == Some(404) => finish.report(&anyhow::anyhow!("there is no token {id}")),
+            Err(error) => finish.report(&error.into()),
         }
     }
-    Ok(finish.code())
+    Ok(finish.exit_code())
 }

@@ -1,8 +1,8 @@
-//! Adopting and removing an orphaned directory. Both create a PersistentVolume for it; one that is released from the start
-//! has the directory deleted the usual way, with all of the node's safeguards.
+//! Adopts or removes an orphaned directory. Both create a PersistentVolume for it. For removal, the volume is released
+//! from the start, so the directory is deleted the usual way, with all of the node's safeguards.
 
-use super::{AdoptOptions, DirectoryOptions, MERGE_PATCH, NODES, reported_by};
-use crate::connect::{Cluster, Failure};
+use super::{AdoptOptions, DirectoryOptions, MERGE_PATCH, NODES_PATH, reported_by};
+use crate::connect::{ClientError, Cluster};
 use anyhow::{Context, bail};
 use http::Method;
 use raftsman_api::orphans::OrphanedDirectory;
@@ -11,7 +11,7 @@ use raftsman_api::volumes::{HOSTNAME, LOCAL_PATH, LOCAL_PATH_CLASS, LOCAL_PATH_N
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const VOLUMES: &str = "/api/v1/persistentvolumes";
+const VOLUMES_PATH: &str = "/api/v1/persistentvolumes";
 const JSON: &str = "application/json";
 /// How long `remove` waits for the node.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -19,22 +19,22 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The Node object, and its report of the directory.
 async fn find(cluster: &Cluster, options: &DirectoryOptions) -> anyhow::Result<(Value, OrphanedDirectory)> {
     let DirectoryOptions { node: name, directory, .. } = options;
-    let node = cluster.read(&format!("{NODES}/{name}")).await?;
-    let found = reported_by(&node).directories.into_iter().find(|one| one.name == *directory);
+    let node = cluster.read(&format!("{NODES_PATH}/{name}")).await?;
+    let found = reported_by(&node).directories.into_iter().find(|orphan| orphan.name == *directory);
     let found = found.with_context(|| {
         format!("node {name} reports no orphaned directory {directory:?}; see `raftsman orphans list`")
     })?;
     Ok((node, found))
 }
 
-async fn read_optional(cluster: &Cluster, path: &str) -> Result<Option<Value>, Failure> {
+async fn read_optional(cluster: &Cluster, path: &str) -> Result<Option<Value>, ClientError> {
     match cluster.read(path).await {
         Err(error) if error.code() == Some(404) => Ok(None),
         result => result.map(Some),
     }
 }
 
-/// A volume for a directory of a node.
+/// Builds a PersistentVolume for a directory on a node.
 fn volume(node: &Value, directory: &str, policy: &str, claim: &Value) -> Value {
     let name = node.text("metadata.name");
     let hostname = node["metadata"]["labels"][HOSTNAME].as_str().unwrap_or(name);
@@ -69,7 +69,7 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
         }
     };
     let name = Some(claim.text("spec.volumeName")).filter(|name| !name.is_empty()).unwrap_or(&directory.name);
-    if read_optional(&cluster, &format!("{VOLUMES}/{name}")).await?.is_some() {
+    if read_optional(&cluster, &format!("{VOLUMES_PATH}/{name}")).await?.is_some() {
         bail!(
             "claim {namespace}/{claim_name} would use the existing volume {name}; name another claim, or delete this one first"
         );
@@ -80,7 +80,7 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
     set(&mut volume, "spec.capacity.storage", claim.text("spec.resources.requests.storage"));
     copy(&mut volume, &claim, "spec.accessModes");
     copy(&mut volume, &claim, "spec.storageClassName");
-    cluster.write(Method::POST, VOLUMES, JSON, &volume).await?;
+    cluster.write(Method::POST, VOLUMES_PATH, JSON, &volume).await?;
     crate::outln!(
         "Claim {namespace}/{claim_name} has directory {} as volume {name}, with reclaim policy Retain.",
         source.directory
@@ -96,38 +96,42 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
 pub(super) async fn remove(options: &DirectoryOptions) -> anyhow::Result<()> {
     let cluster = Cluster::open(&options.target).await?;
     let (node, directory) = find(&cluster, options).await?;
-    let what = format!("directory {} on node {}", options.directory, options.node);
+    let subject = format!("directory {} on node {}", options.directory, options.node);
     if let Some(pod) = directory.used_by {
-        bail!("{what} is in use by pod {pod:?}; remove that pod first");
+        bail!("{subject} is in use by pod {pod:?}; remove that pod first");
     }
     // No claim has this uid, so the volume is released at once.
     let reference = json!({ "namespace": "kube-system", "name": "removed-orphan", "uid": "removed-orphan" });
     let mut volume = volume(&node, &directory.name, "Delete", &reference);
     set(&mut volume, "metadata.generateName", "removed-orphan-");
-    let created = cluster.write(Method::POST, VOLUMES, JSON, &volume).await?;
+    let created = cluster.write(Method::POST, VOLUMES_PATH, JSON, &volume).await?;
     let name = created.text("metadata.name");
     let Ok(outcome) = tokio::time::timeout(REMOVAL_TIMEOUT, await_outcome(&cluster, &created)).await else {
-        bail!("{what} is not deleted yet; the order stands as long as `raftsman get pv {name}` shows its volume");
+        bail!(
+            "{subject} is not deleted yet; the deletion stays pending as long as `raftsman get pv {name}` shows its volume"
+        );
     };
-    if let Some(refusal) = outcome.with_context(|| format!("the order to delete {what} stands as volume {name}"))? {
-        // Withdrawn, so that the directory does not vanish unannounced later.
+    if let Some(rejection) =
+        outcome.with_context(|| format!("the deletion of {subject} stays pending as volume {name}"))?
+    {
+        // Withdraw the request, so that the directory is not deleted unexpectedly later.
         let (path, retain) =
-            (format!("{VOLUMES}/{name}"), json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } }));
+            (format!("{VOLUMES_PATH}/{name}"), json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } }));
         cluster.write(Method::PATCH, &path, MERGE_PATCH, &retain).await?;
         cluster.write(Method::DELETE, &path, JSON, &json!({})).await?;
-        bail!("{what} is not deleted: {}", refusal.escape_debug());
+        bail!("{subject} is not deleted: {}", rejection.escape_debug());
     }
-    crate::outln!("Deleted {what}.");
+    crate::outln!("Deleted {subject}.");
     Ok(())
 }
 
 /// Watches the volume until it is gone (`None`) or its node has refused, with this message.
 async fn await_outcome(cluster: &Cluster, volume: &Value) -> anyhow::Result<Option<String>> {
     let (name, version) = (volume.text("metadata.name"), volume.text("metadata.resourceVersion"));
-    let path = format!("{VOLUMES}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={version}");
+    let path = format!("{VOLUMES_PATH}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={version}");
     let mut events = cluster.lines(&path, JSON).await?;
     while let Some(line) = events.next().await.map_err(anyhow::Error::msg)? {
-        let event: Value = serde_json::from_slice(&line).context("a watch event")?;
+        let event: Value = serde_json::from_slice(&line).context("invalid watch event")?;
         if event.text("type") == "DELETED" {
             return Ok(None);
         }

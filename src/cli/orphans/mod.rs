@@ -6,25 +6,25 @@ mod orphans_tests;
 
 use crate::connect::Cluster;
 use crate::kubeconfig::Target;
-use crate::members::Common;
+use crate::members::CommonFlags;
 use crate::output::columns;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use http::Method;
 use k8s_openapi::api::core::v1::Node;
-use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS, REPORT, ordered_removals};
+use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, REPORT_ANNOTATION, ordered_removals};
 use raftsman_api::value::At;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-const NODES: &str = "/api/v1/nodes";
+const NODES_PATH: &str = "/api/v1/nodes";
 const MERGE_PATCH: &str = "application/merge-patch+json";
 
-/// What to do with orphans.
+/// Subcommands of `raftsman orphans`.
 #[derive(Debug, Subcommand)]
 pub enum OrphansCommand {
     /// List the orphaned directories and pods of all nodes
-    List(Common),
+    List(CommonFlags),
     /// Make a directory available to a claim, as a volume with reclaim policy Retain
     Adopt(AdoptOptions),
     /// Delete a directory with all its data; refused while it is in use
@@ -36,7 +36,7 @@ pub enum OrphansCommand {
 /// A directory of a node.
 #[derive(Debug, Args)]
 pub struct DirectoryOptions {
-    /// The node
+    /// Node name
     node: String,
     /// The directory's name, as `raftsman orphans list` shows it
     directory: String,
@@ -60,7 +60,7 @@ pub struct AdoptOptions {
 /// Options of `remove-pod`.
 #[derive(Debug, Args)]
 pub struct PodOptions {
-    /// The node
+    /// Node name
     node: String,
     /// The pod, as `raftsman orphans list` shows it
     #[arg(value_name = "NAMESPACE/NAME")]
@@ -69,9 +69,9 @@ pub struct PodOptions {
     target: Target,
 }
 
-/// What a Node object reports.
+/// The orphans reported in a Node's annotation.
 pub(crate) fn reported_by(node: &Value) -> Orphans {
-    Orphans::parse(node["metadata"]["annotations"][REPORT].as_str())
+    Orphans::parse(node["metadata"]["annotations"][REPORT_ANNOTATION].as_str())
 }
 
 /// The line that `raftsman status` prints about a node's orphans; empty if it has none.
@@ -95,7 +95,10 @@ fn table(nodes: &[Value]) -> String {
         let row =
             |kind: &str, name: &str, user: &str| [node, kind, name, user].map(|text| text.escape_debug().to_string());
         rows.extend(
-            orphans.directories.iter().map(|one| row("directory", &one.name, one.used_by.as_deref().unwrap_or("-"))),
+            orphans
+                .directories
+                .iter()
+                .map(|orphan| row("directory", &orphan.name, orphan.used_by.as_deref().unwrap_or("-"))),
         );
         rows.extend(orphans.pods.iter().map(|pod| row("pod", &full_name(pod), "-")));
         if orphans.unlisted_directories > 0 {
@@ -105,11 +108,11 @@ fn table(nodes: &[Value]) -> String {
     if rows.len() == 1 { "No orphans.\n".to_owned() } else { columns(&rows) + &unlisted }
 }
 
-async fn list(options: &Common) -> anyhow::Result<()> {
-    let all = options.choice.open().await?.read(NODES).await?;
+async fn list(options: &CommonFlags) -> anyhow::Result<()> {
+    let all = options.choice.open().await?.read(NODES_PATH).await?;
     let nodes = all.list("items");
     let reports = nodes.iter().map(|node| (node.text("metadata.name").to_owned(), json!(reported_by(node))));
-    if !options.json(&Value::Object(reports.collect()))? {
+    if !options.print_if_json(&Value::Object(reports.collect()))? {
         crate::out!("{}", table(nodes));
     }
     Ok(())
@@ -117,26 +120,26 @@ async fn list(options: &Common) -> anyhow::Result<()> {
 
 async fn remove_pod(options: &PodOptions) -> anyhow::Result<()> {
     let PodOptions { node: name, pod, target } = options;
-    let (cluster, path) = (Cluster::open(target).await?, format!("{NODES}/{name}"));
+    let (cluster, path) = (Cluster::open(target).await?, format!("{NODES_PATH}/{name}"));
     let node: Node = serde_json::from_value(cluster.read(&path).await?).with_context(|| format!("node {name}"))?;
-    let orphans = Orphans::of(&node);
-    if !orphans.pods.iter().any(|one| full_name(one) == *pod) {
+    let orphans = Orphans::from_node(&node);
+    if !orphans.pods.iter().any(|orphan| full_name(orphan) == *pod) {
         bail!("node {name} reports no orphaned pod {pod:?}; `raftsman orphans list` shows them as NAMESPACE/NAME");
     }
-    let order = orphans.removal_order(&ordered_removals(&node), |one| full_name(one) == *pod);
+    let order = orphans.removal_order(&ordered_removals(&node), |orphan| full_name(orphan) == *pod);
     // No resourceVersion: the node rewrites its object after every removal, which would fail commands run in a row.
-    let patch = json!({ "metadata": { "annotations": { REMOVE_PODS: order } } });
+    let patch = json!({ "metadata": { "annotations": { REMOVE_PODS_ANNOTATION: order } } });
     cluster.write(Method::PATCH, &path, MERGE_PATCH, &patch).await?;
     crate::outln!(
-        "Node {name} is ordered to terminate pod {pod}; `raftsman orphans list` shows it until it has ended."
+        "Node {name} was asked to terminate pod {pod}; `raftsman orphans list` shows it until it has terminated."
     );
     Ok(())
 }
 
-/// Runs it.
+/// Runs `raftsman orphans`.
 ///
 /// # Errors
-/// The orphan is not reported or is in use, or the API refused.
+/// Fails if the orphan is not reported or is in use, or the API returns an error.
 pub async fn run(command: OrphansCommand) -> anyhow::Result<ExitCode> {
     match command {
         OrphansCommand::List(options) => list(&options).await?,

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::connect::fake::{Answer, Fake, Server};
+use crate::connect::fake::{FakeCluster, FakeResponse, Server};
 use crate::status::Nodes;
 
 fn node() -> Value {
@@ -9,27 +9,27 @@ fn node() -> Value {
         "directories": [{"name": "busy", "usedBy": "shop/db"}, {"name": "idle"}],
         "pods": [{"namespace": "shop", "name": "db", "uid": "u1"}, {"namespace": "shop", "name": "web", "uid": "u2"}],
     });
-    json!({"metadata": {"name": "n1", "annotations": {REPORT: report.to_string(), REMOVE_PODS: "gone,u2"}}})
+    json!({"metadata": {"name": "n1", "annotations": {REPORT_ANNOTATION: report.to_string(), REMOVE_PODS_ANNOTATION: "gone,u2"}}})
 }
 
 /// An API with that node and the bound claim `taken`, whose watch delivers `event`.
-async fn api(fake: &Fake, event: Value) -> Server {
-    let script = move |line: &str| {
-        let ok = |body: &Value| Answer::Json(200, body.to_string());
+async fn api(fake: &FakeCluster, event: Value) -> Server {
+    let handler = move |line: &str| {
+        let ok = |body: &Value| FakeResponse::Json(200, body.to_string());
         match line {
             _ if line.contains("/nodes/n1") => ok(&node()),
-            _ if line.contains("watch=true") => Answer::Open(format!("{event}\n")),
+            _ if line.contains("watch=true") => FakeResponse::Stream(format!("{event}\n")),
             _ if line.contains("claims/taken") => ok(&json!({"spec": {"volumeName": "other"}})),
-            _ if line.starts_with("GET") && !line.contains("volumes/other") => Answer::Json(404, "{}".to_owned()),
+            _ if line.starts_with("GET") && !line.contains("volumes/other") => FakeResponse::Json(404, "{}".to_owned()),
             _ => ok(
                 &json!({"metadata": {"name": "made", "uid": "c"}, "spec": {"resources": {"requests": {"storage": "2Gi"}}}}),
             ),
         }
     };
-    fake.server(script).await
+    fake.server(handler).await
 }
 
-fn directory(fake: &Fake, server: &Server, name: &str) -> DirectoryOptions {
+fn directory(fake: &FakeCluster, server: &Server, name: &str) -> DirectoryOptions {
     DirectoryOptions { node: "n1".to_owned(), directory: name.to_owned(), target: fake.target(&[server.address]) }
 }
 
@@ -47,17 +47,17 @@ n1     pod         shop/db    -
 n1     pod         shop/web   -
 ";
     assert_eq!(table(&[node()]), expected);
-    let status = Nodes::now(&json!({"items": [node()]})).text();
+    let status = Nodes::from_list(&json!({"items": [node()]})).text();
     assert!(status.contains("n1 keeps 2 volume directories and 2 pods"), "{status}");
 }
 
 #[tokio::test]
 async fn only_a_reported_directory_that_is_not_in_use_is_removed() {
-    let fake = Fake::new();
+    let fake = FakeCluster::new();
     let server = api(&fake, json!({"type": "DELETED"})).await;
-    for (name, why) in [("busy", "in use by pod"), ("unknown", "reports no orphaned directory")] {
+    for (name, reason) in [("busy", "in use by pod"), ("unknown", "reports no orphaned directory")] {
         let error = directories::remove(&directory(&fake, &server, name)).await.unwrap_err().to_string();
-        assert!(error.contains(why) && sent(&server).is_empty(), "{error}");
+        assert!(error.contains(reason) && sent(&server).is_empty(), "{error}");
     }
     directories::remove(&directory(&fake, &server, "idle")).await.unwrap();
     let spec = sent(&server)[0]["spec"].clone();
@@ -65,8 +65,8 @@ async fn only_a_reported_directory_that_is_not_in_use_is_removed() {
 }
 
 #[tokio::test]
-async fn an_order_that_the_node_refuses_is_withdrawn() {
-    let fake = Fake::new();
+async fn rejected_removal_is_withdrawn() {
+    let fake = FakeCluster::new();
     let status = json!({"reason": "VolumeFailedDelete", "message": "still mounted"});
     let server = api(&fake, json!({"type": "MODIFIED", "object": {"status": status}})).await;
     let error = directories::remove(&directory(&fake, &server, "idle")).await.unwrap_err().to_string();
@@ -76,7 +76,7 @@ async fn an_order_that_the_node_refuses_is_withdrawn() {
 
 #[tokio::test]
 async fn adoption_reserves_a_retained_volume_for_a_claim_that_has_none() {
-    let fake = Fake::new();
+    let fake = FakeCluster::new();
     let server = api(&fake, Value::Null).await;
     let options = |claim: &str| AdoptOptions {
         source: directory(&fake, &server, "busy"),
@@ -92,12 +92,12 @@ async fn adoption_reserves_a_retained_volume_for_a_claim_that_has_none() {
 }
 
 #[tokio::test]
-async fn a_pod_is_ordered_removed_by_its_uid_beside_pending_orders() {
-    let fake = Fake::new();
+async fn remove_pod_adds_uid_to_pending_removals() {
+    let fake = FakeCluster::new();
     let server = api(&fake, Value::Null).await;
     let options =
         |pod: &str| PodOptions { node: "n1".to_owned(), pod: pod.to_owned(), target: fake.target(&[server.address]) };
     assert!(remove_pod(&options("db")).await.is_err());
     remove_pod(&options("shop/db")).await.unwrap();
-    assert_eq!(sent(&server), [json!({"metadata": {"annotations": {REMOVE_PODS: "u1,u2"}}})]);
+    assert_eq!(sent(&server), [json!({"metadata": {"annotations": {REMOVE_PODS_ANNOTATION: "u1,u2"}}})]);
 }

@@ -1,4 +1,4 @@
-//! Makes control characters in users' text visible, so that they cannot drive the reader's terminal.
+//! Escapes control characters in user-supplied text, so that it cannot control the terminal.
 
 use std::borrow::Cow;
 

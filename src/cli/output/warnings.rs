@@ -1,32 +1,32 @@
-//! What servers warn of. There is one count for the process, as there is one standard error that they go to.
+//! Server warnings. The count is per process, like the standard error that they are printed to.
 
 use anyhow::bail;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-static SAID: AtomicUsize = AtomicUsize::new(0);
-static ARE_ERRORS: AtomicBool = AtomicBool::new(false);
+static COUNT: AtomicUsize = AtomicUsize::new(0);
+static TREAT_AS_ERRORS: AtomicBool = AtomicBool::new(false);
 
-/// Says it.
+/// Prints and counts a warning.
 pub fn warn(text: &str) {
-    SAID.fetch_add(1, Ordering::Relaxed);
+    COUNT.fetch_add(1, Ordering::Relaxed);
     eprintln!("Warning: {}", super::escape(text));
 }
 
-/// A command that was warned fails at its end (`--warnings-as-errors`).
-pub fn are_errors() {
-    ARE_ERRORS.store(true, Ordering::Relaxed);
+/// Makes the command fail at its end if it received a warning (`--warnings-as-errors`).
+pub fn treat_as_errors() {
+    TREAT_AS_ERRORS.store(true, Ordering::Relaxed);
 }
 
-/// How a command ends that did all it was to do.
+/// The final result of a command that otherwise succeeded.
 ///
 /// # Errors
-/// It was warned, and that is an error.
-pub fn judge() -> anyhow::Result<()> {
-    match SAID.load(Ordering::Relaxed) {
+/// Warnings were received and are treated as errors.
+pub fn check() -> anyhow::Result<()> {
+    match COUNT.load(Ordering::Relaxed) {
         0 => Ok(()),
-        _ if !ARE_ERRORS.load(Ordering::Relaxed) => Ok(()),
+        _ if !TREAT_AS_ERRORS.load(Ordering::Relaxed) => Ok(()),
         1 => bail!("1 warning received"),
-        several => bail!("{several} warnings received"),
+        count => bail!("{count} warnings received"),
     }
 }
 
@@ -39,16 +39,16 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[derive(Parser)]
-    struct Line {
+    struct Cli {
         #[command(subcommand)]
         command: crate::Command,
     }
 
-    const ANSWER: &str =
+    const RESPONSE: &str =
         "HTTP/1.1 200 OK\r\nwarning: 299 - \"beware\"\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
 
     #[tokio::test]
-    async fn who_was_warned_fails_where_that_is_asked_for() {
+    async fn warnings_as_errors_fails_command() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let cluster = json!({"server": format!("http://{}", listener.local_addr().unwrap())});
         let server = tokio::spawn(async move {
@@ -58,7 +58,7 @@ mod tests {
                 while !head.ends_with(b"\r\n\r\n") {
                     head.push(stream.read_u8().await.unwrap());
                 }
-                stream.write_all(ANSWER.as_bytes()).await.unwrap();
+                stream.write_all(RESPONSE.as_bytes()).await.unwrap();
             }
         });
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -70,12 +70,12 @@ mod tests {
         std::fs::write(file.path(), kubeconfig.to_string()).unwrap();
         let run = async |flags: &str| {
             let line = format!("x get --raw /x --kubeconfig {} {flags}", file.path().display());
-            let command = Line::try_parse_from(line.split_whitespace()).unwrap().command;
+            let command = Cli::try_parse_from(line.split_whitespace()).unwrap().command;
             crate::run(command).await
         };
         assert!(run("").await.is_ok());
         let error = run("--warnings-as-errors").await.unwrap_err().to_string();
-        assert_eq!(error, "2 warnings received", "it counts what the process was told");
+        assert_eq!(error, "2 warnings received", "the count covers the whole process");
         server.abort();
     }
 }

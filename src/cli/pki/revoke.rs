@@ -1,26 +1,26 @@
-//! `raftsman pki revoke`: locks a node out of the cluster.
+//! `raftsman pki revoke`: revokes a node's certificates.
 
-use crate::connect::{Cluster, Failure};
+use crate::connect::{ClientError, Cluster};
 use crate::kubeconfig::Target;
 use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// The node to lock out.
+/// The node to revoke.
 #[derive(Debug, Args)]
 pub struct RevokeOptions {
     #[command(flatten)]
     target: Target,
-    /// The node's name
+    /// Name of the node
     node: String,
 }
 
-/// Revokes every certificate that was issued to the node so far.
+/// Revokes every certificate issued to the node so far.
 ///
 /// # Errors
-/// What the master refuses; 404 from masters of a version without revocation.
-pub async fn revoke_node(cluster: &Cluster, node: &str) -> Result<Value, Failure> {
+/// The master rejects the request; masters of a version without revocation return 404.
+pub async fn revoke_node(cluster: &Cluster, node: &str) -> Result<Value, ClientError> {
     cluster.write(Method::POST, "/raftsman/v1/revocations", "application/json", &json!({ "node": node })).await
 }
 

@@ -1,11 +1,11 @@
-//! The check of a host's own address and certificate when `raftsman serve` starts.
+//! Startup check of the host's own address and certificate, for `raftsman serve`.
 
 use raftsman_api::config::HostConfig;
 use std::net::UdpSocket;
 
-/// Logs what will keep other hosts from trusting or reaching this one.
+/// Logs problems that will keep other hosts from trusting or reaching this one.
 ///
-/// It does not stop the host: a node with a bad certificate must still run the pods that it has.
+/// Never fatal: a node with a bad certificate must still run its existing pods.
 pub fn check_host(config: &HostConfig) {
     if let Err(error) = UdpSocket::bind((config.address, 0)) {
         tracing::error!(
@@ -17,6 +17,6 @@ pub fn check_host(config: &HostConfig) {
     // Master and agent report unreadable files themselves.
     let (Ok(certificate), Ok(key)) = (std::fs::read_to_string(&path), std::fs::read_to_string(key)) else { return };
     for problem in raftsman_pki::diagnose(config, &certificate, &key, jiff::Timestamp::now().as_second()) {
-        tracing::warn!(file = %path.display(), "{problem} (`raftsman pki issue` makes a new certificate)");
+        tracing::warn!(file = %path.display(), "{problem} (run `raftsman pki issue` for a new certificate)");
     }
 }

@@ -1,41 +1,41 @@
-//! The server's catalog of resources, by aggregated discovery, or the older lists where a server lacks it.
+//! API discovery: aggregated, with a fallback to the legacy lists for servers that lack it.
 
-use crate::connect::{Cluster, Failure};
+use crate::connect::{ClientError, Cluster};
 use crate::resources::Resource;
 use anyhow::bail;
 use serde_json::Value;
 
-const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
+const ACCEPT_AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
 
-/// Everything that the server serves, preferred versions first.
+/// All resources that the server serves, preferred versions first.
 #[derive(Debug, Clone, Default)]
 pub struct Catalog {
-    /// The resources.
     pub resources: Vec<Resource>,
 }
 
 impl Catalog {
-    /// Asks the server.
-    pub async fn fetch(cluster: &Cluster) -> Result<Self, Failure> {
-        let (core, groups) = futures::try_join!(cluster.get("/api", AGGREGATED), cluster.get("/apis", AGGREGATED))?;
+    pub async fn fetch(cluster: &Cluster) -> Result<Self, ClientError> {
+        let (core, groups) =
+            futures::try_join!(cluster.get("/api", ACCEPT_AGGREGATED), cluster.get("/apis", ACCEPT_AGGREGATED))?;
         let mut resources = Vec::new();
-        for answer in [core, groups] {
-            if answer["kind"] == "APIGroupDiscoveryList" {
-                resources.extend(aggregated(&answer));
+        for response in [core, groups] {
+            if response["kind"] == "APIGroupDiscoveryList" {
+                resources.extend(parse_aggregated(&response));
             } else {
-                for (path, group, version) in older(&answer) {
-                    resources.extend(listed(&cluster.read(&path).await?, &group, &version));
+                for (path, group, version) in legacy_paths(&response) {
+                    resources.extend(parse_resource_list(&cluster.read(&path).await?, &group, &version));
                 }
             }
         }
         Ok(Self { resources })
     }
 
-    /// By plural, singular, short name or kind, also with `.group` or `.version.group`.
-    pub fn find(&self, word: &str) -> anyhow::Result<&Resource> {
-        let lower = word.to_lowercase();
+    /// Looks up a resource by plural, singular, short name or kind, optionally followed by `.group` or
+    /// `.version.group`.
+    pub fn find(&self, type_name: &str) -> anyhow::Result<&Resource> {
+        let lower = type_name.to_lowercase();
         let (name, rest) = lower.split_once('.').unwrap_or((&lower, ""));
-        let placed = |resource: &&Resource| {
+        let in_group = |resource: &&Resource| {
             rest.is_empty()
                 || resource.group == rest
                 || rest == format!("{}.{}", resource.version, resource.group)
@@ -44,40 +44,41 @@ impl Catalog {
         let matches = |resource: &Resource| {
             resource.plural == name
                 || resource.singular == name
-                || resource.short.iter().any(|short| short == name)
+                || resource.short_names.iter().any(|short| short == name)
                 || resource.kind.to_lowercase() == name
         };
-        // A name that is someone's plural wins over one that is another's short name.
-        let plural = self.resources.iter().filter(placed).find(|resource| resource.plural == name);
-        match plural.or_else(|| self.resources.iter().filter(placed).find(|resource| matches(resource))) {
+        // A plural name takes precedence over another resource's short name.
+        let plural = self.resources.iter().filter(in_group).find(|resource| resource.plural == name);
+        match plural.or_else(|| self.resources.iter().filter(in_group).find(|resource| matches(resource))) {
             Some(resource) => Ok(resource),
-            None => bail!("the server doesn't have a resource type {word:?}{}", self.near(name)),
+            None => bail!("the server doesn't have a resource type {type_name:?}{}", self.suggestion(name)),
         }
     }
 
-    /// By a manifest's `apiVersion` and `kind`.
-    pub fn of_kind(&self, api_version: &str, kind: &str) -> anyhow::Result<&Resource> {
+    /// Looks up a resource by a manifest's `apiVersion` and `kind`.
+    pub fn find_by_kind(&self, api_version: &str, kind: &str) -> anyhow::Result<&Resource> {
         let found = self.resources.iter().find(|r| r.kind == kind && r.api_version() == api_version);
         if let Some(resource) = found {
             return Ok(resource);
         }
-        let elsewhere: Vec<String> =
+        let other_versions: Vec<String> =
             self.resources.iter().filter(|r| r.kind == kind).map(Resource::api_version).collect();
-        if elsewhere.is_empty() {
-            bail!("kind: the server has no kind {kind:?}{}", self.near(&kind.to_lowercase()));
+        if other_versions.is_empty() {
+            bail!("kind: the server has no kind {kind:?}{}", self.suggestion(&kind.to_lowercase()));
         }
-        bail!("apiVersion: kind {kind} is not in {api_version:?}; it is in {}", elsewhere.join(", "))
+        bail!("apiVersion: kind {kind} is not in {api_version:?}; it is in {}", other_versions.join(", "))
     }
 
-    /// Everything of a category.
+    /// The resources in a category.
     pub fn category(&self, name: &str) -> Vec<&Resource> {
         self.resources.iter().filter(|resource| resource.categories.iter().any(|category| category == name)).collect()
     }
 
-    fn near(&self, name: &str) -> String {
-        let fits = |plural: &str| name.get(..4).is_some_and(|start| plural.starts_with(start) || plural.contains(name));
-        let near = self.resources.iter().find(|resource| fits(&resource.plural));
-        near.map(|resource| format!("; did you mean {}?", resource.plural)).unwrap_or_default()
+    fn suggestion(&self, name: &str) -> String {
+        let is_similar =
+            |plural: &str| name.get(..4).is_some_and(|start| plural.starts_with(start) || plural.contains(name));
+        let similar = self.resources.iter().find(|resource| is_similar(&resource.plural));
+        similar.map(|resource| format!("; did you mean {}?", resource.plural)).unwrap_or_default()
     }
 }
 
@@ -89,10 +90,10 @@ fn texts(value: &Value) -> Vec<String> {
     value.as_array().into_iter().flatten().map(text).collect()
 }
 
-/// `APIGroupDiscoveryList` (apidiscovery.k8s.io/v2).
-fn aggregated(answer: &Value) -> Vec<Resource> {
+/// Parses an `APIGroupDiscoveryList` (apidiscovery.k8s.io/v2).
+fn parse_aggregated(response: &Value) -> Vec<Resource> {
     let mut resources: Vec<Resource> = Vec::new();
-    for group in answer["items"].as_array().into_iter().flatten() {
+    for group in response["items"].as_array().into_iter().flatten() {
         for version in group["versions"].as_array().into_iter().flatten() {
             for entry in version["resources"].as_array().into_iter().flatten() {
                 resources.push(Resource {
@@ -100,7 +101,7 @@ fn aggregated(answer: &Value) -> Vec<Resource> {
                     version: text(&version["version"]),
                     plural: text(&entry["resource"]),
                     singular: text(&entry["singularResource"]),
-                    short: texts(&entry["shortNames"]),
+                    short_names: texts(&entry["shortNames"]),
                     kind: text(&entry["responseKind"]["kind"]),
                     namespaced: entry["scope"] == "Namespaced",
                     verbs: texts(&entry["verbs"]),
@@ -118,11 +119,11 @@ fn aggregated(answer: &Value) -> Vec<Resource> {
     resources
 }
 
-/// Paths of the resource lists behind `APIVersions` and `APIGroupList`.
-fn older(answer: &Value) -> Vec<(String, String, String)> {
-    let core = answer["versions"].as_array().into_iter().flatten().map(text);
+/// The path, group and version of each resource list in an `APIVersions` or `APIGroupList`.
+fn legacy_paths(response: &Value) -> Vec<(String, String, String)> {
+    let core = response["versions"].as_array().into_iter().flatten().map(text);
     let mut paths: Vec<_> = core.map(|version| (format!("/api/{version}"), String::new(), version)).collect();
-    for group in answer["groups"].as_array().into_iter().flatten() {
+    for group in response["groups"].as_array().into_iter().flatten() {
         for version in group["versions"].as_array().into_iter().flatten() {
             paths.push((
                 format!("/apis/{}", text(&version["groupVersion"])),
@@ -134,25 +135,25 @@ fn older(answer: &Value) -> Vec<(String, String, String)> {
     paths
 }
 
-/// `APIResourceList`.
-fn listed(answer: &Value, group: &str, version: &str) -> Vec<Resource> {
-    let entries: Vec<&Value> = answer["resources"].as_array().into_iter().flatten().collect();
+/// Parses an `APIResourceList`.
+fn parse_resource_list(response: &Value, group: &str, version: &str) -> Vec<Resource> {
+    let entries: Vec<&Value> = response["resources"].as_array().into_iter().flatten().collect();
     let mut resources = Vec::new();
     for entry in entries.iter().filter(|entry| !text(&entry["name"]).contains('/')) {
         let plural = text(&entry["name"]);
-        let below = format!("{plural}/");
+        let prefix = format!("{plural}/");
         resources.push(Resource {
             group: group.to_owned(),
             version: version.to_owned(),
             singular: text(&entry["singularName"]),
-            short: texts(&entry["shortNames"]),
+            short_names: texts(&entry["shortNames"]),
             kind: text(&entry["kind"]),
             namespaced: entry["namespaced"] == true,
             verbs: texts(&entry["verbs"]),
             categories: texts(&entry["categories"]),
             subresources: entries
                 .iter()
-                .filter_map(|other| Some(text(&other["name"]).strip_prefix(&below)?.to_owned()))
+                .filter_map(|other| Some(text(&other["name"]).strip_prefix(&prefix)?.to_owned()))
                 .collect(),
             plural,
         });

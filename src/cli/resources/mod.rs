@@ -1,29 +1,23 @@
-//! What the server serves: from a word like `deploy`, `pods/web` or a manifest's kind to a path.
+//! API resources: resolves `deploy`, `pods/web` or a manifest's kind to a URL path (kubectl's RESTMapper).
 
+mod arguments;
 mod discovery;
-mod naming;
 
+pub use arguments::{Selection, is_selective, parse_arguments, select_from_manifests};
 pub use discovery::Catalog;
-pub use naming::{Named, is_selective, named_in, parse_arguments};
 
 /// A resource that the server serves.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Resource {
     /// API group, empty for core.
     pub group: String,
-    /// Version.
     pub version: String,
     /// Plural name, as in paths.
     pub plural: String,
-    /// Singular name.
     pub singular: String,
-    /// Short names.
-    pub short: Vec<String>,
-    /// Kind.
+    pub short_names: Vec<String>,
     pub kind: String,
-    /// Lives in a namespace.
     pub namespaced: bool,
-    /// Verbs.
     pub verbs: Vec<String>,
     /// Categories, such as `all`.
     pub categories: Vec<String>,
@@ -37,14 +31,14 @@ impl Resource {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    /// `deployments.apps`, `pods`: how kubectl names it in front of an object's name.
+    /// The object's `TYPE/NAME` as kubectl prints it, such as `deployment.apps/web` or `pod/web`.
     pub fn qualified(&self, name: &str) -> String {
-        let word = if self.singular.is_empty() { self.kind.to_lowercase() } else { self.singular.clone() };
-        if self.group.is_empty() { format!("{word}/{name}") } else { format!("{word}.{}/{name}", self.group) }
+        let type_name = if self.singular.is_empty() { self.kind.to_lowercase() } else { self.singular.clone() };
+        if self.group.is_empty() { format!("{type_name}/{name}") } else { format!("{type_name}.{}/{name}", self.group) }
     }
 
-    /// Path of the collection; of all namespaces if none is given.
-    pub fn collection(&self, namespace: Option<&str>) -> String {
+    /// Path of the collection; across all namespaces if `namespace` is `None`.
+    pub fn collection_path(&self, namespace: Option<&str>) -> String {
         let root = if self.group.is_empty() {
             format!("/api/{}", self.version)
         } else {
@@ -58,13 +52,12 @@ impl Resource {
         }
     }
 
-    /// Path of an object.
-    pub fn object(&self, namespace: &str, name: &str) -> String {
-        format!("{}/{}", self.collection(Some(namespace)), escape(name))
+    pub fn object_path(&self, namespace: &str, name: &str) -> String {
+        format!("{}/{}", self.collection_path(Some(namespace)), escape(name))
     }
 }
 
-/// Percent-encodes what may not stand in a path segment or query value (RFC 3986, unreserved characters are kept).
+/// Percent-encodes a path segment or query value, keeping RFC 3986's unreserved characters.
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -77,10 +70,10 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
-/// A query string of the pairs whose value is given, with `?`; empty if there is none.
+/// Builds a query string, including the `?`, from the pairs that have a value; empty if none has.
 pub fn query(pairs: &[(&str, Option<String>)]) -> String {
-    let given = pairs.iter().filter_map(|(name, value)| Some(format!("{name}={}", escape(value.as_ref()?))));
-    let joined = given.collect::<Vec<_>>().join("&");
+    let encoded = pairs.iter().filter_map(|(name, value)| Some(format!("{name}={}", escape(value.as_ref()?))));
+    let joined = encoded.collect::<Vec<_>>().join("&");
     if joined.is_empty() { joined } else { format!("?{joined}") }
 }
 

@@ -1,37 +1,37 @@
-//! `raftsman status`: the masters, as they say themselves, and the nodes, as the masters know them.
+//! `raftsman status`: the state of the masters, as they report it, and of the nodes, from the API.
 
 mod masters;
 mod nodes;
 mod report;
 
-pub use masters::{Line, Masters};
+pub use masters::{MasterLine, Masters};
 pub use nodes::{NodeLine, Nodes};
-pub use report::{Pods, Report};
+pub use report::{PodCounts, Report};
 
 use crate::connect::Cluster;
 use crate::kubeconfig::Target;
 use std::process::ExitCode;
 
-/// How masters are started.
-pub const HOW: &str =
-    "`systemctl start raftsman` starts a master on its machine, `raftsman up` all of a local cluster.";
+/// Hint on how to start masters.
+pub const START_HINT: &str =
+    "Run `systemctl start raftsman` on a master's machine, or `raftsman up` for a local cluster.";
 
-/// Prints it; success if every master is ready and a leader is known.
+/// Prints the status. Succeeds if every master is ready and a leader is known.
 ///
 /// # Errors
-/// No master answers.
+/// No master responds.
 pub async fn run(target: &Target, json: bool) -> anyhow::Result<ExitCode> {
     let api = Cluster::open(target).await?;
-    let mut report = Report { masters: Masters::ask(&api).await?, ..Report::default() };
-    if report.masters.lost.is_some() {
-        report.missing = Some(format!("Nodes and pods are not known until then. {HOW}"));
+    let mut report = Report { masters: Masters::fetch(&api).await?, ..Report::default() };
+    if report.masters.lost_quorum.is_some() {
+        report.problem = Some(format!("Nodes and pods are unknown until quorum is restored. {START_HINT}"));
         report.print(json);
         return Ok(ExitCode::FAILURE);
     }
     match api.read("/api/v1/nodes").await {
-        Ok(list) => report.nodes = Nodes::now(&list),
-        Err(error) => report.missing = Some(format!("Nodes are not known: {error}")),
+        Ok(list) => report.nodes = Nodes::from_list(&list),
+        Err(error) => report.problem = Some(format!("Failed to list nodes: {error}")),
     }
     report.print(json);
-    Ok(if report.masters.are_well() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if report.masters.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,74 +1,68 @@
-//! The nodes, as the masters know them. One table for a cluster anywhere and for one on this machine.
+//! The nodes table of `raftsman status`, for remote and local clusters.
 
-use super::masters::{days, ending};
+use super::masters::{expiry_notice, format_days};
 use crate::output::columns;
 use jiff::Timestamp;
-use raftsman_api::config::CERTIFICATE_END_ANNOTATION;
+use raftsman_api::config::CERTIFICATE_EXPIRY_ANNOTATION;
 use raftsman_api::orphans::Orphans;
 use serde::Serialize;
 use serde_json::Value;
 
-/// The nodes together.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Nodes {
-    /// Each.
     pub lines: Vec<NodeLine>,
 }
 
-/// One node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeLine {
-    /// Its name.
     pub name: String,
-    /// Its address.
     pub address: String,
-    /// Its process on this machine, where that is known.
+    /// Its process on this machine, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub process: Option<String>,
-    /// It takes pods; `None`: the masters have never heard of it.
+    /// `None` if the node is not registered.
     pub ready: Option<bool>,
-    /// Pods on it, where they were counted.
+    /// Number of pods on the node, if counted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pods: Option<usize>,
-    /// Its program's version.
+    /// The raftsman version.
     pub version: String,
-    /// Days until its certificate ends.
+    /// Days until the certificate expires.
     pub certificate_days: Option<i64>,
-    /// Directories and pods that it keeps although the API does not know them.
+    /// Directories and pods on the node that the API does not know.
     #[serde(skip_serializing_if = "Orphans::is_empty")]
     pub orphans: Orphans,
 }
 
 impl Nodes {
-    /// Of a list of Nodes, today.
-    pub fn now(list: &Value) -> Self {
-        Self::of(list, Timestamp::now())
+    /// Builds the table from a NodeList, at the current time.
+    pub fn from_list(list: &Value) -> Self {
+        Self::from_list_at(list, Timestamp::now())
     }
 
-    fn of(list: &Value, now: Timestamp) -> Self {
+    fn from_list_at(list: &Value, now: Timestamp) -> Self {
         let items = list["items"].as_array().into_iter().flatten();
-        Self { lines: items.map(|node| NodeLine::of(node, now)).collect() }
+        Self { lines: items.map(|node| NodeLine::from_node(node, now)).collect() }
     }
 
-    /// The line of a node by its name; a new one for what no master knows of.
+    /// The line of the named node, added if missing.
     pub fn line(&mut self, name: &str) -> &mut NodeLine {
-        let at = match self.lines.iter().position(|line| line.name == name) {
-            Some(at) => at,
+        let index = match self.lines.iter().position(|line| line.name == name) {
+            Some(index) => index,
             None => {
                 self.lines.push(NodeLine { name: name.to_owned(), ..NodeLine::default() });
                 self.lines.len() - 1
             }
         };
-        &mut self.lines[at]
+        &mut self.lines[index]
     }
 
-    /// Every node is ready.
-    pub fn are_well(&self) -> bool {
+    pub fn all_ready(&self) -> bool {
         self.lines.iter().all(|line| line.ready == Some(true))
     }
 
-    /// As people read it.
+    /// Human-readable output.
     pub fn text(&self) -> String {
         let processes = self.lines.iter().any(|line| line.process.is_some());
         let pods = self.lines.iter().any(|line| line.pods.is_some());
@@ -76,26 +70,26 @@ impl Nodes {
         let head = front.chain(pods.then_some("PODS")).chain(["VERSION", "CERTIFICATE"]);
         let mut all: Vec<Vec<String>> = vec![head.map(str::to_owned).collect()];
         all.extend(self.lines.iter().map(|line| line.cells(processes, pods)));
-        let endings = self.lines.iter().map(|line| ending(&line.name, line.certificate_days));
+        let expiry_notices = self.lines.iter().map(|line| expiry_notice(&line.name, line.certificate_days));
         let orphans = self.lines.iter().map(|line| crate::orphans::notice(&line.name, &line.orphans));
-        std::iter::once(columns(&all)).chain(endings).chain(orphans).collect()
+        std::iter::once(columns(&all)).chain(expiry_notices).chain(orphans).collect()
     }
 }
 
 impl NodeLine {
-    fn of(node: &Value, now: Timestamp) -> Self {
+    fn from_node(node: &Value, now: Timestamp) -> Self {
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-        let address = list(&node["status"]["addresses"]).into_iter().find(|one| one["type"] == "InternalIP");
-        let ready = list(&node["status"]["conditions"]).into_iter().find(|one| one["type"] == "Ready");
+        let address = list(&node["status"]["addresses"]).into_iter().find(|entry| entry["type"] == "InternalIP");
+        let ready = list(&node["status"]["conditions"]).into_iter().find(|entry| entry["type"] == "Ready");
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let end = node["metadata"]["annotations"][CERTIFICATE_END_ANNOTATION].as_str();
-        let end = end.and_then(|end| end.parse::<Timestamp>().ok());
+        let expiry = node["metadata"]["annotations"][CERTIFICATE_EXPIRY_ANNOTATION].as_str();
+        let expiry = expiry.and_then(|expiry| expiry.parse::<Timestamp>().ok());
         Self {
             name: text(&node["metadata"]["name"]),
-            address: address.map(|one| text(&one["address"])).unwrap_or_default(),
-            ready: Some(ready.is_some_and(|one| one["status"] == "True")),
+            address: address.map(|entry| text(&entry["address"])).unwrap_or_default(),
+            ready: Some(ready.is_some_and(|entry| entry["status"] == "True")),
             version: version(node["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap_or_default()),
-            certificate_days: end.map(|end| (end.as_second() - now.as_second()).div_euclid(86_400)),
+            certificate_days: expiry.map(|expiry| (expiry.as_second() - now.as_second()).div_euclid(86_400)),
             orphans: crate::orphans::reported_by(node),
             ..Self::default()
         }
@@ -111,11 +105,12 @@ impl NodeLine {
         let process = processes.then(|| text(self.process.as_deref().unwrap_or_default()));
         let count = pods.then(|| self.pods.map_or_else(|| "-".to_owned(), |count| count.to_string()));
         let front = [text(&self.name), text(&self.address)].into_iter().chain(process).chain([ready.to_owned()]);
-        front.chain(count).chain([text(&self.version), days(self.certificate_days)]).collect()
+        front.chain(count).chain([text(&self.version), format_days(self.certificate_days)]).collect()
     }
 }
 
-/// The agent's own, which is its runtime's: `raftsman://0.1.0`. What it says as `kubeletVersion` is the API's.
+/// Extracts the agent's version from its runtime version (`raftsman://0.1.0`). `kubeletVersion` is the Kubernetes API's
+/// version.
 fn version(runtime: &str) -> String {
     runtime.strip_prefix("raftsman://").map(|version| format!("v{version}")).unwrap_or_default()
 }
@@ -126,9 +121,9 @@ mod tests {
     use serde_json::json;
 
     fn nodes() -> Nodes {
-        let node = |name: &str, ready: &str, end: Option<&str>| {
+        let node = |name: &str, ready: &str, expiry: Option<&str>| {
             json!({
-                "metadata": { "name": name, "annotations": { CERTIFICATE_END_ANNOTATION: end } },
+                "metadata": { "name": name, "annotations": { CERTIFICATE_EXPIRY_ANNOTATION: expiry } },
                 "status": {
                     "addresses": [{ "type": "InternalIP", "address": "10.0.0.9" }],
                     "conditions": [{ "type": "Ready", "status": ready }],
@@ -140,28 +135,20 @@ mod tests {
             node("n1", "True", Some("1970-02-15T00:00:00Z")), node("n2", "Unknown", Some("1970-01-13T12:00:00Z")),
             node("n3", "True", Some("1970-01-01T00:00:00Z")), node("n4", "True", None),
         ]});
-        Nodes::of(&list, Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_hours(240))
+        Nodes::from_list_at(&list, Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_hours(240))
     }
 
     #[test]
-    fn certificates_that_end_soon_are_spoken_of() {
-        let golden = "\
-NODE   ADDRESS    READY   VERSION   CERTIFICATE
-n1     10.0.0.9   yes     v0.1.0    35 days
-n2     10.0.0.9   no      v0.1.0    2 days
-n3     10.0.0.9   yes     v0.1.0    -10 days
-n4     10.0.0.9   yes     v0.1.0    -
-n2: its certificate ends in 2 days; `raftsman pki issue` makes a new one
-n3: its certificate has ended; `raftsman pki issue` makes a new one
-";
+    fn warns_about_expiring_certificates() {
+        let golden = "NODE   ADDRESS    READY   VERSION   CERTIFICATE\nn1     10.0.0.9   yes     v0.1.0    35 days\nn2     10.0.0.9   no      v0.1.0    2 days\nn3     10.0.0.9   yes     v0.1.0    -10 days\nn4     10.0.0.9   yes     v0.1.0    -\nn2: certificate expires in 2 days; renew it with `raftsman pki issue`\nn3: certificate has expired; renew it with `raftsman pki issue`\n";
         assert_eq!(nodes().text(), golden);
-        assert!(!nodes().are_well());
+        assert!(!nodes().all_ready());
     }
 
     #[test]
-    fn hosts_of_this_machine_have_processes_and_pods() {
+    fn local_nodes_show_process_and_pods() {
         let mut nodes = Nodes { lines: nodes().lines.drain(..1).collect() };
-        assert!(nodes.are_well());
+        assert!(nodes.all_ready());
         (nodes.line("n1").process, nodes.line("n1").pods) = (Some("pid 7".to_owned()), Some(3));
         nodes.line("n9").process = Some("down".to_owned());
         let golden = "\
@@ -170,6 +157,6 @@ n1     10.0.0.9   pid 7     yes              3      v0.1.0    35 days
 n9     -          down      not registered   -      -         -
 ";
         assert_eq!(nodes.text(), golden);
-        assert!(!nodes.are_well());
+        assert!(!nodes.all_ready());
     }
 }

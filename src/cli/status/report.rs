@@ -1,4 +1,4 @@
-//! Everything that `raftsman status` shows, for people and for programs.
+//! The output of `raftsman status`, as text and as JSON.
 
 use crate::status::{Masters, Nodes};
 use serde::Serialize;
@@ -6,28 +6,25 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
-/// A cluster as it is.
+/// The state of a cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// Who leads, and how all masters are.
     pub masters: Masters,
-    /// The control plane's address, and who carries it or why nobody does.
-    pub plane: Option<(String, Result<String, String>)>,
-    /// How the nodes are.
+    /// The control plane's URL, and the master that announces its virtual IP or the reason why none does.
+    pub control_plane: Option<(String, Result<String, String>)>,
     pub nodes: Nodes,
-    /// What runs.
-    pub pods: Option<Pods>,
-    /// What is not known, and what to do about it.
-    pub missing: Option<String>,
+    pub pods: Option<PodCounts>,
+    /// Explains which information is missing, and what to do.
+    pub problem: Option<String>,
 }
 
 impl Report {
-    /// As people read it.
+    /// Human-readable output.
     pub fn text(&self) -> String {
         let mut text = self.masters.text();
-        if let Some((url, carried)) = &self.plane {
-            let carried = carried.as_ref().map_or_else(Clone::clone, |host| format!("carried by {host}"));
-            text.push_str(&format!("\nControl plane: {url}, {carried}\n"));
+        if let Some((url, announcer)) = &self.control_plane {
+            let announcer = announcer.as_ref().map_or_else(Clone::clone, |host| format!("announced by {host}"));
+            text.push_str(&format!("\nControl plane: {url}, {announcer}\n"));
         }
         if !self.nodes.lines.is_empty() {
             text.push_str(&format!("\n{}", self.nodes.text()));
@@ -35,26 +32,25 @@ impl Report {
         if let Some(pods) = &self.pods {
             text.push_str(&format!("\n{pods}\n"));
         }
-        if let Some(missing) = &self.missing {
-            text.push_str(&format!("\n{missing}\n"));
+        if let Some(problem) = &self.problem {
+            text.push_str(&format!("\n{problem}\n"));
         }
         text
     }
 
-    /// As programs read it.
+    /// Machine-readable output.
     pub fn json(&self) -> Value {
-        let mut all = self.masters.json();
-        if let Some((url, carried)) = &self.plane {
-            all["controlPlane"] =
-                json!({ "url": url, "carriedBy": carried.as_ref().ok(), "problem": carried.as_ref().err() });
+        let mut output = self.masters.json();
+        if let Some((url, announcer)) = &self.control_plane {
+            output["controlPlane"] =
+                json!({ "url": url, "carriedBy": announcer.as_ref().ok(), "problem": announcer.as_ref().err() });
         }
-        all["nodes"] = json!(self.nodes.lines);
-        all["pods"] = json!(self.pods);
-        all["problem"] = json!(self.missing);
-        all
+        output["nodes"] = json!(self.nodes.lines);
+        output["pods"] = json!(self.pods);
+        output["problem"] = json!(self.problem);
+        output
     }
 
-    /// Prints it, for programs if that was asked for.
     pub fn print(&self, json: bool) {
         if json {
             crate::outln!("{:#}", self.json());
@@ -64,17 +60,15 @@ impl Report {
     }
 }
 
-/// Pods, counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Pods {
+pub struct PodCounts {
     total: usize,
     ready: usize,
     phases: BTreeMap<String, usize>,
 }
 
-impl Pods {
-    /// Of a list.
-    pub fn of(list: &Value) -> Self {
+impl PodCounts {
+    pub fn from_list(list: &Value) -> Self {
         let mut pods = Self::default();
         for pod in list["items"].as_array().into_iter().flatten() {
             let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
@@ -88,7 +82,7 @@ impl Pods {
     }
 }
 
-impl Display for Pods {
+impl Display for PodCounts {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.total == 0 {
             return f.write_str("Pods: none");
@@ -103,33 +97,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_are_summed_up() {
+    fn summarizes_pods_by_phase() {
         let pod = |phase: &str, ready: &str| json!({"status": {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]}});
         let list = json!({"items": [pod("Running", "True"), pod("Running", "False"), pod("Pending", "False")]});
-        assert_eq!(Pods::of(&list).to_string(), "Pods: 3 (1 Pending, 2 Running), 1 ready");
-        assert_eq!(Pods::of(&json!({"items": []})).to_string(), "Pods: none");
+        assert_eq!(PodCounts::from_list(&list).to_string(), "Pods: 3 (1 Pending, 2 Running), 1 ready");
+        assert_eq!(PodCounts::from_list(&json!({"items": []})).to_string(), "Pods: none");
     }
 
     #[test]
-    fn people_and_programs_are_told_the_same() {
+    fn text_and_json_agree() {
         let mut report = Report {
-            plane: Some(("https://192.0.2.10:6443".to_owned(), Ok("m1".to_owned()))),
-            pods: Some(Pods::of(&json!({"items": [{"status": {"phase": "Running"}}]}))),
+            control_plane: Some(("https://192.0.2.10:6443".to_owned(), Ok("m1".to_owned()))),
+            pods: Some(PodCounts::from_list(&json!({"items": [{"status": {"phase": "Running"}}]}))),
             ..Report::default()
         };
         report.masters.line("m1").row.ready = Some(true);
         report.nodes.line("n1").ready = Some(false);
         let text = report.text();
         for part in
-            ["Leader: none", "Control plane: https://192.0.2.10:6443, carried by m1\n", "n1 ", "Pods: 1 (1 Running)"]
+            ["Leader: none", "Control plane: https://192.0.2.10:6443, announced by m1\n", "n1 ", "Pods: 1 (1 Running)"]
         {
             assert!(text.contains(part), "{part}: {text}");
         }
-        let all = report.json();
-        assert_eq!((&all["leader"], &all["masters"][0]["name"]), (&Value::Null, &json!("m1")));
-        assert_eq!((&all["masters"][0]["ready"], &all["nodes"][0]["ready"]), (&json!(true), &json!(false)));
-        assert_eq!((&all["controlPlane"]["carriedBy"], &all["pods"]["phases"]["Running"]), (&json!("m1"), &json!(1)));
-        report.plane = Some(("https://192.0.2.10:6443".to_owned(), Err("refused".to_owned())));
+        let output = report.json();
+        assert_eq!((&output["leader"], &output["masters"][0]["name"]), (&Value::Null, &json!("m1")));
+        assert_eq!((&output["masters"][0]["ready"], &output["nodes"][0]["ready"]), (&json!(true), &json!(false)));
+        assert_eq!(
+            (&output["controlPlane"]["carriedBy"], &output["pods"]["phases"]["Running"]),
+            (&json!("m1"), &json!(1))
+        );
+        report.control_plane = Some(("https://192.0.2.10:6443".to_owned(), Err("refused".to_owned())));
         assert!(report.text().contains(", refused\n") && report.json()["controlPlane"]["problem"] == "refused");
     }
 }

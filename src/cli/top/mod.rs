@@ -1,8 +1,8 @@
-//! `raftsman top`: what nodes and pods use now.
+//! `raftsman top`: current resource usage of nodes and pods.
 
 mod nodes;
 mod pods;
-mod used;
+mod usage;
 
 use crate::connect::Cluster;
 use crate::kubeconfig::Target;
@@ -11,47 +11,47 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use std::process::ExitCode;
-use used::{By, Used};
+use usage::{SortBy, Usage};
 
-/// Where usage is read.
-const PATH: &str = "/apis/metrics.k8s.io/v1beta1";
+/// The Metrics API.
+const METRICS_API: &str = "/apis/metrics.k8s.io/v1beta1";
 
-/// Of what to show the usage.
+/// Show resource usage.
 #[derive(Debug, Subcommand)]
 pub enum TopCommand {
-    /// Processor and memory that nodes use, and how much of what pods may have that is
+    /// Show CPU and memory usage of nodes, also as a percentage of allocatable
     #[command(visible_aliases = ["node", "no"])]
     Nodes(nodes::NodesOptions),
-    /// Processor and memory that pods use
+    /// Show CPU and memory usage of pods
     #[command(visible_aliases = ["pod", "po"])]
     Pods(pods::PodsOptions),
 }
 
-/// Flags of both.
+/// Flags shared by `top nodes` and `top pods`.
 #[derive(Debug, Args)]
-struct Common {
+struct CommonOptions {
     #[command(flatten)]
     target: Target,
-    /// Only this one
+    /// Show only the object with this name
     name: Option<String>,
-    /// Only with these labels
+    /// Label selector to filter on
     #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "name")]
     selector: Option<String>,
-    /// Who uses most of this first
+    /// Sort by this resource, highest usage first
     #[arg(long, value_enum, value_name = "WHAT")]
-    sort_by: Option<By>,
-    /// Without the first line
+    sort_by: Option<SortBy>,
+    /// Omit the header line
     #[arg(long)]
     no_headers: bool,
-    /// Not used: usage is read as JSON
+    /// Ignored: metrics are read as JSON
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide = true)]
     use_protocol_buffers: bool,
 }
 
-/// Shows it.
+/// Runs `raftsman top`.
 ///
 /// # Errors
-/// What the server refuses; it may know nothing of usage.
+/// The server rejects the request, or lacks the Metrics API.
 pub async fn run(command: TopCommand) -> anyhow::Result<ExitCode> {
     match command {
         TopCommand::Nodes(options) => nodes::run(&options).await,
@@ -59,8 +59,8 @@ pub async fn run(command: TopCommand) -> anyhow::Result<ExitCode> {
     }
 }
 
-impl Common {
-    /// The objects of a collection that are meant.
+impl CommonOptions {
+    /// Fetches the objects of a collection that the name or selectors match.
     async fn items(&self, cluster: &Cluster, path: &str, fields: Option<&String>) -> anyhow::Result<Vec<Value>> {
         if let Some(name) = &self.name {
             return Ok(vec![cluster.read(&format!("{path}/{}", escape(name))).await?]);
@@ -69,16 +69,16 @@ impl Common {
         match cluster.read(&format!("{path}{query}")).await {
             Ok(mut list) => Ok(list["items"].as_array_mut().map(std::mem::take).unwrap_or_default()),
             Err(error) if error.code() == Some(404) => {
-                bail!("the server does not say what is used: it lacks the Metrics API, {PATH}")
+                bail!("the server does not serve the Metrics API ({METRICS_API})")
             }
             Err(error) => Err(error.into()),
         }
     }
 
-    /// In the order that was asked for, else in the server's.
-    fn sort<T>(&self, items: &mut [T], used: impl Fn(&T) -> Used) {
+    /// Sorts by `--sort-by`; without it, keeps the server's order.
+    fn sort<T>(&self, items: &mut [T], usage: impl Fn(&T) -> Usage) {
         if let Some(by) = self.sort_by {
-            items.sort_by_key(|item| std::cmp::Reverse(used(item).amount(by)));
+            items.sort_by_key(|item| std::cmp::Reverse(usage(item).amount(by)));
         }
     }
 }

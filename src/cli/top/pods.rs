@@ -1,6 +1,6 @@
 //! `raftsman top pods`.
 
-use super::{Common, PATH, Used, text};
+use super::{CommonOptions, METRICS_API, Usage, text};
 use crate::connect::Cluster;
 use crate::output::columns;
 use crate::resources::escape;
@@ -12,17 +12,17 @@ use std::process::ExitCode;
 #[derive(Debug, Args)]
 pub struct PodsOptions {
     #[command(flatten)]
-    pub(super) common: Common,
-    /// In all namespaces
+    pub(super) common: CommonOptions,
+    /// List pods in all namespaces
     #[arg(short = 'A', long, conflicts_with = "name")]
     all_namespaces: bool,
-    /// Only with these fields
+    /// Field selector to filter on
     #[arg(long, value_name = "SELECTOR", conflicts_with = "name")]
     field_selector: Option<String>,
-    /// Each container by itself
+    /// Show the usage of each container
     #[arg(long)]
     containers: bool,
-    /// With what all use together
+    /// Print the total usage
     #[arg(long)]
     sum: bool,
 }
@@ -31,8 +31,8 @@ pub(super) async fn run(options: &PodsOptions) -> anyhow::Result<ExitCode> {
     let cluster = Cluster::open(&options.common.target).await?;
     let scope = (!options.all_namespaces).then(|| cluster.namespace());
     let path = match scope {
-        Some(namespace) => format!("{PATH}/namespaces/{}/pods", escape(namespace)),
-        None => format!("{PATH}/pods"),
+        Some(namespace) => format!("{METRICS_API}/namespaces/{}/pods", escape(namespace)),
+        None => format!("{METRICS_API}/pods"),
     };
     let pods = options.common.items(&cluster, &path, options.field_selector.as_ref()).await?;
     match scope {
@@ -44,32 +44,34 @@ pub(super) async fn run(options: &PodsOptions) -> anyhow::Result<ExitCode> {
 }
 
 pub(super) fn table(options: &PodsOptions, mut pods: Vec<Value>) -> String {
-    options.common.sort(&mut pods, whole);
-    let front = [(options.all_namespaces, "NAMESPACE"), (options.containers, "POD"), (true, "NAME")];
-    let front: Vec<&str> = front.iter().filter(|(shown, _)| *shown).map(|(_, head)| *head).collect();
+    options.common.sort(&mut pods, pod_usage);
+    let name_columns = [(options.all_namespaces, "NAMESPACE"), (options.containers, "POD"), (true, "NAME")];
+    let name_columns: Vec<&str> = name_columns.iter().filter(|(shown, _)| *shown).map(|(_, head)| *head).collect();
     let mut rows: Vec<Vec<String>> = Vec::new();
     if !options.common.no_headers {
-        rows.push(front.iter().chain(&["CPU(cores)", "MEMORY(bytes)"]).map(|head| (*head).to_owned()).collect());
+        rows.push(name_columns.iter().chain(&["CPU(cores)", "MEMORY(bytes)"]).map(|head| (*head).to_owned()).collect());
     }
     for pod in &pods {
         let (namespace, name) = (text(&pod["metadata"]["namespace"]), text(&pod["metadata"]["name"]));
         let namespace = options.all_namespaces.then_some(namespace);
-        let row = |names: Vec<String>, used: Used| {
+        let row = |names: Vec<String>, used: Usage| {
             namespace.iter().cloned().chain(names).chain([used.cpu(), used.memory()]).collect()
         };
         if !options.containers {
-            rows.push(row(vec![name], whole(pod)));
+            rows.push(row(vec![name], pod_usage(pod)));
             continue;
         }
         let mut containers: Vec<&Value> = containers(pod).collect();
-        options.common.sort(&mut containers, |one| Used::of(&one["usage"]));
-        rows.extend(containers.iter().map(|one| row(vec![name.clone(), text(&one["name"])], Used::of(&one["usage"]))));
+        options.common.sort(&mut containers, |container| Usage::from_resource_list(&container["usage"]));
+        rows.extend(containers.iter().map(|container| {
+            row(vec![name.clone(), text(&container["name"])], Usage::from_resource_list(&container["usage"]))
+        }));
     }
     if options.sum {
-        let sum: Used = pods.iter().map(whole).sum();
+        let sum: Usage = pods.iter().map(pod_usage).sum();
         let line = "_".repeat(8);
         for cells in [[line.clone(), line], [sum.cpu(), sum.memory()]] {
-            rows.push(front.iter().map(|_| String::new()).chain(cells).collect());
+            rows.push(name_columns.iter().map(|_| String::new()).chain(cells).collect());
         }
     }
     columns(&rows)
@@ -79,7 +81,7 @@ fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
     pod["containers"].as_array().into_iter().flatten()
 }
 
-/// Of all its containers.
-fn whole(pod: &Value) -> Used {
-    containers(pod).map(|one| Used::of(&one["usage"])).sum()
+/// The sum over the pod's containers.
+fn pod_usage(pod: &Value) -> Usage {
+    containers(pod).map(|container| Usage::from_resource_list(&container["usage"])).sum()
 }

@@ -1,18 +1,18 @@
 #![allow(clippy::unwrap_used)]
 
 use super::{TopCommand, nodes, pods, run};
-use crate::connect::fake::{Answer, Fake};
+use crate::connect::fake::{FakeCluster, FakeResponse};
 use clap::Parser;
 use serde_json::{Value, json};
 
 #[derive(Debug, Parser)]
-struct Line {
+struct Cli {
     #[command(subcommand)]
     command: TopCommand,
 }
 
 fn command(line: &str) -> TopCommand {
-    Line::try_parse_from(std::iter::once("top").chain(line.split_whitespace())).unwrap().command
+    Cli::try_parse_from(std::iter::once("top").chain(line.split_whitespace())).unwrap().command
 }
 
 fn usage(cpu: &str, memory: &str) -> Value {
@@ -25,7 +25,7 @@ fn pod(name: &str, containers: &[(&str, Value)]) -> Value {
     json!({ "metadata": { "namespace": "default", "name": name }, "containers": containers })
 }
 
-fn pods_of(line: &str) -> String {
+fn pods_table(line: &str) -> String {
     let TopCommand::Pods(options) = command(line) else { unreachable!("{line}") };
     let web = pod("web", &[("main", usage("1500001n", "5Mi")), ("side", usage("250m", "1536Ki"))]);
     pods::table(&options, vec![pod("idle", &[("main", usage("0", "700Mi"))]), web])
@@ -38,25 +38,25 @@ NAME   CPU(cores)   MEMORY(bytes)
 idle   0m           700Mi
 web    252m         6Mi
 ";
-    assert_eq!(pods_of("pods"), golden);
+    assert_eq!(pods_table("pods"), golden);
     let golden = "\
 NAMESPACE   POD    NAME   CPU(cores)   MEMORY(bytes)
 default     web    side   250m         1Mi
 default     web    main   2m           5Mi
 default     idle   main   0m           700Mi
 ";
-    assert_eq!(pods_of("pod -A --containers --sort-by cpu"), golden);
+    assert_eq!(pods_table("pod -A --containers --sort-by cpu"), golden);
     let golden = "\
 idle   0m         700Mi
 web    252m       6Mi
        ________   ________
        252m       706Mi
 ";
-    assert_eq!(pods_of("po --no-headers --sum --sort-by memory"), golden);
+    assert_eq!(pods_table("po --no-headers --sum --sort-by memory"), golden);
 }
 
 #[test]
-fn nodes_with_their_share_and_those_that_are_silent() {
+fn nodes_with_percentages_and_missing_metrics() {
     let status = json!({ "allocatable": usage("2", "8Gi"), "capacity": usage("4", "16Gi") });
     let node = |name: &str| json!({ "metadata": { "name": name }, "status": status });
     let measured = |name: &str, usage: Value| json!({ "metadata": { "name": name }, "usage": usage });
@@ -81,25 +81,27 @@ n2   <unknown>   <unknown>   <unknown>   <unknown>
 }
 
 #[tokio::test]
-async fn what_is_asked_for_is_what_is_meant() {
-    let fake = Fake::new();
+async fn flags_select_request_paths() {
+    let fake = FakeCluster::new();
     let server = fake
         .server(|line| match line.contains("/pods?") {
-            true => Answer::Json(404, json!({ "kind": "Status", "code": 404, "message": "no such path" }).to_string()),
-            false => Answer::Json(200, json!({ "items": [] }).to_string()),
+            true => {
+                FakeResponse::Json(404, json!({ "kind": "Status", "code": 404, "message": "no such path" }).to_string())
+            }
+            false => FakeResponse::Json(200, json!({ "items": [] }).to_string()),
         })
         .await;
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     for line in ["nodes -l a=b", "pods web", "pods -A", "pods --field-selector metadata.name=x"] {
         let mut command = command(line);
         match &mut command {
             TopCommand::Nodes(options) => options.common.target = fake.target(&[server.address]),
             TopCommand::Pods(options) => options.common.target = fake.target(&[server.address]),
         }
-        let shown = run(command).await;
-        assert_eq!(shown.is_err(), line.contains("field"), "{line}: {shown:?}");
+        let result = run(command).await;
+        assert_eq!(result.is_err(), line.contains("field"), "{line}: {result:?}");
         let objects = |line: &String| line.contains("/nodes") || line.contains("/pods");
-        asked.extend(server.asked.lock().unwrap().drain(..).filter(objects));
+        requests.extend(server.requests.lock().unwrap().drain(..).filter(objects));
     }
     let expected = [
         "/apis/metrics.k8s.io/v1beta1/nodes?labelSelector=a%3Db",
@@ -108,5 +110,5 @@ async fn what_is_asked_for_is_what_is_meant() {
         "/apis/metrics.k8s.io/v1beta1/pods",
         "/apis/metrics.k8s.io/v1beta1/namespaces/default/pods?fieldSelector=metadata.name%3Dx",
     ];
-    assert_eq!(asked, expected.map(|path| format!("GET {path}")));
+    assert_eq!(requests, expected.map(|path| format!("GET {path}")));
 }

@@ -1,83 +1,81 @@
-//! `autoscaling/v2 HorizontalPodAutoscaler`: as many pods as their usage asks for.
+//! HorizontalPodAutoscaler controller (`autoscaling/v2`): scales workloads by their metrics.
 //!
-//! A plan is made of what pods use and what adapters of metrics say, which are passed in ([`Usages`], [`Readings`]), and of what was
-//! recommended of late, which every leader remembers for itself.
+//! Plans use pod resource usage and the responses of metrics adapters, both passed in, and recent recommendations,
+//! which each leader keeps in its own memory.
 
-mod adapted;
+mod adapter_metrics;
+mod behavior;
+mod custom_metrics;
 #[cfg(test)]
-mod adapted_tests;
+mod custom_metrics_tests;
 mod metrics;
-mod pace;
 mod query;
-mod readings;
 mod replicas;
 mod target;
 #[cfg(test)]
 mod tests;
 mod usage;
 
-pub use readings::{MetricAnswers, MetricQuery, MetricsApi, Readings};
-pub use usage::{ContainerUse, PodUse, UsageTable, Usages, autoscaled};
+pub use adapter_metrics::{AdapterMetrics, MetricQuery, MetricResponses, MetricsApi};
+pub use usage::{ContainerUsage, PodUsage, UsageSource, UsageTable, autoscaled_pods};
 
 use crate::objects::{self, AUTOSCALERS, PODS};
 use crate::ownership::PodObject;
 use crate::subject::Subject;
 use crate::{Action, Controller, Now, Plan, WorkKey, conditions, patch};
+use behavior::{ConditionState, ScaleHistory};
 use k8s_openapi::api::autoscaling::v2::{
     HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus, MetricStatus,
 };
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use metrics::{Known, Proposal, Silent};
-use pace::{Memory, Told};
+use metrics::{MetricError, MetricInputs, Proposal};
 use parking_lot::Mutex;
-use query::Scope;
+use query::QueryScope;
 use raftsman_api::quantity::Quantity;
 use raftsman_state::{Change, Object, View};
 use replicas::Tolerance;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use target::Target;
+use target::ScaleTarget;
 
-/// How often usage is looked at (upstream `--horizontal-pod-autoscaler-sync-period`).
-const EVERY: Duration = Duration::from_secs(15);
-/// How far it may be from the target (upstream `--horizontal-pod-autoscaler-tolerance`).
-const TOLERANCE: f64 = 0.1;
+/// Upstream's `--horizontal-pod-autoscaler-sync-period`.
+const SYNC_INTERVAL: Duration = Duration::from_secs(15);
+/// The relative deviation from the target that causes no scaling (upstream's `--horizontal-pod-autoscaler-tolerance`).
+const DEFAULT_TOLERANCE: f64 = 0.1;
 
-/// The controller of HorizontalPodAutoscalers.
-pub struct Autoscalers {
-    usages: Arc<dyn Usages>,
-    readings: Arc<Readings>,
-    memories: Mutex<HashMap<WorkKey, Memory>>,
+pub struct HpaController {
+    usage: Arc<dyn UsageSource>,
+    adapter_metrics: Arc<AdapterMetrics>,
+    histories: Mutex<HashMap<WorkKey, ScaleHistory>>,
 }
 
-impl Autoscalers {
-    /// One that goes by these.
-    pub fn new(usages: Arc<dyn Usages>, readings: Arc<Readings>) -> Self {
-        Self { usages, readings, memories: Mutex::default() }
+impl HpaController {
+    pub fn new(usage: Arc<dyn UsageSource>, adapter_metrics: Arc<AdapterMetrics>) -> Self {
+        Self { usage, adapter_metrics, histories: Mutex::default() }
     }
 }
 
-/// Everything one plan looks at and adds to.
-struct Work<'a> {
+/// The inputs and the accumulated output of one plan.
+struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
-    usages: &'a dyn Usages,
-    readings: &'a Readings,
+    usage: &'a dyn UsageSource,
+    adapter_metrics: &'a AdapterMetrics,
     subject: Subject,
-    autoscaler: &'a HorizontalPodAutoscaler,
+    hpa: &'a HorizontalPodAutoscaler,
     status: HorizontalPodAutoscalerStatus,
     plan: Plan,
-    /// What adapters must be asked before anything is decided.
-    open: Vec<MetricQuery>,
+    /// Adapter queries that must be answered before a decision is possible.
+    pending_queries: Vec<MetricQuery>,
 }
 
-impl Work<'_> {
-    fn tell(&mut self, kind: &str, (holds, reason, message): (bool, &str, &str)) {
+impl SyncContext<'_> {
+    fn set_condition(&mut self, kind: &str, (is_true, reason, message): (bool, &str, &str)) {
         let condition = HorizontalPodAutoscalerCondition {
             type_: kind.to_owned(),
-            status: if holds { "True" } else { "False" }.to_owned(),
+            status: if is_true { "True" } else { "False" }.to_owned(),
             reason: Some(reason.to_owned()),
             message: Some(message.to_owned()),
             last_transition_time: Some(Time(self.now.time)),
@@ -86,211 +84,234 @@ impl Work<'_> {
     }
 
     fn warn(&mut self, reason: &'static str, message: String) {
-        let told = self.subject.event(false, reason, message);
-        self.plan.push(told);
+        let event = self.subject.event(false, reason, message);
+        self.plan.push(event);
     }
 }
 
-impl Controller for Autoscalers {
+impl Controller for HpaController {
     fn name(&self) -> &'static str {
         "horizontal-pod-autoscaler"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        let spec = |object: &Object| {
-            objects::decode::<HorizontalPodAutoscaler>(object).map(|autoscaler| autoscaler.spec.clone())
-        };
-        let is_new = || change.previous.as_ref().is_none_or(|was| spec(was) != spec(&change.object));
-        // Its status is this controller's own word.
-        let concerns = change.key().resource == *AUTOSCALERS && (change.deleted || is_new());
-        if concerns { vec![change.key().clone()] } else { Vec::new() }
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+        let spec = |object: &Object| objects::decode::<HorizontalPodAutoscaler>(object).map(|hpa| hpa.spec.clone());
+        let is_new = || change.previous.as_ref().is_none_or(|old| spec(old) != spec(&change.object));
+        // Status changes are this controller's own writes.
+        let is_relevant = change.key().resource == *AUTOSCALERS && (change.deleted || is_new());
+        if is_relevant { vec![change.key().clone()] } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &AUTOSCALERS)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let found = objects::get::<HorizontalPodAutoscaler>(view, key).filter(|(object, _)| !object.meta.deleting);
-        let Some((object, autoscaler)) = found else {
-            self.memories.lock().remove(key);
-            self.readings.forget(key);
+        let Some((object, hpa)) = found else {
+            self.histories.lock().remove(key);
+            self.adapter_metrics.remove(key);
             return Plan::none();
         };
-        if let Some(delay) = self.readings.awaited(key, now.mono) {
+        if let Some(delay) = self.adapter_metrics.poll_delay(key, now.mono) {
             return Plan { requeue_after: Some(delay), ..Plan::none() };
         }
-        let subject = Subject { object, names: ("autoscaling/v2", "HorizontalPodAutoscaler") };
-        let status = autoscaler.status.clone().unwrap_or_default();
-        let plan = Plan { requeue_after: Some(EVERY), ..Plan::none() };
-        let (usages, readings, open) = (&*self.usages, &*self.readings, Vec::new());
-        let mut work = Work { view, now, usages, readings, subject, autoscaler: &autoscaler, status, plan, open };
-        let mut memory = self.memories.lock().get(key).cloned().unwrap_or_default();
-        let last = plan_with(&mut work, &mut memory);
-        self.memories.lock().insert(key.clone(), memory);
-        if !work.open.is_empty() {
-            let ask = Action::Ask { about: key.clone(), question: serde_json::json!(work.open) };
-            return Plan { chains: vec![vec![ask]], requeue_after: Some(readings::SOONEST), ..Plan::none() };
+        let subject = Subject { object, type_meta: ("autoscaling/v2", "HorizontalPodAutoscaler") };
+        let status = hpa.status.clone().unwrap_or_default();
+        let plan = Plan { requeue_after: Some(SYNC_INTERVAL), ..Plan::none() };
+        let (usage, adapter_metrics, pending_queries) = (&*self.usage, &*self.adapter_metrics, Vec::new());
+        let mut ctx =
+            SyncContext { view, now, usage, adapter_metrics, subject, hpa: &hpa, status, plan, pending_queries };
+        let mut history = self.histories.lock().get(key).cloned().unwrap_or_default();
+        let actions = reconcile(&mut ctx, &mut history);
+        self.histories.lock().insert(key.clone(), history);
+        if !ctx.pending_queries.is_empty() {
+            let query = Action::Query { about: key.clone(), request: serde_json::json!(ctx.pending_queries) };
+            return Plan {
+                chains: vec![vec![query]],
+                requeue_after: Some(adapter_metrics::MIN_POLL_INTERVAL),
+                ..Plan::none()
+            };
         }
-        let patch = patch::status(&autoscaler.status, &work.status);
-        let patch = patch.map(|patch| Action::merge_status(&work.subject.object, patch));
-        work.plan.chain(last.into_iter().chain(patch).collect());
-        work.plan
+        let patch = patch::status(&hpa.status, &ctx.status);
+        let patch = patch.map(|patch| Action::merge_status(&ctx.subject.object, patch));
+        ctx.plan.chain(actions.into_iter().chain(patch).collect());
+        ctx.plan
     }
 }
 
-/// Decides on the size. Gives what is to be done before the status is written.
-fn plan_with(work: &mut Work<'_>, memory: &mut Memory) -> Vec<Action> {
-    let spec = &work.autoscaler.spec;
-    let target = match target::find(work.view, work.subject.namespace(), &spec.scale_target_ref) {
+/// Computes the desired replicas. Returns the actions to run before the status is written.
+fn reconcile(ctx: &mut SyncContext<'_>, history: &mut ScaleHistory) -> Vec<Action> {
+    let spec = &ctx.hpa.spec;
+    let target = match target::find(ctx.view, ctx.subject.namespace(), &spec.scale_target_ref) {
         Ok(target) => target,
-        Err(why) => {
-            let told = format!("the HPA controller was unable to get the target's current scale: {why}");
-            work.tell("AbleToScale", (false, "FailedGetScale", &told));
-            work.warn("FailedGetScale", why);
+        Err(reason) => {
+            let message = format!("the HPA controller was unable to get the target's current scale: {reason}");
+            ctx.set_condition("AbleToScale", (false, "FailedGetScale", &message));
+            ctx.warn("FailedGetScale", reason);
             return Vec::new();
         }
     };
     let able = (true, "SucceededGetScale", "the HPA controller was able to get the target's current scale");
-    work.tell("AbleToScale", able);
-    let (current, least) = (target.replicas, spec.min_replicas.unwrap_or(1));
-    memory.see(current, work.now.mono);
-    work.status.current_replicas = Some(current);
-    let (wanted, why) = if current == 0 {
-        let told = (false, "ScalingDisabled", "scaling is disabled since the replica count of the target is zero");
-        work.tell("ScalingActive", told);
+    ctx.set_condition("AbleToScale", able);
+    let (current, min_replicas) = (target.replicas, spec.min_replicas.unwrap_or(1));
+    history.observe(current, ctx.now.mono);
+    ctx.status.current_replicas = Some(current);
+    let (desired, reason) = if current == 0 {
+        let message = (false, "ScalingDisabled", "scaling is disabled since the replica count of the target is zero");
+        ctx.set_condition("ScalingActive", message);
         (0, String::new())
     } else if current > spec.max_replicas {
         (spec.max_replicas, "Current number of replicas above Spec.MaxReplicas".to_owned())
-    } else if current < least {
-        (least, "Current number of replicas below Spec.MinReplicas".to_owned())
+    } else if current < min_replicas {
+        (min_replicas, "Current number of replicas below Spec.MinReplicas".to_owned())
     } else {
-        let Some((proposed, metric)) = measure(work, &target) else {
+        let Some((proposed, metric)) = compute_replicas(ctx, &target) else {
             return Vec::new();
         };
-        let why =
+        let reason =
             if proposed > current { format!("{metric} above target") } else { "All metrics below target".to_owned() };
-        let paced = memory.pace(spec, current, proposed, work.now.mono);
-        let told: [(&str, Told); 2] = [("AbleToScale", paced.able), ("ScalingLimited", paced.limited)];
-        told.into_iter().for_each(|(kind, told)| work.tell(kind, told));
-        (paced.replicas, why)
+        let limited = history.normalize(spec, current, proposed, ctx.now.mono);
+        let message: [(&str, ConditionState); 2] =
+            [("AbleToScale", limited.able_to_scale), ("ScalingLimited", limited.scaling_limited)];
+        message.into_iter().for_each(|(kind, message)| ctx.set_condition(kind, message));
+        (limited.replicas, reason)
     };
-    work.status.desired_replicas = wanted;
-    if wanted == current { Vec::new() } else { rescale(work, memory, &target, wanted, &why) }
+    ctx.status.desired_replicas = desired;
+    if desired == current { Vec::new() } else { rescale(ctx, history, &target, desired, &reason) }
 }
 
-fn rescale(work: &mut Work<'_>, memory: &mut Memory, target: &Target, wanted: i32, why: &str) -> Vec<Action> {
-    if let Some(failure) = work.now.failure.clone().filter(|failure| failure.verb == "patch") {
-        let told = format!("the HPA controller was unable to update the target scale: {}", failure.message);
-        work.tell("AbleToScale", (false, "FailedUpdateScale", &told));
-        work.warn("FailedRescale", format!("New size: {wanted}; reason: {why}; error: {}", failure.message));
-        // What is refused is tried again, and the status says so in the meantime.
-        let patch = patch::status(&work.autoscaler.status, &work.status);
-        work.plan.chain(patch.map(|patch| Action::merge_status(&work.subject.object, patch)).into_iter().collect());
+fn rescale(
+    ctx: &mut SyncContext<'_>,
+    history: &mut ScaleHistory,
+    target: &ScaleTarget,
+    desired: i32,
+    reason: &str,
+) -> Vec<Action> {
+    if let Some(failure) = ctx.now.failure.clone().filter(|failure| failure.verb == "patch") {
+        let message = format!("the HPA controller was unable to update the target scale: {}", failure.message);
+        ctx.set_condition("AbleToScale", (false, "FailedUpdateScale", &message));
+        ctx.warn("FailedRescale", format!("New size: {desired}; reason: {reason}; error: {}", failure.message));
+        // A rejected update is retried; meanwhile the status reports the failure.
+        let patch = patch::status(&ctx.hpa.status, &ctx.status);
+        ctx.plan.chain(patch.map(|patch| Action::merge_status(&ctx.subject.object, patch)).into_iter().collect());
     }
-    memory.begin(target.replicas, wanted);
-    let told = format!("the HPA controller was able to update the target scale to {wanted}");
-    work.tell("AbleToScale", (true, "SucceededRescale", &told));
-    work.status.last_scale_time = Some(Time(work.now.time));
+    history.start_scaling(target.replicas, desired);
+    let message = format!("the HPA controller was able to update the target scale to {desired}");
+    ctx.set_condition("AbleToScale", (true, "SucceededRescale", &message));
+    ctx.status.last_scale_time = Some(Time(ctx.now.time));
     vec![
-        target.resize(wanted),
-        work.subject.event(true, "SuccessfulRescale", format!("New size: {wanted}; reason: {why}")),
+        target.resize(desired),
+        ctx.subject.event(true, "SuccessfulRescale", format!("New size: {desired}; reason: {reason}")),
     ]
 }
 
-/// The size that the metrics ask for, and the one that asks for most. `None`: they do not say.
-fn measure(work: &mut Work<'_>, target: &Target) -> Option<(i32, String)> {
-    let all = work.view.list(&PODS, Some(work.subject.namespace())).filter(|pod| target.selects(pod));
+/// The highest replica count that a metric proposes, and that metric's name. `None` if no count can be computed.
+fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(i32, String)> {
+    let all = ctx.view.list(&PODS, Some(ctx.subject.namespace())).filter(|pod| target.selects(pod));
     let pods: Vec<PodObject> =
         all.filter_map(|object| Some((object.clone(), objects::decode::<Pod>(object)?))).collect();
-    if let Err((reason, why)) = is_alone(work, target, &pods) {
-        work.tell("ScalingActive", (false, reason, &why));
-        work.warn(reason, why.clone());
-        work.warn("FailedComputeMetricsReplicas", why);
+    if let Err((reason, cause)) = check_selector(ctx, target, &pods) {
+        ctx.set_condition("ScalingActive", (false, reason, &cause));
+        ctx.warn(reason, cause.clone());
+        ctx.warn("FailedComputeMetricsReplicas", cause);
         return None;
     }
-    let key = work.subject.object.key.clone();
-    let specs = work.autoscaler.spec.metrics.as_deref().unwrap_or_default();
-    let scope = Scope { view: work.view, namespace: key.namespace(), pods: target.selector() };
+    let key = ctx.subject.object.key.clone();
+    let specs = ctx.hpa.spec.metrics.as_deref().unwrap_or_default();
+    let scope = QueryScope { view: ctx.view, namespace: key.namespace(), pod_selector: target.selector() };
     let queries: Vec<MetricQuery> = specs.iter().filter_map(|spec| scope.query(spec)?.ok()).collect();
-    let answers =
-        if queries.is_empty() { Some(Arc::default()) } else { work.readings.read(&key, &queries, work.now.mono) };
-    let Some(answers) = answers else {
-        work.open = queries;
+    let responses =
+        if queries.is_empty() { Some(Arc::default()) } else { ctx.adapter_metrics.read(&key, &queries, ctx.now.mono) };
+    let Some(responses) = responses else {
+        ctx.pending_queries = queries;
         return None;
     };
-    let (usages, current, counted) = (work.usages, target.replicas, target.counted);
-    let (tolerance, now) = (tolerance(work.autoscaler), work.now.time);
-    let known = Known { pods: &pods, usages, scope: &scope, answers: &answers, current, counted, tolerance, now };
-    let (mut statuses, mut best, mut silent) = (Vec::new(), None::<(i32, String)>, Vec::<Silent>::new());
+    let (usage, current, status_replicas) = (ctx.usage, target.replicas, target.status_replicas);
+    let (tolerance, now) = (tolerance(ctx.hpa), ctx.now.time);
+    let inputs = MetricInputs {
+        pods: &pods,
+        usage,
+        scope: &scope,
+        responses: &responses,
+        current,
+        status_replicas,
+        tolerance,
+        now,
+    };
+    let (mut statuses, mut best, mut errors) = (Vec::new(), None::<(i32, String)>, Vec::<MetricError>::new());
     for spec in specs {
-        match metrics::propose(&known, spec) {
+        match metrics::propose(&inputs, spec) {
             Ok(Proposal { replicas, metric, status }) => {
                 statuses.push(status);
-                if best.as_ref().is_none_or(|(most, _)| replicas > *most) {
+                if best.as_ref().is_none_or(|(highest, _)| replicas > *highest) {
                     best = Some((replicas, metric));
                 }
             }
-            Err(none) => {
+            Err(error) => {
                 statuses.push(MetricStatus::default());
-                silent.push(none);
+                errors.push(error);
             }
         }
     }
-    work.status.current_metrics = (!statuses.is_empty()).then_some(statuses);
-    // A metric that is silent might have asked for more: without it, the size does not go down.
-    let best = best.filter(|(most, _)| silent.is_empty() || *most >= current);
-    let (count, of) = (silent.len(), specs.len());
-    let first = silent.first().map(|first| (first.reason, first.why.clone(), first.first.clone()));
-    for none in silent {
-        work.warn(none.reason, none.why);
+    ctx.status.current_metrics = (!statuses.is_empty()).then_some(statuses);
+    // A failed metric might have proposed more replicas, so never scale down without it.
+    let best = best.filter(|(highest, _)| errors.is_empty() || *highest >= current);
+    let (count, total) = (errors.len(), specs.len());
+    let first = errors.first().map(|first| (first.reason, first.message.clone(), first.summary.clone()));
+    for error in errors {
+        ctx.warn(error.reason, error.message);
     }
     match (best, first) {
         (Some((replicas, metric)), _) => {
-            let told = format!("the HPA was able to successfully calculate a replica count from {metric}");
-            work.tell("ScalingActive", (true, "ValidMetricFound", &told));
+            let message = format!("the HPA was able to successfully calculate a replica count from {metric}");
+            ctx.set_condition("ScalingActive", (true, "ValidMetricFound", &message));
             Some((replicas, metric))
         }
-        (None, Some((reason, why, first))) => {
-            let told = format!("the HPA was unable to compute the replica count: {why}");
-            work.tell("ScalingActive", (false, reason, &told));
-            let told = format!("invalid metrics ({count} invalid out of {of}), first error is: {first}");
-            work.warn("FailedComputeMetricsReplicas", told);
+        (None, Some((reason, cause, first))) => {
+            let message = format!("the HPA was unable to compute the replica count: {cause}");
+            ctx.set_condition("ScalingActive", (false, reason, &message));
+            let message = format!("invalid metrics ({count} invalid out of {total}), first error is: {first}");
+            ctx.warn("FailedComputeMetricsReplicas", message);
             None
         }
         (None, None) => None,
     }
 }
 
-/// Nobody else scales these pods.
-fn is_alone(work: &Work<'_>, target: &Target, pods: &[PodObject]) -> Result<(), (&'static str, String)> {
+/// Checks that the target has a selector and that no other HPA scales the same pods.
+fn check_selector(
+    ctx: &SyncContext<'_>,
+    target: &ScaleTarget,
+    pods: &[PodObject],
+) -> Result<(), (&'static str, String)> {
     if target.selector().is_empty() {
         return Err(("InvalidSelector", "the HPA target's scale is missing a selector".to_owned()));
     }
-    let namespace = work.subject.namespace();
-    let mut rivals = Vec::new();
-    for other in work.view.list(&AUTOSCALERS, Some(namespace)) {
+    let namespace = ctx.subject.namespace();
+    let mut controllers = Vec::new();
+    for other in ctx.view.list(&AUTOSCALERS, Some(namespace)) {
         let typed = objects::decode::<HorizontalPodAutoscaler>(other);
-        let scaled = typed.and_then(|other| target::find(work.view, namespace, &other.spec.scale_target_ref).ok());
+        let scaled = typed.and_then(|other| target::find(ctx.view, namespace, &other.spec.scale_target_ref).ok());
         if scaled.is_some_and(|scaled| pods.iter().any(|(pod, _)| scaled.selects(pod))) {
-            rivals.push(format!("{namespace}/{}", other.key.name()));
+            controllers.push(format!("{namespace}/{}", other.key.name()));
         }
     }
-    if rivals.len() < 2 {
+    if controllers.len() < 2 {
         return Ok(());
     }
-    let (selector, rivals) = (target.selector(), rivals.join(" "));
-    Err(("AmbiguousSelector", format!("pods by selector {selector} are controlled by multiple HPAs: [{rivals}]")))
+    let (selector, controllers) = (target.selector(), controllers.join(" "));
+    Err(("AmbiguousSelector", format!("pods by selector {selector} are controlled by multiple HPAs: [{controllers}]")))
 }
 
-fn tolerance(autoscaler: &HorizontalPodAutoscaler) -> Tolerance {
-    let behavior = autoscaler.spec.behavior.as_ref();
-    let of = |rules: Option<&k8s_openapi::api::autoscaling::v2::HPAScalingRules>| {
+fn tolerance(hpa: &HorizontalPodAutoscaler) -> Tolerance {
+    let behavior = hpa.spec.behavior.as_ref();
+    let parse = |rules: Option<&k8s_openapi::api::autoscaling::v2::HPAScalingRules>| {
         let tolerance = rules.and_then(|rules| rules.tolerance.as_ref());
-        tolerance.and_then(|tolerance| tolerance.0.parse().ok()).map_or(TOLERANCE, Quantity::approximate)
+        tolerance.and_then(|tolerance| tolerance.0.parse().ok()).map_or(DEFAULT_TOLERANCE, Quantity::as_approximate_f64)
     };
     Tolerance {
-        up: of(behavior.and_then(|behavior| behavior.scale_up.as_ref())),
-        down: of(behavior.and_then(|behavior| behavior.scale_down.as_ref())),
+        up: parse(behavior.and_then(|behavior| behavior.scale_up.as_ref())),
+        down: parse(behavior.and_then(|behavior| behavior.scale_down.as_ref())),
     }
 }

@@ -1,7 +1,7 @@
-//! What adapters are asked for a metric, and what their lists say.
+//! Builds queries for the custom and external metrics APIs, and parses their responses.
 
-use super::readings::{MetricAnswers, MetricQuery, MetricsApi};
-use crate::scale::Scalable;
+use super::adapter_metrics::{MetricQuery, MetricResponses, MetricsApi};
+use crate::scale::ScalableKind;
 use k8s_openapi::api::autoscaling::v2::{CrossVersionObjectReference, MetricIdentifier, MetricSpec};
 use raftsman_api::quantity::Quantity;
 use raftsman_api::selector::Selector;
@@ -9,57 +9,70 @@ use raftsman_api::value::At;
 use raftsman_state::View;
 use serde_json::Value;
 
-/// Where an autoscaler's metrics are.
-pub(super) struct Scope<'a> {
+/// The namespace and pods that an HPA's metrics refer to.
+pub(super) struct QueryScope<'a> {
     pub view: &'a View,
     pub namespace: &'a str,
-    /// The selector of its target's pods.
-    pub pods: String,
+    pub pod_selector: String,
 }
 
-impl Scope<'_> {
-    /// The query for a metric; `None`: no adapter has metrics of its type.
+impl QueryScope<'_> {
+    /// The query for a metric; `None` if adapters do not serve its type.
     pub fn query(&self, spec: &MetricSpec) -> Option<Result<MetricQuery, String>> {
         Some(match spec.type_.as_str() {
-            "Pods" => self.custom(&["pods", "*"], &spec.pods.as_ref()?.metric, &self.pods),
+            "Pods" => self.custom(&["pods", "*"], &spec.pods.as_ref()?.metric, &self.pod_selector),
             "Object" => {
                 let source = spec.object.as_ref()?;
-                self.of_object(&source.described_object, &source.metric)
+                self.object_query(&source.described_object, &source.metric)
             }
             "External" => {
                 let metric = &spec.external.as_ref()?.metric;
-                selector(metric).map(|own| self.at(MetricsApi::External, &[], metric, &[("labelSelector", &own)]))
+                selector(metric).map(|metric_selector| {
+                    self.build(MetricsApi::External, &[], metric, &[("labelSelector", &metric_selector)])
+                })
             }
             _ => return None,
         })
     }
 
-    fn of_object(
+    fn object_query(
         &self,
         object: &CrossVersionObjectReference,
         metric: &MetricIdentifier,
     ) -> Result<MetricQuery, String> {
         let version = object.api_version.as_deref().unwrap_or("");
         let (group, kind) = (version.split_once('/').map_or("", |(group, _)| group), &object.kind);
-        // Whatever it is called: an autoscaler reads no metrics of another namespace.
+        // The object's name is ignored: an HPA must not read metrics of another namespace.
         if group.is_empty() && kind == "Namespace" {
             return self.custom(&["metrics"], metric, "");
         }
-        let known = Scalable::named(self.view, group, kind).ok_or_else(|| {
+        let scalable = ScalableKind::by_kind(self.view, group, kind).ok_or_else(|| {
             format!("unable to map kind {kind} to resource: no matches for kind {kind:?} in group {group:?}")
         })?;
-        self.custom(&[&known.name, &object.name], metric, "")
+        self.custom(&[&scalable.name, &object.name], metric, "")
     }
 
-    fn custom(&self, of: &[&str], metric: &MetricIdentifier, objects: &str) -> Result<MetricQuery, String> {
-        let own = selector(metric)?;
-        Ok(self.at(MetricsApi::Custom, of, metric, &[("labelSelector", objects), ("metricLabelSelector", &own)]))
+    fn custom(&self, segments: &[&str], metric: &MetricIdentifier, objects: &str) -> Result<MetricQuery, String> {
+        let metric_selector = selector(metric)?;
+        Ok(self.build(
+            MetricsApi::Custom,
+            segments,
+            metric,
+            &[("labelSelector", objects), ("metricLabelSelector", &metric_selector)],
+        ))
     }
 
-    fn at(&self, api: MetricsApi, of: &[&str], metric: &MetricIdentifier, parameters: &[(&str, &str)]) -> MetricQuery {
-        let path = ["namespaces", self.namespace].into_iter().chain(of.iter().copied()).chain([metric.name.as_str()]);
-        let given = parameters.iter().filter(|(_, value)| !value.is_empty());
-        let parameters = given.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    fn build(
+        &self,
+        api: MetricsApi,
+        segments: &[&str],
+        metric: &MetricIdentifier,
+        parameters: &[(&str, &str)],
+    ) -> MetricQuery {
+        let path =
+            ["namespaces", self.namespace].into_iter().chain(segments.iter().copied()).chain([metric.name.as_str()]);
+        let non_empty = parameters.iter().filter(|(_, value)| !value.is_empty());
+        let parameters = non_empty.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         MetricQuery { api, path: path.map(str::to_owned).collect(), parameters }
     }
 }
@@ -69,15 +82,17 @@ fn selector(metric: &MetricIdentifier) -> Result<String, String> {
     Selector::from_label_selector(selector).map(|selector| selector.to_string()).map_err(|error| error.to_string())
 }
 
-/// The values that a query was answered with, in thousandths, each with the name of the object that it is of.
+/// The values in the response to `query`, in milli-units, each with the name of its object.
 ///
 /// # Errors
-/// There are none.
-pub(super) fn values<'a>(answers: &'a MetricAnswers, query: &MetricQuery) -> Result<Vec<(&'a str, i64)>, String> {
+///
+/// The query failed, or returned no or invalid values.
+pub(super) fn values<'a>(responses: &'a MetricResponses, query: &MetricQuery) -> Result<Vec<(&'a str, i64)>, String> {
     let api = if query.api == MetricsApi::Custom { "custom" } else { "external" };
-    let failed = |why: &str| format!("unable to fetch metrics from {api} metrics API: {why}");
-    let (_, answer) = answers.iter().find(|(asked, _)| asked == query).ok_or_else(|| failed("it was not asked"))?;
-    let items = answer.as_ref().map_err(|why| failed(why))?.list("items");
+    let failed = |error: &str| format!("unable to fetch metrics from {api} metrics API: {error}");
+    let (_, response) =
+        responses.iter().find(|(sent, _)| sent == query).ok_or_else(|| failed("the query was not sent"))?;
+    let items = response.as_ref().map_err(|error| failed(error))?.list("items");
     if items.is_empty() {
         return Err(format!("no metrics returned from {api} metrics API"));
     }

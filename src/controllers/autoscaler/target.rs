@@ -1,50 +1,53 @@
-//! What an autoscaler scales.
+//! The scale target of an HPA.
 
-use crate::scale::Scalable;
+use crate::scale::ScalableKind;
 use crate::{Action, Key, selector};
 use k8s_openapi::api::autoscaling::v2::CrossVersionObjectReference;
 use raftsman_api::selector::Selector;
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 
-/// An object with a scale.
-pub(super) struct Target {
+pub(super) struct ScaleTarget {
     object: Arc<Object>,
-    kind: Scalable,
+    kind: ScalableKind,
     pub replicas: i32,
-    /// How many pods it says that it has.
-    pub counted: i32,
+    pub status_replicas: i32,
     selector: Option<Selector>,
 }
 
-/// Finds it.
+/// Resolves a `scaleTargetRef`.
 ///
 /// # Errors
-/// Why there is no such scale.
-pub(super) fn find(view: &View, namespace: &str, to: &CrossVersionObjectReference) -> Result<Target, String> {
-    let version = to.api_version.as_deref().unwrap_or("");
+///
+/// The kind or object does not exist, or has no scale subresource.
+pub(super) fn find(
+    view: &View,
+    namespace: &str,
+    reference: &CrossVersionObjectReference,
+) -> Result<ScaleTarget, String> {
+    let version = reference.api_version.as_deref().unwrap_or("");
     let group = version.split_once('/').map_or("", |(group, _)| group);
-    let kind = Scalable::named(view, group, &to.kind);
-    let kind = kind.ok_or_else(|| format!("no matches for kind {:?} in group {group:?}", to.kind))?;
-    let object = view.get(&Key::new(&kind.resource, namespace, &to.name));
-    let object = object.ok_or_else(|| format!("{} {:?} not found", kind.name, to.name))?;
+    let kind = ScalableKind::by_kind(view, group, &reference.kind);
+    let kind = kind.ok_or_else(|| format!("no matches for kind {:?} in group {group:?}", reference.kind))?;
+    let object = view.get(&Key::new(&kind.resource, namespace, &reference.name));
+    let object = object.ok_or_else(|| format!("{} {:?} not found", kind.name, reference.name))?;
     let scale = kind.scale(object)?;
-    let [replicas, counted] = [scale.replicas, scale.counted].map(|count| i32::try_from(count).unwrap_or(i32::MAX));
-    Ok(Target { object: object.clone(), kind, replicas, counted, selector: scale.selector })
+    let [replicas, status_replicas] =
+        [scale.replicas, scale.status_replicas].map(|count| i32::try_from(count).unwrap_or(i32::MAX));
+    Ok(ScaleTarget { object: object.clone(), kind, replicas, status_replicas, selector: scale.selector })
 }
 
-impl Target {
+impl ScaleTarget {
     pub fn selects(&self, pod: &Object) -> bool {
         self.selector.as_ref().is_some_and(|selector| selector::matches(selector, pod))
     }
 
-    /// Its selector as people write it; empty if it has none.
+    /// The selector in string form; empty if there is none.
     pub fn selector(&self) -> String {
         self.selector.as_ref().map(ToString::to_string).unwrap_or_default()
     }
 
-    /// Gives it another size.
     pub fn resize(&self, replicas: i32) -> Action {
-        Action::patch(&self.object, self.kind.sized(replicas))
+        Action::patch(&self.object, self.kind.scale_patch(replicas))
     }
 }

@@ -7,16 +7,16 @@ use crate::testing::Cluster;
 use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 
-/// A Deployment whose pods ask for half a core each, and an autoscaler of it.
-pub(super) struct World {
+/// A Deployment whose pods request half a CPU each, and its HPA.
+pub(super) struct Fixture {
     pub cluster: Cluster,
     table: Arc<UsageTable>,
-    pub readings: Arc<Readings>,
-    pub controller: Autoscalers,
+    pub adapter_metrics: Arc<AdapterMetrics>,
+    pub controller: HpaController,
     pub key: Key,
 }
 
-impl World {
+impl Fixture {
     pub fn new(replicas: i64, spec: Value) -> Self {
         let mut cluster = Cluster::default();
         cluster.put(json!({
@@ -34,22 +34,22 @@ impl World {
         spec.as_object().unwrap().iter().for_each(|(field, value)| autoscaler["spec"][field] = value.clone());
         let key = cluster.put(autoscaler).key.clone();
         let table = Arc::new(UsageTable::default());
-        let readings = Arc::new(Readings::default());
-        let controller = Autoscalers::new(table.clone(), readings.clone());
-        let mut world = Self { cluster, controller, table, readings, key };
-        world.cluster.pass(3600);
-        world
+        let adapter_metrics = Arc::new(AdapterMetrics::default());
+        let controller = HpaController::new(table.clone(), adapter_metrics.clone());
+        let mut fixture = Self { cluster, controller, table, adapter_metrics, key };
+        fixture.cluster.advance(3600);
+        fixture
     }
 
-    /// Has as many pods as are wanted, each of which uses so many thousandths of a core; one for which there is none is silent.
-    pub fn pods(&mut self, used: &[i64]) {
+    /// Creates one pod per entry, using that many millicores. A negative entry means that the pod has no metrics.
+    pub fn set_pods(&mut self, usage: &[i64]) {
         let deployment = Key::new(&DEPLOYMENTS, "x", "web");
-        self.cluster.edit(&deployment, |deployment| set(deployment, "spec.replicas", used.len()));
+        self.cluster.edit(&deployment, |deployment| set(deployment, "spec.replicas", usage.len()));
         for name in self.cluster.names(&PODS) {
             self.cluster.remove(&Key::new(&PODS, "x", &name));
         }
         let mut all = Vec::new();
-        for (number, used) in used.iter().enumerate() {
+        for (number, usage) in usage.iter().enumerate() {
             let requests = json!({"requests": {"cpu": "500m", "memory": "100Mi"}});
             let started = "2026-01-02T03:04:05Z";
             let pod = self.cluster.put(json!({
@@ -60,19 +60,19 @@ impl World {
                     {"type": "Ready", "status": "True", "lastTransitionTime": started},
                 ]},
             }));
-            let cpu = u64::try_from(*used).unwrap_or(0) * 1_000_000;
-            let containers = vec![ContainerUse { name: "c".to_owned(), cpu, memory: 50 << 20 }];
-            if *used >= 0 {
+            let cpu = u64::try_from(*usage).unwrap_or(0) * 1_000_000;
+            let containers = vec![ContainerUsage { name: "c".to_owned(), cpu, memory: 50 << 20 }];
+            if *usage >= 0 {
                 let window = Duration::from_secs(15);
-                all.push((pod.meta.uid.to_string(), PodUse { time: self.cluster.time, window, containers }));
+                all.push((pod.meta.uid.to_string(), PodUsage { time: self.cluster.time, window, containers }));
             }
         }
         self.table.replace(all);
     }
 
-    /// The size after one plan.
+    /// The replica count after one plan.
     fn step(&mut self) -> i64 {
-        self.cluster.pass(15);
+        self.cluster.advance(15);
         self.cluster.step(&self.controller, &self.key.clone());
         self.cluster.json(&Key::new(&DEPLOYMENTS, "x", "web")).int("spec.replicas").unwrap()
     }
@@ -86,101 +86,105 @@ impl World {
 }
 
 #[test]
-fn pods_come_as_they_are_needed_and_go_later() {
-    let mut world = World::new(2, json!({}));
-    world.pods(&[375, 375]);
-    assert_eq!(world.step(), 3, "75 % of what they ask for, where 50 % are wanted");
-    let autoscaler = world.cluster.json(&world.key);
+fn scales_up_immediately_and_down_after_stabilization() {
+    let mut fixture = Fixture::new(2, json!({}));
+    fixture.set_pods(&[375, 375]);
+    assert_eq!(fixture.step(), 3, "75% utilization with a target of 50%");
+    let autoscaler = fixture.cluster.json(&fixture.key);
     assert_eq!(autoscaler.int("status.desiredReplicas"), Some(3));
     let current = &autoscaler["status"]["currentMetrics"][0]["resource"]["current"];
     assert_eq!(current, &json!({"averageUtilization": 75, "averageValue": "375m"}));
-    assert_eq!(world.condition("AbleToScale"), "True SucceededRescale");
-    assert_eq!(world.condition("ScalingActive"), "True ValidMetricFound");
-    world.pods(&[260, 260, 260]);
-    assert_eq!(world.step(), 3, "within the tolerance");
-    assert_eq!(world.condition("AbleToScale"), "True ReadyForNewScale");
-    world.pods(&[2500, 2500, 2500]);
-    assert_eq!((world.step(), world.condition("ScalingLimited").as_str()), (6, "True ScaleUpLimit"));
-    world.pods(&[2500; 6]);
-    assert_eq!((world.step(), world.condition("ScalingLimited").as_str()), (10, "True TooManyReplicas"));
-    world.pods(&[0; 10]);
-    assert_eq!((world.step(), world.condition("AbleToScale").as_str()), (10, "True ScaleDownStabilized"));
-    world.cluster.pass(300);
-    assert_eq!((world.step(), world.condition("ScalingLimited").as_str()), (1, "True TooFewReplicas"));
+    assert_eq!(fixture.condition("AbleToScale"), "True SucceededRescale");
+    assert_eq!(fixture.condition("ScalingActive"), "True ValidMetricFound");
+    fixture.set_pods(&[260, 260, 260]);
+    assert_eq!(fixture.step(), 3, "within the tolerance");
+    assert_eq!(fixture.condition("AbleToScale"), "True ReadyForNewScale");
+    fixture.set_pods(&[2500, 2500, 2500]);
+    assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (6, "True ScaleUpLimit"));
+    fixture.set_pods(&[2500; 6]);
+    assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (10, "True TooManyReplicas"));
+    fixture.set_pods(&[0; 10]);
+    assert_eq!((fixture.step(), fixture.condition("AbleToScale").as_str()), (10, "True ScaleDownStabilized"));
+    fixture.cluster.advance(300);
+    assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (1, "True TooFewReplicas"));
 }
 
 #[test]
-fn rules_say_how_fast_it_goes() {
+fn behavior_policies_limit_the_scaling_rate() {
     let policy = |kind: &str, value: i32| json!({"type": kind, "value": value, "periodSeconds": 60});
     let up = json!({"stabilizationWindowSeconds": 0, "selectPolicy": "Min", "policies": [policy("Pods", 2), policy("Percent", 100)]});
     let down = json!({"stabilizationWindowSeconds": 0, "selectPolicy": "Max", "policies": [policy("Pods", 3)]});
-    let mut world = World::new(4, json!({"behavior": {"scaleUp": up, "scaleDown": down}}));
-    world.pods(&[2500; 4]);
-    assert_eq!(world.step(), 6);
-    world.pods(&[2500; 6]);
-    assert_eq!((world.step(), world.condition("ScalingLimited").as_str()), (6, "True ScaleUpLimit"), "two a minute");
-    world.cluster.pass(60);
-    assert_eq!(world.step(), 8);
-    world.cluster.pass(60);
-    world.pods(&[0; 8]);
-    world.step();
-    world.cluster.pass(60);
-    world.pods(&[0; 8]);
-    assert_eq!((world.step(), world.condition("ScalingLimited").as_str()), (5, "True ScaleDownLimit"));
-    world.edit_rules(
+    let mut fixture = Fixture::new(4, json!({"behavior": {"scaleUp": up, "scaleDown": down}}));
+    fixture.set_pods(&[2500; 4]);
+    assert_eq!(fixture.step(), 6);
+    fixture.set_pods(&[2500; 6]);
+    assert_eq!(
+        (fixture.step(), fixture.condition("ScalingLimited").as_str()),
+        (6, "True ScaleUpLimit"),
+        "two a minute"
+    );
+    fixture.cluster.advance(60);
+    assert_eq!(fixture.step(), 8);
+    fixture.cluster.advance(60);
+    fixture.set_pods(&[0; 8]);
+    fixture.step();
+    fixture.cluster.advance(60);
+    fixture.set_pods(&[0; 8]);
+    assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (5, "True ScaleDownLimit"));
+    fixture.set_scale_down_rules(
         json!({"stabilizationWindowSeconds": 0, "selectPolicy": "Disabled", "policies": [policy("Pods", 3)]}),
     );
-    world.cluster.pass(60);
-    world.pods(&[0; 5]);
-    assert_eq!(world.step(), 5);
+    fixture.cluster.advance(60);
+    fixture.set_pods(&[0; 5]);
+    assert_eq!(fixture.step(), 5);
 }
 
-impl World {
-    fn edit_rules(&mut self, down: Value) {
+impl Fixture {
+    fn set_scale_down_rules(&mut self, down: Value) {
         self.cluster.edit(&self.key.clone(), |autoscaler| set(autoscaler, "spec.behavior.scaleDown", down));
     }
 }
 
 #[test]
-fn silent_pods_keep_the_size_nearer_to_what_it_is() {
-    let mut world = World::new(4, json!({}));
-    // Alone, the two that speak would ask for four times as many as they are.
-    world.pods(&[1000, 1000, -1, -1]);
-    assert_eq!(world.step(), 8);
-    let mut world = World::new(4, json!({}));
-    world.pods(&[300, 300, -1, -1]);
-    assert_eq!(world.step(), 4, "with two that use nothing it is too few");
-    world.pods(&[-1, -1]);
-    assert_eq!((world.step(), world.condition("ScalingActive").as_str()), (2, "False FailedGetResourceMetric"));
+fn pods_without_metrics_dampen_scaling() {
+    let mut fixture = Fixture::new(4, json!({}));
+    // The two pods with metrics are at four times the target.
+    fixture.set_pods(&[1000, 1000, -1, -1]);
+    assert_eq!(fixture.step(), 8);
+    let mut fixture = Fixture::new(4, json!({}));
+    fixture.set_pods(&[300, 300, -1, -1]);
+    assert_eq!(fixture.step(), 4, "counting two pods as idle reverses the direction");
+    fixture.set_pods(&[-1, -1]);
+    assert_eq!((fixture.step(), fixture.condition("ScalingActive").as_str()), (2, "False FailedGetResourceMetric"));
 }
 
 #[test]
-fn what_cannot_be_scaled_is_told() {
-    let mut world =
-        World::new(2, json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}}));
-    world.step();
-    assert_eq!(world.condition("AbleToScale"), "False FailedGetScale");
-    let mut world = World::new(2, json!({}));
-    let mut rival = world.cluster.json(&world.key);
-    set(&mut rival, "metadata.name", "rival");
-    set(&mut rival, "metadata.uid", "rival");
-    world.cluster.put(rival);
-    world.pods(&[2500, 2500]);
-    assert_eq!((world.step(), world.condition("ScalingActive").as_str()), (2, "False AmbiguousSelector"));
-    assert!(world.cluster.view().list(&EVENTS, None).count() > 0);
-    let mut world = World::new(0, json!({}));
-    assert_eq!((world.step(), world.condition("ScalingActive").as_str()), (0, "False ScalingDisabled"));
-    let mut world = World::new(12, json!({}));
-    assert_eq!(world.step(), 10);
+fn scaling_problems_are_reported_in_conditions() {
+    let mut fixture =
+        Fixture::new(2, json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}}));
+    fixture.step();
+    assert_eq!(fixture.condition("AbleToScale"), "False FailedGetScale");
+    let mut fixture = Fixture::new(2, json!({}));
+    let mut other = fixture.cluster.json(&fixture.key);
+    set(&mut other, "metadata.name", "rival");
+    set(&mut other, "metadata.uid", "rival");
+    fixture.cluster.put(other);
+    fixture.set_pods(&[2500, 2500]);
+    assert_eq!((fixture.step(), fixture.condition("ScalingActive").as_str()), (2, "False AmbiguousSelector"));
+    assert!(fixture.cluster.view().list(&EVENTS, None).count() > 0);
+    let mut fixture = Fixture::new(0, json!({}));
+    assert_eq!((fixture.step(), fixture.condition("ScalingActive").as_str()), (0, "False ScalingDisabled"));
+    let mut fixture = Fixture::new(12, json!({}));
+    assert_eq!(fixture.step(), 10);
 }
 
 #[test]
-fn only_pods_that_count_are_measured() {
-    let mut world = World::new(2, json!({}));
-    world.pods(&[100, 100]);
-    world.cluster.put(json!({
+fn only_autoscaled_pods_are_measured() {
+    let mut fixture = Fixture::new(2, json!({}));
+    fixture.set_pods(&[100, 100]);
+    fixture.cluster.put(json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "other", "namespace": "x", "labels": {"app": "other"}},
         "spec": {"containers": []}, "status": {"phase": "Running"},
     }));
-    assert_eq!(autoscaled(&world.cluster.view()).len(), 2);
+    assert_eq!(autoscaled_pods(&fixture.cluster.view()).len(), 2);
 }

@@ -1,4 +1,4 @@
-//! What pods use, as far as the leader knows.
+//! Pod resource usage as collected by the leader, for the HPA controller.
 
 use crate::objects::{self, AUTOSCALERS, PODS};
 use jiff::Timestamp;
@@ -8,56 +8,53 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-/// What a container used, on average over the time in which it was measured.
+/// A container's average usage over the measurement window.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ContainerUse {
-    /// Its name.
+pub struct ContainerUsage {
     pub name: String,
-    /// Billionths of a core.
+    /// Nanocores.
     pub cpu: u64,
     /// Bytes.
     pub memory: u64,
 }
 
-/// What the containers of a pod used.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PodUse {
-    /// When the measuring ended.
+pub struct PodUsage {
+    /// The end of the measurement window.
     pub time: Timestamp,
-    /// How long it took.
     pub window: Duration,
-    /// Each container that runs.
-    pub containers: Vec<ContainerUse>,
+    /// The running containers.
+    pub containers: Vec<ContainerUsage>,
 }
 
-/// What pods used when they were measured last.
-pub trait Usages: Send + Sync + 'static {
-    /// By the pod's uid; `None`: nothing is known of it.
-    fn of(&self, pod: &str) -> Option<Arc<PodUse>>;
+/// The latest measured usage of pods.
+pub trait UsageSource: Send + Sync + 'static {
+    /// Looks up a pod by UID; `None` if it has no measurement.
+    fn get(&self, pod: &str) -> Option<Arc<PodUsage>>;
 }
 
-/// The usual implementation: a table that whoever asks nodes writes.
+/// A [`UsageSource`] backed by a table that the collector of node metrics writes.
 #[derive(Debug, Default)]
 pub struct UsageTable {
-    pods: RwLock<HashMap<String, Arc<PodUse>>>,
+    pods: RwLock<HashMap<String, Arc<PodUsage>>>,
 }
 
 impl UsageTable {
-    /// What is known from now on, by the pods' uids.
-    pub fn replace(&self, all: impl IntoIterator<Item = (String, PodUse)>) {
-        let all = all.into_iter().map(|(pod, used)| (pod, Arc::new(used))).collect();
+    /// Replaces all measurements, keyed by pod UID.
+    pub fn replace(&self, all: impl IntoIterator<Item = (String, PodUsage)>) {
+        let all = all.into_iter().map(|(pod, usage)| (pod, Arc::new(usage))).collect();
         *self.pods.write().unwrap_or_else(PoisonError::into_inner) = all;
     }
 }
 
-impl Usages for UsageTable {
-    fn of(&self, pod: &str) -> Option<Arc<PodUse>> {
+impl UsageSource for UsageTable {
+    fn get(&self, pod: &str) -> Option<Arc<PodUsage>> {
         self.pods.read().unwrap_or_else(PoisonError::into_inner).get(pod).cloned()
     }
 }
 
-/// Running pods whose usage some autoscaler goes by: these are to be measured, every fifteen seconds or so.
-pub fn autoscaled(view: &View) -> Vec<Arc<Object>> {
+/// The running pods that an HPA targets. They need to be measured about every 15 seconds.
+pub fn autoscaled_pods(view: &View) -> Vec<Arc<Object>> {
     let mut found: BTreeMap<&str, Arc<Object>> = BTreeMap::new();
     for object in view.list(&AUTOSCALERS, None) {
         let Some(autoscaler) = objects::decode::<HorizontalPodAutoscaler>(object) else { continue };

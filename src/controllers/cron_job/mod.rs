@@ -1,15 +1,15 @@
-//! `batch/v1 CronJob`: makes a Job at each time of a schedule.
+//! CronJob controller: creates a Job at each scheduled time.
 //!
-//! A Job's name follows from the minute that it is for. Whoever leads makes it under that name or finds it made: no run is lost
-//! and none is doubled when a leader is killed between a Job and the word of it in the status.
+//! A Job's name is derived from its scheduled minute, so any leader either creates it or finds it. No run is lost or
+//! duplicated if a leader dies between creating a Job and recording it in the status.
 
+mod build;
 mod history;
-mod make;
+mod schedule;
 #[cfg(test)]
 mod tests;
-mod times;
 
-use crate::job::finished_job;
+use crate::job::finished_condition;
 use crate::objects::{self, CRON_JOBS, JOBS};
 use crate::subject::Subject;
 use crate::{Action, Controller, Now, Plan, WorkKey, ownership, patch};
@@ -18,39 +18,37 @@ use k8s_openapi::api::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_state::{Change, Object, View};
+use schedule::Due;
 use std::sync::Arc;
 use std::time::Duration;
-use times::Due;
 
-/// Annotation of a Job: the time that it is for. Those without it were made by hand.
-const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
-/// The longest wait for a time: the calendar may jump, and waits are measured on a clock that does not.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+/// The time that a Job was scheduled for. Jobs without it were created manually.
+const SCHEDULED_TIMESTAMP_ANNOTATION: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
+/// The wall clock may jump, while requeue delays use the monotonic clock.
+const MAX_REQUEUE_DELAY: Duration = Duration::from_secs(60);
 
-/// The controller of CronJobs.
-pub struct CronJobs;
+pub struct CronJobController;
 
-/// Everything one plan looks at and adds to.
-struct Work<'a> {
+/// The inputs and the accumulated output of one plan.
+struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
     subject: Subject,
-    cron: &'a CronJob,
+    cron_job: &'a CronJob,
     spec: &'a CronJobSpec,
-    /// The status as it is to become.
+    /// The new status.
     status: CronJobStatus,
     plan: Plan,
 }
 
-/// A Job of the CronJob.
-struct Run {
+struct OwnedJob {
     object: Arc<Object>,
     job: Arc<Job>,
 }
 
-impl Run {
+impl OwnedJob {
     fn is_finished(&self) -> bool {
-        finished_job(&self.job).is_some()
+        finished_condition(&self.job).is_some()
     }
 
     fn reference(&self) -> ObjectReference {
@@ -66,137 +64,141 @@ impl Run {
     }
 }
 
-fn scheduled_for(job: &Job) -> Option<Timestamp> {
-    job.metadata.annotations.as_ref()?.get(SCHEDULED)?.parse().ok()
+fn scheduled_time(job: &Job) -> Option<Timestamp> {
+    job.metadata.annotations.as_ref()?.get(SCHEDULED_TIMESTAMP_ANNOTATION)?.parse().ok()
 }
 
-/// Its CronJob does not know of a Job yet: if the Job went now, it would be made again.
+/// Whether the Job's CronJob has not recorded it yet. If deleted now, the Job would be created again.
 pub(crate) fn is_unrecorded(view: &View, object: &Object, job: &Job) -> bool {
     let owner = ownership::controller_of(view, object.key.namespace(), &object.meta);
-    let cron = owner.filter(|owner| owner.key.resource == *CRON_JOBS && !owner.meta.deleting);
-    let (Some(time), Some(cron)) = (scheduled_for(job), cron.and_then(|cron| objects::decode::<CronJob>(cron))) else {
+    let cron_job = owner.filter(|owner| owner.key.resource == *CRON_JOBS && !owner.meta.deleting);
+    let (Some(time), Some(cron_job)) =
+        (scheduled_time(job), cron_job.and_then(|cron_job| objects::decode::<CronJob>(cron_job)))
+    else {
         return false;
     };
-    let last = cron.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
+    let last = cron_job.status.as_ref().and_then(|status| status.last_schedule_time.as_ref());
     last.is_none_or(|last| last.0 < time)
 }
 
-impl Controller for CronJobs {
+impl Controller for CronJobController {
     fn name(&self) -> &'static str {
         "cronjob-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *CRON_JOBS && !change.deleted {
             vec![change.key().clone()]
         } else if *resource == *JOBS {
-            ownership::concerned(change, view, &CRON_JOBS, |_, _| false)
+            ownership::affected_owners(change, view, &CRON_JOBS, |_, _| false)
         } else {
             Vec::new()
         }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &CRON_JOBS)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
-        let Some((object, cron)) = objects::get::<CronJob>(view, key) else {
+        let Some((object, cron_job)) = objects::get::<CronJob>(view, key) else {
             return Plan::none();
         };
-        let subject = Subject { object, names: ("batch/v1", "CronJob") };
-        let status = cron.status.clone().unwrap_or_default();
-        let mut work = Work { view, now, subject, cron: &cron, spec: &cron.spec, status, plan: Plan::none() };
-        plan(&mut work);
-        work.plan
+        let subject = Subject { object, type_meta: ("batch/v1", "CronJob") };
+        let status = cron_job.status.clone().unwrap_or_default();
+        let mut ctx =
+            SyncContext { view, now, subject, cron_job: &cron_job, spec: &cron_job.spec, status, plan: Plan::none() };
+        reconcile(&mut ctx);
+        ctx.plan
     }
 }
 
-fn plan(work: &mut Work<'_>) {
-    work.plan.chain(work.subject.failure(work.now).into_iter().collect());
-    let jobs = ownership::controlled(work.view, &work.subject.object, &JOBS);
-    let jobs = jobs.filter_map(|object| Some(Run { object: object.clone(), job: objects::decode(object)? }));
-    let runs: Vec<Run> = jobs.collect();
-    if !work.subject.is_deleting() {
-        history::clean_up(work, &runs);
+fn reconcile(ctx: &mut SyncContext<'_>) {
+    ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
+    let jobs = ownership::controlled(ctx.view, &ctx.subject.object, &JOBS);
+    let jobs = jobs.filter_map(|object| Some(OwnedJob { object: object.clone(), job: objects::decode(object)? }));
+    let owned_jobs: Vec<OwnedJob> = jobs.collect();
+    if !ctx.subject.is_deleting() {
+        history::clean_up(ctx, &owned_jobs);
     }
-    account(work, &runs);
-    let due = if work.subject.is_deleting() || work.spec.suspend == Some(true) { None } else { times::due(work) };
-    let last = due.as_ref().and_then(|due| begin(work, &runs, due));
-    // What begins is in the status that follows it; what else is new can be said at once.
-    let Some(patch) = patch::status(&work.cron.status, &work.status) else {
-        return work.plan.chain(last.unwrap_or_default());
+    update_status(ctx, &owned_jobs);
+    let due = if ctx.subject.is_deleting() || ctx.spec.suspend == Some(true) { None } else { schedule::due(ctx) };
+    let actions = due.as_ref().and_then(|due| start_due_job(ctx, &owned_jobs, due));
+    // Write the status after the Job that it records has been created.
+    let Some(patch) = patch::status(&ctx.cron_job.status, &ctx.status) else {
+        return ctx.plan.chain(actions.unwrap_or_default());
     };
-    let patch = Action::merge_status(&work.subject.object, times::noted(work, patch));
-    work.plan.chain(last.into_iter().flatten().chain([patch]).collect());
+    let patch = Action::merge_status(&ctx.subject.object, schedule::with_schedule_annotation(ctx, patch));
+    ctx.plan.chain(actions.into_iter().flatten().chain([patch]).collect());
 }
 
-/// Brings the status up to date with the Jobs that there are.
-fn account(work: &mut Work<'_>, runs: &[Run]) {
+/// Updates `active` and `lastSuccessfulTime` from the existing Jobs.
+fn update_status(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
     let mut active = Vec::new();
-    for held in work.status.active.take().unwrap_or_default() {
-        let run = runs.iter().find(|run| held.uid.as_deref() == Some(&*run.object.meta.uid));
-        let name = held.name.clone().unwrap_or_default();
-        let told = match run.map(|run| (run, finished_job(&run.job))) {
-            None => work.subject.event(true, "MissingJob", format!("Active job went missing: {name}")),
+    for reference in ctx.status.active.take().unwrap_or_default() {
+        let owned = owned_jobs.iter().find(|owned| reference.uid.as_deref() == Some(&*owned.object.meta.uid));
+        let name = reference.name.clone().unwrap_or_default();
+        let event = match owned.map(|owned| (owned, finished_condition(&owned.job))) {
+            None => ctx.subject.event(true, "MissingJob", format!("Active job went missing: {name}")),
             Some((_, None)) => {
-                active.push(held);
+                active.push(reference);
                 continue;
             }
-            Some((_, Some(over))) => {
-                let told = format!("Saw completed job: {name}, condition: {}", over.type_);
-                work.subject.event(true, "SawCompletedJob", told)
+            Some((_, Some(condition))) => {
+                let event = format!("Saw completed job: {name}, condition: {}", condition.type_);
+                ctx.subject.event(true, "SawCompletedJob", event)
             }
         };
-        work.plan.push(told);
+        ctx.plan.push(event);
     }
-    for run in runs {
-        let is_new = !active.iter().any(|held| held.uid.as_deref() == Some(&*run.object.meta.uid));
-        if is_new && !run.is_finished() && scheduled_for(&run.job).is_some() {
-            active.push(run.reference());
+    for owned in owned_jobs {
+        let is_new = !active.iter().any(|reference| reference.uid.as_deref() == Some(&*owned.object.meta.uid));
+        if is_new && !owned.is_finished() && scheduled_time(&owned.job).is_some() {
+            active.push(owned.reference());
         }
-        let done = run.job.status.as_ref().and_then(|status| status.completion_time.clone());
-        if done.as_ref().map(|done| done.0) > work.status.last_successful_time.as_ref().map(|last| last.0) {
-            work.status.last_successful_time = done;
+        let completed = owned.job.status.as_ref().and_then(|status| status.completion_time.clone());
+        if completed.as_ref().map(|completed| completed.0) > ctx.status.last_successful_time.as_ref().map(|last| last.0)
+        {
+            ctx.status.last_successful_time = completed;
         }
     }
-    work.status.active = (!active.is_empty()).then_some(active);
+    ctx.status.active = (!active.is_empty()).then_some(active);
 }
 
-/// Begins the run that is due, as the concurrency policy has it. Gives what is to be done before the status is written.
-fn begin(work: &mut Work<'_>, runs: &[Run], due: &Due) -> Option<Vec<Action>> {
+/// Starts the due Job according to the concurrency policy. Returns the actions to run before the status is written.
+fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) -> Option<Vec<Action>> {
     let time = due.time?;
-    let key = make::key(work, time);
-    if let Some(object) = work.view.get(&key) {
-        // A leader before this one has made it; a stranger's Job of the name is a run that cannot be.
-        if !runs.iter().any(|run| run.object.key == key) {
-            let told = format!("Error creating job: jobs.batch {:?} already exists", object.key.name());
-            let told = work.subject.event(false, "FailedCreate", told);
-            work.plan.push(told);
+    let key = build::key(ctx, time);
+    if let Some(object) = ctx.view.get(&key) {
+        // Either a previous leader created it, or an unrelated Job has the name and this run is skipped.
+        if !owned_jobs.iter().any(|owned| owned.object.key == key) {
+            let event = format!("Error creating job: jobs.batch {:?} already exists", object.key.name());
+            let event = ctx.subject.event(false, "FailedCreate", event);
+            ctx.plan.push(event);
         }
-        work.status.last_schedule_time = Some(Time(time));
+        ctx.status.last_schedule_time = Some(Time(time));
         return None;
     }
     let mut chain = Vec::new();
-    let active = runs.iter().filter(|run| !run.is_finished() && scheduled_for(&run.job).is_some());
-    match work.spec.concurrency_policy.as_deref() {
-        Some("Forbid") if work.status.active.is_some() => {
-            let told = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            let told = work.subject.event(true, "JobAlreadyActive", told.to_owned());
-            work.plan.push(told);
+    let active = owned_jobs.iter().filter(|owned| !owned.is_finished() && scheduled_time(&owned.job).is_some());
+    match ctx.spec.concurrency_policy.as_deref() {
+        Some("Forbid") if ctx.status.active.is_some() => {
+            let event = "Not starting job because prior execution is running and concurrency policy is Forbid";
+            let event = ctx.subject.event(true, "JobAlreadyActive", event.to_owned());
+            ctx.plan.push(event);
             return None;
         }
         Some("Replace") => {
-            active.for_each(|run| chain.extend(history::deletion(&work.subject, run)));
-            work.status.active = None;
+            active.for_each(|owned| chain.extend(history::delete_actions(&ctx.subject, owned)));
+            ctx.status.active = None;
         }
         _ => {}
     }
-    let told = work.subject.event(true, "SuccessfulCreate", format!("Created job {}", key.name()));
-    chain.push(Action::Create { object: make::job(work, due, time, &key)?, key });
-    chain.push(told);
-    // It is among the active ones when it is there, with the plan that its creation asks for.
-    work.status.last_schedule_time = Some(Time(time));
+    let event = ctx.subject.event(true, "SuccessfulCreate", format!("Created job {}", key.name()));
+    chain.push(Action::Create { object: build::job(ctx, due, time, &key)?, key });
+    chain.push(event);
+    // The Job is added to `active` by the plan that its creation triggers.
+    ctx.status.last_schedule_time = Some(Time(time));
     Some(chain)
 }

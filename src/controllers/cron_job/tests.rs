@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use super::CronJobs;
+use super::CronJobController;
 use crate::job_ttl::JobTtl;
 use crate::objects::{CRON_JOBS, EVENTS, JOBS};
 use crate::testing::Cluster;
@@ -9,13 +9,13 @@ use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A CronJob that was made at 03:04:05 on 2 January 2026.
-struct World {
+/// A CronJob created at 03:04:05 on 2 January 2026.
+struct Fixture {
     cluster: Cluster,
     key: Key,
 }
 
-impl World {
+impl Fixture {
     fn new(spec: Value) -> Self {
         let mut cluster = Cluster::default();
         let template = json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
@@ -33,13 +33,13 @@ impl World {
     }
 
     fn step(&mut self) -> Plan {
-        self.cluster.step(&CronJobs, &self.key.clone())
+        self.cluster.step(&CronJobController, &self.key.clone())
     }
 
-    /// Lets time pass and the controller work.
-    fn pass(&mut self, seconds: u64) {
-        self.cluster.pass(seconds);
-        self.cluster.settle(&[&CronJobs]);
+    /// Advances the clock and runs the controller until it converges.
+    fn advance(&mut self, seconds: u64) {
+        self.cluster.advance(seconds);
+        self.cluster.settle(&[&CronJobController]);
     }
 
     fn jobs(&self) -> Vec<String> {
@@ -50,12 +50,12 @@ impl World {
         Key::new(&JOBS, "x", name)
     }
 
-    fn end(&mut self, name: &str, how: &str) {
-        let time = raftsman_api::time::seconds(self.cluster.time);
+    fn finish_job(&mut self, name: &str, condition_type: &str) {
+        let time = raftsman_api::time::format_seconds(self.cluster.time);
         self.cluster.edit(&self.job(name), |job| {
-            let ended = json!([{"type": how, "status": "True", "lastTransitionTime": time}]);
-            let mut status = json!({"startTime": time, "conditions": ended});
-            if how == "Complete" {
+            let conditions = json!([{"type": condition_type, "status": "True", "lastTransitionTime": time}]);
+            let mut status = json!({"startTime": time, "conditions": conditions});
+            if condition_type == "Complete" {
                 status["completionTime"] = time.into();
             }
             set(job, "status", status);
@@ -75,151 +75,151 @@ impl World {
         self.status().list("active").iter().map(|job| job.text("name").to_owned()).collect()
     }
 
-    fn told(&self, reason: &str) -> bool {
+    fn has_event(&self, reason: &str) -> bool {
         let view = self.cluster.view();
         view.list(&EVENTS, None).any(|event| self.cluster.json(&event.key).text("reason") == reason)
     }
 }
 
 /// Minutes since the epoch at 03:10 of that day.
-const FIRST: i64 = 29_455_390;
+const FIRST_RUN_MINUTE: i64 = 29_455_390;
 
 fn name(minutes: i64) -> String {
-    format!("report-{}", FIRST + minutes)
+    format!("report-{}", FIRST_RUN_MINUTE + minutes)
 }
 
 #[test]
-fn a_job_begins_at_each_time_and_is_named_after_it() {
-    let mut world = World::new(json!({"timeZone": "Europe/Berlin"}));
-    assert_eq!(world.step().to_string(), "again in 60s\n", "the calendar may jump");
-    world.cluster.pass(5 * 60 + 54);
-    assert_eq!(world.step().requeue_after, Some(Duration::from_secs(1)));
-    world.pass(1);
-    assert_eq!(world.jobs(), [name(0)]);
-    let job = world.cluster.json(&world.job(&name(0)));
-    let note = &job["metadata"]["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"];
-    assert_eq!(note, "2026-01-02T04:10:00+01:00");
+fn job_is_created_at_each_scheduled_time_and_named_after_it() {
+    let mut fixture = Fixture::new(json!({"timeZone": "Europe/Berlin"}));
+    assert_eq!(fixture.step().to_string(), "again in 60s\n", "the wall clock may jump");
+    fixture.cluster.advance(5 * 60 + 54);
+    assert_eq!(fixture.step().requeue_after, Some(Duration::from_secs(1)));
+    fixture.advance(1);
+    assert_eq!(fixture.jobs(), [name(0)]);
+    let job = fixture.cluster.json(&fixture.job(&name(0)));
+    let annotation = &job["metadata"]["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"];
+    assert_eq!(annotation, "2026-01-02T04:10:00+01:00");
     assert_eq!((job.int("spec.backoffLimit"), &job["metadata"]["labels"]), (Some(2), &json!({"a": "b"})));
     let owner = &job.list("metadata.ownerReferences")[0];
     assert_eq!((&owner["kind"], &owner["controller"]), (&json!("CronJob"), &json!(true)));
-    assert_eq!((world.status().text("lastScheduleTime"), world.active()), ("2026-01-02T03:10:00Z", vec![name(0)]));
-    world.pass(600);
-    assert_eq!(world.active(), [name(0), name(10)]);
-    world.cluster.pass(5);
-    world.end(&name(0), "Complete");
-    world.pass(0);
-    assert_eq!(world.active(), [name(10)]);
-    assert_eq!(world.status().text("lastSuccessfulTime"), "2026-01-02T03:20:05Z");
-    assert!(world.told("SawCompletedJob"));
-    world.cluster.remove(&world.job(&name(10)));
-    world.pass(0);
-    assert_eq!((world.active().len(), world.jobs().len(), world.told("MissingJob")), (0, 1, true));
+    assert_eq!((fixture.status().text("lastScheduleTime"), fixture.active()), ("2026-01-02T03:10:00Z", vec![name(0)]));
+    fixture.advance(600);
+    assert_eq!(fixture.active(), [name(0), name(10)]);
+    fixture.cluster.advance(5);
+    fixture.finish_job(&name(0), "Complete");
+    fixture.advance(0);
+    assert_eq!(fixture.active(), [name(10)]);
+    assert_eq!(fixture.status().text("lastSuccessfulTime"), "2026-01-02T03:20:05Z");
+    assert!(fixture.has_event("SawCompletedJob"));
+    fixture.cluster.remove(&fixture.job(&name(10)));
+    fixture.advance(0);
+    assert_eq!((fixture.active().len(), fixture.jobs().len(), fixture.has_event("MissingJob")), (0, 1, true));
 }
 
 #[test]
-fn a_leader_that_dies_in_between_neither_loses_nor_doubles_a_run() {
-    let mut world = World::new(json!({}));
-    world.cluster.pass(356);
-    let now = world.cluster.now();
-    let plan = CronJobs.plan(&world.cluster.view(), &world.key, &now);
+fn leader_change_neither_loses_nor_duplicates_a_run() {
+    let mut fixture = Fixture::new(json!({}));
+    fixture.cluster.advance(356);
+    let now = fixture.cluster.now();
+    let plan = CronJobController.plan(&fixture.cluster.view(), &fixture.key, &now);
     let create = plan.actions().find(|action| action.verb() == "create").unwrap();
-    world.cluster.execute(create).unwrap();
-    // The job is over and may go before anybody has said that it was.
-    world.end(&name(0), "Complete");
-    let job = world.job(&name(0));
-    world.cluster.edit(&job, |job| set(job, "spec.ttlSecondsAfterFinished", 0));
-    assert!(world.cluster.step(&JobTtl, &job).is_empty());
-    world.pass(1);
-    assert_eq!((world.jobs(), world.status().text("lastScheduleTime")), (vec![name(0)], "2026-01-02T03:10:00Z"));
-    world.cluster.settle(&[&JobTtl, &crate::garbage::Garbage]);
-    world.pass(1);
-    assert_eq!(world.jobs().len(), 0);
+    fixture.cluster.execute(create).unwrap();
+    // The Job finishes and expires before the CronJob has recorded it.
+    fixture.finish_job(&name(0), "Complete");
+    let job = fixture.job(&name(0));
+    fixture.cluster.edit(&job, |job| set(job, "spec.ttlSecondsAfterFinished", 0));
+    assert!(fixture.cluster.step(&JobTtl, &job).is_empty());
+    fixture.advance(1);
+    assert_eq!((fixture.jobs(), fixture.status().text("lastScheduleTime")), (vec![name(0)], "2026-01-02T03:10:00Z"));
+    fixture.cluster.settle(&[&JobTtl, &crate::garbage_collector::GarbageCollector]);
+    fixture.advance(1);
+    assert_eq!(fixture.jobs().len(), 0);
 }
 
 #[test]
-fn the_concurrency_policy_says_what_becomes_of_two_runs_at_once() {
+fn concurrency_policy_handles_overlapping_runs() {
     for (policy, jobs, active) in [
         ("Allow", vec![name(0), name(10)], vec![name(0), name(10)]),
         ("Forbid", vec![name(0)], vec![name(0)]),
         ("Replace", vec![name(10)], vec![name(10)]),
     ] {
-        let mut world = World::new(json!({"concurrencyPolicy": policy}));
-        world.pass(356);
-        world.pass(600);
-        assert_eq!((world.jobs(), world.active()), (jobs, active), "{policy}");
+        let mut fixture = Fixture::new(json!({"concurrencyPolicy": policy}));
+        fixture.advance(356);
+        fixture.advance(600);
+        assert_eq!((fixture.jobs(), fixture.active()), (jobs, active), "{policy}");
         if policy == "Forbid" {
-            assert!(world.told("JobAlreadyActive"));
-            world.end(&name(0), "Complete");
-            world.pass(30);
-            assert_eq!(world.active(), [name(10)], "it begins late");
+            assert!(fixture.has_event("JobAlreadyActive"));
+            fixture.finish_job(&name(0), "Complete");
+            fixture.advance(30);
+            assert_eq!(fixture.active(), [name(10)], "the delayed Job starts");
         }
     }
 }
 
 #[test]
-fn missed_times_come_to_one_run_unless_it_is_too_late() {
-    let mut world = World::new(json!({}));
-    world.pass(356 + 3 * 600 + 30);
-    assert_eq!(world.jobs(), [name(30)]);
-    assert!(!world.told("TooManyMissedTimes"));
-    world.pass(101 * 600);
-    assert_eq!(world.jobs(), [name(30), name(1040)]);
-    assert!(world.told("TooManyMissedTimes"));
-    let mut world = World::new(json!({"startingDeadlineSeconds": 20}));
-    world.pass(356 + 30);
-    assert_eq!(world.jobs().len(), 0);
-    world.pass(600 - 20);
-    assert_eq!(world.jobs(), [name(10)]);
+fn missed_times_yield_one_job_within_the_starting_deadline() {
+    let mut fixture = Fixture::new(json!({}));
+    fixture.advance(356 + 3 * 600 + 30);
+    assert_eq!(fixture.jobs(), [name(30)]);
+    assert!(!fixture.has_event("TooManyMissedTimes"));
+    fixture.advance(101 * 600);
+    assert_eq!(fixture.jobs(), [name(30), name(1040)]);
+    assert!(fixture.has_event("TooManyMissedTimes"));
+    let mut fixture = Fixture::new(json!({"startingDeadlineSeconds": 20}));
+    fixture.advance(356 + 30);
+    assert_eq!(fixture.jobs().len(), 0);
+    fixture.advance(600 - 20);
+    assert_eq!(fixture.jobs(), [name(10)]);
 }
 
 #[test]
-fn a_suspended_one_begins_nothing_and_then_what_it_missed() {
-    let mut world = World::new(json!({"suspend": true}));
-    world.pass(1000);
-    assert_eq!((world.jobs().len(), world.step()), (0, Plan::none()));
-    world.edit("spec.suspend", false);
-    world.pass(0);
-    assert_eq!(world.jobs(), [name(10)]);
+fn suspended_cron_job_starts_the_missed_run_on_resume() {
+    let mut fixture = Fixture::new(json!({"suspend": true}));
+    fixture.advance(1000);
+    assert_eq!((fixture.jobs().len(), fixture.step()), (0, Plan::none()));
+    fixture.edit("spec.suspend", false);
+    fixture.advance(0);
+    assert_eq!(fixture.jobs(), [name(10)]);
 }
 
 #[test]
-fn a_new_schedule_does_not_reach_back() {
-    let mut world = World::new(json!({}));
-    world.pass(360);
-    assert_eq!(world.jobs(), [name(0)]);
-    world.cluster.pass(300);
-    world.edit("spec.schedule", "12 * * * *");
-    world.pass(0);
-    assert_eq!(world.jobs(), [name(0)], "03:12 was before it");
-    world.pass(3600);
-    assert_eq!(world.jobs(), [name(0), name(62)]);
+fn schedule_change_is_not_retroactive() {
+    let mut fixture = Fixture::new(json!({}));
+    fixture.advance(360);
+    assert_eq!(fixture.jobs(), [name(0)]);
+    fixture.cluster.advance(300);
+    fixture.edit("spec.schedule", "12 * * * *");
+    fixture.advance(0);
+    assert_eq!(fixture.jobs(), [name(0)], "03:12 was before the schedule changed");
+    fixture.advance(3600);
+    assert_eq!(fixture.jobs(), [name(0), name(62)]);
 }
 
 #[test]
 fn finished_jobs_are_kept_up_to_their_limits() {
-    let mut world = World::new(json!({"successfulJobsHistoryLimit": 1, "failedJobsHistoryLimit": 1}));
-    world.pass(356);
+    let mut fixture = Fixture::new(json!({"successfulJobsHistoryLimit": 1, "failedJobsHistoryLimit": 1}));
+    fixture.advance(356);
     for minutes in [0, 10, 20, 30] {
-        world.end(&name(minutes), if minutes % 20 == 0 { "Complete" } else { "Failed" });
-        world.pass(600);
+        fixture.finish_job(&name(minutes), if minutes % 20 == 0 { "Complete" } else { "Failed" });
+        fixture.advance(600);
     }
-    assert_eq!(world.jobs(), [name(20), name(30), name(40)]);
-    assert!(world.told("SuccessfulDelete"));
+    assert_eq!(fixture.jobs(), [name(20), name(30), name(40)]);
+    assert!(fixture.has_event("SuccessfulDelete"));
 }
 
 #[test]
-fn jobs_made_by_hand_are_not_counted() {
-    let mut world = World::new(json!({"concurrencyPolicy": "Forbid"}));
-    let uid = world.cluster.json(&world.key)["metadata"]["uid"].clone();
+fn manually_created_jobs_are_not_active() {
+    let mut fixture = Fixture::new(json!({"concurrencyPolicy": "Forbid"}));
+    let uid = fixture.cluster.json(&fixture.key)["metadata"]["uid"].clone();
     let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "report", "uid": uid, "controller": true});
-    world.cluster.put(json!({
+    fixture.cluster.put(json!({
         "apiVersion": "batch/v1", "kind": "Job", "metadata": {
             "name": "now", "namespace": "x", "annotations": {"cronjob.kubernetes.io/instantiate": "manual"},
             "ownerReferences": [owner],
         },
         "spec": {"template": {"spec": {"containers": []}}},
     }));
-    world.pass(356);
-    assert_eq!((world.active(), world.jobs().len()), (vec![name(0)], 2));
-    assert_eq!(world.key.resource, *CRON_JOBS);
+    fixture.advance(356);
+    assert_eq!((fixture.active(), fixture.jobs().len()), (vec![name(0)], 2));
+    assert_eq!(fixture.key.resource, *CRON_JOBS);
 }

@@ -1,4 +1,4 @@
-//! Whether a node is to have a pod of a set.
+//! Node eligibility for a DaemonSet (upstream's `NodeShouldRunDaemonPod`).
 
 use crate::{objects, tolerates};
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -7,8 +7,8 @@ use raftsman_api::node_affinity;
 use raftsman_state::Object;
 use std::collections::BTreeMap;
 
-/// Taints that a daemon stays with: it serves the node in whatever state that is.
-const BORNE: &[(&str, &str)] = &[
+/// Taints that every daemon pod tolerates, so that it serves the node in any state.
+const TOLERATED_TAINTS: &[(&str, &str)] = &[
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
     ("node.kubernetes.io/disk-pressure", "NoSchedule"),
@@ -16,51 +16,50 @@ const BORNE: &[(&str, &str)] = &[
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 ];
-/// One that uses the node's network can do without that of pods.
-const BORNE_ON_HOST_NETWORK: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
+/// A pod on the host network does not need the pod network.
+const HOST_NETWORK_TOLERATED_TAINT: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
 
-/// How a set and a node get on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Fit {
-    /// It is to have a pod.
-    pub runs: bool,
-    /// A pod that it has may stay.
-    pub stays: bool,
+    /// The node should get a pod.
+    pub should_run: bool,
+    /// An existing pod may stay on the node.
+    pub should_continue: bool,
 }
 
-/// The template's tolerations, and those that every daemon has.
+/// The template's tolerations plus those added to every daemon pod.
 pub(super) fn tolerations(spec: Option<&PodSpec>) -> Vec<Toleration> {
     let mut all = spec.and_then(|spec| spec.tolerations.clone()).unwrap_or_default();
     let host_network = spec.is_some_and(|spec| spec.host_network == Some(true));
-    for (key, effect) in BORNE.iter().chain(host_network.then_some(&BORNE_ON_HOST_NETWORK)) {
-        let borne = Toleration {
+    for (key, effect) in TOLERATED_TAINTS.iter().chain(host_network.then_some(&HOST_NETWORK_TOLERATED_TAINT)) {
+        let automatic = Toleration {
             key: Some((*key).to_owned()),
             operator: Some("Exists".to_owned()),
             effect: Some((*effect).to_owned()),
             ..Toleration::default()
         };
-        let same = |held: &&mut Toleration| {
-            held.key == borne.key
-                && held.effect == borne.effect
-                && held.operator == borne.operator
-                && held.value.is_none()
+        let same = |existing: &&mut Toleration| {
+            existing.key == automatic.key
+                && existing.effect == automatic.effect
+                && existing.operator == automatic.operator
+                && existing.value.is_none()
         };
         match all.iter_mut().find(same) {
-            Some(held) => *held = borne,
-            None => all.push(borne),
+            Some(existing) => *existing = automatic,
+            None => all.push(automatic),
         }
     }
     all
 }
 
-/// What a set asks of nodes, ready to be asked of many.
-pub(super) struct Fits<'a> {
+/// A DaemonSet's node requirements, prepared for checking many nodes.
+pub(super) struct NodeMatcher<'a> {
     spec: Option<&'a PodSpec>,
     tolerations: Vec<Toleration>,
 }
 
-impl<'a> Fits<'a> {
-    pub fn of(set: &'a DaemonSet) -> Self {
+impl<'a> NodeMatcher<'a> {
+    pub fn new(set: &'a DaemonSet) -> Self {
         let spec = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
         Self { spec, tolerations: tolerations(spec) }
     }
@@ -71,15 +70,17 @@ impl<'a> Fits<'a> {
         };
         let name = node.key.name();
         let elsewhere = spec.node_name.as_deref().is_some_and(|only| !only.is_empty() && only != name);
-        let none = BTreeMap::new();
-        let labels = typed.metadata.labels.as_ref().unwrap_or(&none);
-        if elsewhere || !node_affinity::fits(spec.node_selector.as_ref(), spec.affinity.as_ref(), name, labels) {
+        let no_labels = BTreeMap::new();
+        let labels = typed.metadata.labels.as_ref().unwrap_or(&no_labels);
+        if elsewhere || !node_affinity::matches_node(spec.node_selector.as_ref(), spec.affinity.as_ref(), name, labels)
+        {
             return Fit::default();
         }
-        let borne = |taint: &Taint| self.tolerations.iter().any(|toleration| tolerates(toleration, taint));
-        let repels = |effect: &str| taints(&typed).iter().any(|taint| taint.effect == effect && !borne(taint));
-        let stays = !repels("NoExecute");
-        Fit { runs: stays && !repels("NoSchedule"), stays }
+        let is_tolerated = |taint: &Taint| self.tolerations.iter().any(|toleration| tolerates(toleration, taint));
+        let has_untolerated =
+            |effect: &str| taints(&typed).iter().any(|taint| taint.effect == effect && !is_tolerated(taint));
+        let should_continue = !has_untolerated("NoExecute");
+        Fit { should_run: should_continue && !has_untolerated("NoSchedule"), should_continue }
     }
 }
 
@@ -87,10 +88,10 @@ fn taints(node: &Node) -> &[Taint] {
     node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default()
 }
 
-/// No set can tell one state of a node from the other.
-pub(super) fn is_alike(before: &Object, after: &Object) -> bool {
-    let (Some(was), Some(is)) = (objects::decode::<Node>(before), objects::decode::<Node>(after)) else {
+/// Whether two versions of a Node are the same to every DaemonSet.
+pub(super) fn same_labels_and_taints(before: &Object, after: &Object) -> bool {
+    let (Some(old), Some(new)) = (objects::decode::<Node>(before), objects::decode::<Node>(after)) else {
         return false;
     };
-    before.meta.labels == after.meta.labels && taints(&was) == taints(&is)
+    before.meta.labels == after.meta.labels && taints(&old) == taints(&new)
 }

@@ -1,85 +1,85 @@
-//! One pod on each node that fits, and none elsewhere.
+//! Keeps one pod on each eligible node and none elsewhere.
 
-use super::places::{self, Place, Places};
-use super::{Work, make, update};
+use super::node_pods::{self, NodeState, NodeStates};
+use super::{SyncContext, create, update};
 use crate::ownership::PodObject;
 use crate::plan::BURST;
 use crate::{Action, pods};
 
-/// Brings every node nearer to what the set says. True if there was something to do: then it is not the time for an update.
-pub(super) fn manage(work: &mut Work<'_>, places: &Places<'_>) -> bool {
-    let before = work.plan.all_chains().count();
-    let surges = update::surges(work);
-    for (salt, (node, place)) in places.iter().enumerate() {
-        if work.plan.all_chains().count() - before >= BURST {
-            // The changes that these make ask for the next plan.
+/// Creates and deletes pods on all nodes. Returns true if it planned anything; a rolling update must then wait.
+pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool {
+    let before = ctx.plan.all_chains().count();
+    let surge_enabled = update::is_surge_enabled(ctx);
+    for (salt, (node, state)) in nodes.iter().enumerate() {
+        if ctx.plan.all_chains().count() - before >= BURST {
+            // These writes trigger the next plan.
             break;
         }
-        if place.fit.stays {
-            keep(work, node, place, surges, salt as u64);
+        if state.fit.should_continue {
+            sync_node(ctx, node, state, surge_enabled, salt as u64);
         } else {
-            // Of a node that is gone, those that run are for the pod garbage collector.
-            let ended = place.pods.iter().filter(|(_, pod)| place.exists || pods::node_name(pod).is_none());
-            ended.filter(|(object, _)| !object.meta.deleting).for_each(|(object, _)| {
-                work.plan.chain(pods::deletion(&work.subject, object));
+            // Pods bound to a deleted node are left to the pod garbage collector.
+            let unwanted = state.pods.iter().filter(|(_, pod)| state.exists || pods::node_name(pod).is_none());
+            unwanted.filter(|(object, _)| !object.meta.deleting).for_each(|(object, _)| {
+                ctx.plan.chain(pods::delete_actions(&ctx.subject, object));
             });
         }
     }
-    work.plan.all_chains().count() > before
+    ctx.plan.all_chains().count() > before
 }
 
-/// A node that may have a pod: takes away those that ended and those too many, and makes the missing one.
-fn keep(work: &mut Work<'_>, node: &str, place: &Place<'_>, surges: bool, salt: u64) {
-    let (mut running, mut ended): (Vec<&PodObject>, Vec<Action>) = (Vec::new(), Vec::new());
-    let (mut failures, mut waits) = (0, false);
-    for held in place.pods.iter().filter(|(object, _)| !object.meta.deleting) {
-        let (object, pod) = held;
+/// Deletes the terminated and excess pods of an eligible node, and creates a missing one.
+fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge_enabled: bool, salt: u64) {
+    let (mut running, mut actions): (Vec<&PodObject>, Vec<Action>) = (Vec::new(), Vec::new());
+    let (mut failures, mut backing_off) = (0, false);
+    for entry in state.pods.iter().filter(|(object, _)| !object.meta.deleting) {
+        let (object, pod) = entry;
         if !pods::is_terminal(pod) {
-            running.push(held);
+            running.push(entry);
             continue;
         }
         let failed = pods::phase(pod) == "Failed";
         if failed {
-            let (left, count) = make::back_off(work, held);
+            let (left, count) = create::backoff(ctx, entry);
             failures = failures.max(count);
             if !left.is_zero() {
-                work.plan.requeue(left);
-                waits = true;
+                ctx.plan.requeue(left);
+                backing_off = true;
                 continue;
             }
         }
-        let (good, reason, what, verb) = if failed {
+        let (is_normal, reason, outcome, verb) = if failed {
             (false, "FailedDaemonPod", "failed", "kill")
         } else {
             (true, "SucceededDaemonPod", "succeeded", "delete")
         };
         let pod = format!("{}/{}", object.key.namespace(), object.key.name());
-        let told = format!("Found {what} daemon pod {pod} on node {node}, will try to {verb} it");
-        ended.push(work.subject.event(good, reason, told));
-        ended.extend(pods::deletion(&work.subject, object));
+        let message = format!("Found {outcome} daemon pod {pod} on node {node}, will try to {verb} it");
+        actions.push(ctx.subject.event(is_normal, reason, message));
+        actions.extend(pods::delete_actions(&ctx.subject, object));
     }
-    // Without a surge, the next pod begins when the last one has ended.
-    let leaving = !surges && place.pods.iter().any(|(object, _)| object.meta.deleting);
-    if running.is_empty() && place.fit.runs && !waits && !leaving {
-        ended.extend(make::pod(work, node, failures, salt));
-        return work.plan.gradually(ended);
+    // Without surge, the next pod is created only after the previous one is gone.
+    let terminating = !surge_enabled && state.pods.iter().any(|(object, _)| object.meta.deleting);
+    if running.is_empty() && state.fit.should_run && !backing_off && !terminating {
+        actions.extend(create::pod(ctx, node, failures, salt));
+        return ctx.plan.push_slow_start(actions);
     }
-    work.plan.chain(ended);
-    for (object, _) in excess(work, running, surges) {
-        work.plan.chain(pods::deletion(&work.subject, object));
+    ctx.plan.chain(actions);
+    for (object, _) in excess(ctx, running, surge_enabled) {
+        ctx.plan.chain(pods::delete_actions(&ctx.subject, object));
     }
 }
 
-/// Pods too many on one node: all but the oldest; in a surge all but the oldest of either template, until the new one is available
-/// or the old one serves nobody.
-fn excess<'a>(work: &Work<'_>, running: Vec<&'a PodObject>, surges: bool) -> Vec<&'a PodObject> {
-    if !surges {
+/// The excess pods on a node: all but the oldest. With surge, the oldest of each template stays until the new one is
+/// available or the old one is unready.
+fn excess<'a>(ctx: &SyncContext<'_>, running: Vec<&'a PodObject>, surge_enabled: bool) -> Vec<&'a PodObject> {
+    if !surge_enabled {
         return running.into_iter().skip(1).collect();
     }
     let (new, old): (Vec<&PodObject>, Vec<&PodObject>) =
-        running.into_iter().partition(|(object, _)| places::is_updated(work, object));
+        running.into_iter().partition(|(object, _)| node_pods::is_updated(ctx, object));
     let replaced = match (new.first(), old.first()) {
-        (Some((_, new)), Some((_, old))) => !pods::is_ready(old) || places::is_available(work, new),
+        (Some((_, new)), Some((_, old))) => !pods::is_ready(old) || node_pods::is_available(ctx, new),
         _ => false,
     };
     new.into_iter().skip(1).chain(old.into_iter().skip(usize::from(!replaced))).collect()

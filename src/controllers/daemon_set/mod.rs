@@ -1,9 +1,9 @@
-//! `apps/v1 DaemonSet`: one pod on every node that fits.
+//! DaemonSet controller: runs one pod on every eligible node.
 
+mod create;
 mod fit;
-mod make;
 mod manage;
-mod places;
+mod node_pods;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -12,36 +12,35 @@ mod update;
 use crate::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
 use crate::subject::Subject;
 use crate::{Controller, Now, Plan, WorkKey, history, ownership, selector};
-use fit::Fits;
+use fit::NodeMatcher;
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetSpec};
 use raftsman_api::selector::Selector;
 use raftsman_api::workloads::{REVISION_HASH, TEMPLATE_GENERATION};
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 
-/// The controller of DaemonSets.
-pub struct DaemonSets;
+pub struct DaemonSetController;
 
-/// Everything one plan looks at and adds to.
-struct Work<'a> {
+/// The inputs and the accumulated output of one plan.
+struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
     subject: Subject,
     set: &'a DaemonSet,
     spec: &'a DaemonSetSpec,
-    /// The hash of the template, as the set's newest revision has it.
+    /// The template hash of the newest revision.
     hash: String,
     plan: Plan,
 }
 
-impl Work<'_> {
+impl SyncContext<'_> {
     fn template_generation(&self) -> Option<&str> {
         self.set.metadata.annotations.as_ref()?.get(TEMPLATE_GENERATION).map(String::as_str)
     }
 }
 
 fn selector(set: &DaemonSet) -> Option<Selector> {
-    selector::of(&set.spec.as_ref()?.selector)
+    selector::for_workload(&set.spec.as_ref()?.selector)
 }
 
 fn selects(set: &Arc<Object>, object: &Object) -> bool {
@@ -49,40 +48,40 @@ fn selects(set: &Arc<Object>, object: &Object) -> bool {
     typed.and_then(|typed| selector(&typed)).is_some_and(|selector| selector::matches(&selector, object))
 }
 
-/// Sets that get on with a node otherwise than before it changed.
-fn moved_by(change: &Change, view: &View) -> Vec<WorkKey> {
+/// The DaemonSets for which a node's change alters its eligibility.
+fn affected_by_node(change: &Change, view: &View) -> Vec<WorkKey> {
     let before = change.previous.as_ref().filter(|_| !change.deleted);
-    if before.is_some_and(|before| fit::is_alike(before, &change.object)) {
+    if before.is_some_and(|before| fit::same_labels_and_taints(before, &change.object)) {
         return Vec::new();
     }
-    let moves = |set: &&Arc<Object>| {
+    let is_affected = |set: &&Arc<Object>| {
         let Some(typed) = objects::decode::<DaemonSet>(set) else { return false };
-        let fits = Fits::of(&typed);
-        let was = before.map(|node| fits.fit(node)).unwrap_or_default();
-        was != fits.fit(&change.object)
+        let fits = NodeMatcher::new(&typed);
+        let old_fit = before.map(|node| fits.fit(node)).unwrap_or_default();
+        old_fit != fits.fit(&change.object)
     };
-    view.list(&DAEMON_SETS, None).filter(moves).map(|set| set.key.clone()).collect()
+    view.list(&DAEMON_SETS, None).filter(is_affected).map(|set| set.key.clone()).collect()
 }
 
-impl Controller for DaemonSets {
+impl Controller for DaemonSetController {
     fn name(&self) -> &'static str {
         "daemonset-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *DAEMON_SETS {
             if change.deleted { Vec::new() } else { vec![change.key().clone()] }
         } else if *resource == *NODES {
-            moved_by(change, view)
+            affected_by_node(change, view)
         } else if *resource == *PODS || *resource == *CONTROLLER_REVISIONS {
-            ownership::concerned(change, view, &DAEMON_SETS, selects)
+            ownership::affected_owners(change, view, &DAEMON_SETS, selects)
         } else {
             Vec::new()
         }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &DAEMON_SETS)
     }
 
@@ -94,43 +93,43 @@ impl Controller for DaemonSets {
         let (Some(spec), Some(selector)) = (&set.spec, selector(&set)) else {
             return Plan::none();
         };
-        let subject = Subject { object, names: ("apps/v1", "DaemonSet") };
-        let mut work = Work { view, now, subject, set: &set, spec, hash: String::new(), plan: Plan::none() };
-        plan(&mut work, &selector);
-        work.plan
+        let subject = Subject { object, type_meta: ("apps/v1", "DaemonSet") };
+        let mut ctx = SyncContext { view, now, subject, set: &set, spec, hash: String::new(), plan: Plan::none() };
+        reconcile(&mut ctx, &selector);
+        ctx.plan
     }
 }
 
-fn plan(work: &mut Work<'_>, selector: &Selector) {
-    work.plan.chain(work.subject.failure(work.now).into_iter().collect());
-    let (pods, claims) = ownership::claim_pods(work.view, &work.subject, selector, |_| true, |_| true);
-    let (revisions, adopting) = history::claim(work.view, &work.subject, selector);
-    if !claims.is_empty() || !adopting.is_empty() {
-        // What these change is counted by the plan that follows them.
-        claims.into_iter().chain(adopting).for_each(|change| work.plan.push(change));
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
+    ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
+    let (pods, claims) = ownership::claim_pods(ctx.view, &ctx.subject, selector, |_| true, |_| true);
+    let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector);
+    if !claims.is_empty() || !adoptions.is_empty() {
+        // The next plan sees the result of these adoptions and releases.
+        claims.into_iter().chain(adoptions).for_each(|change| ctx.plan.push(change));
         return;
     }
-    let source = history::Source {
-        subject: &work.subject,
-        template: &work.spec.template,
-        annotations: work.set.metadata.annotations.as_ref(),
-        collisions: work.set.status.as_ref().and_then(|status| status.collision_count),
+    let source = history::RevisionSource {
+        owner: &ctx.subject,
+        template: &ctx.spec.template,
+        annotations: ctx.set.metadata.annotations.as_ref(),
+        collisions: ctx.set.status.as_ref().and_then(|status| status.collision_count),
         label: REVISION_HASH,
     };
-    let Some(newest) = history::newest(work.view, &source, &revisions, &mut work.plan) else {
+    let Some(newest) = history::ensure_latest(ctx.view, &source, &revisions, &mut ctx.plan) else {
         return;
     };
     let hash = |revision: &history::Revision| revision.object.meta.label(REVISION_HASH).unwrap_or("").to_owned();
-    work.hash = hash(&revisions[newest]);
-    let places = places::sort(work, &pods);
-    if !manage::manage(work, &places) {
-        update::roll(work, &places);
+    ctx.hash = hash(&revisions[newest]);
+    let nodes = node_pods::group_by_node(ctx, &pods);
+    if !manage::manage(ctx, &nodes) {
+        update::rolling_update(ctx, &nodes);
     }
     let needed = |revision: &history::Revision| {
         let hash = hash(revision);
-        hash == work.hash || pods.iter().any(|(pod, _)| pod.meta.label(REVISION_HASH) == Some(hash.as_str()))
+        hash == ctx.hash || pods.iter().any(|(pod, _)| pod.meta.label(REVISION_HASH) == Some(hash.as_str()))
     };
-    let dead = history::truncate(&revisions, work.spec.revision_history_limit, needed);
-    dead.into_iter().for_each(|deletion| work.plan.push(deletion));
-    status::sync(work, &places);
+    let deletions = history::truncate(&revisions, ctx.spec.revision_history_limit, needed);
+    deletions.into_iter().for_each(|deletion| ctx.plan.push(deletion));
+    status::sync(ctx, &nodes);
 }

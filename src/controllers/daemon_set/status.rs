@@ -1,48 +1,48 @@
-//! The set's status.
+//! DaemonSet status.
 
-use super::Work;
-use super::places::{self, Places};
-use crate::tally::number;
+use super::SyncContext;
+use super::node_pods::{self, NodeStates};
+use crate::pod_counts::saturating_i32;
 use crate::{Action, patch, pods};
 use k8s_openapi::api::apps::v1::DaemonSetStatus;
 
-/// Brings the status up to date, and asks for another plan when a pod becomes available by waiting.
-pub(super) fn sync(work: &mut Work<'_>, places: &Places<'_>) {
-    let (mut wanted, mut there, mut strays, mut ready, mut updated, mut available) = (0, 0, 0, 0, 0, 0);
-    for place in places.values().filter(|place| place.exists) {
-        let Some((object, pod)) = place.pods.first() else {
-            wanted += i64::from(place.fit.runs);
+/// Updates the status, and requeues for when the next pod becomes available.
+pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
+    let (mut desired, mut scheduled, mut misscheduled, mut ready, mut updated, mut available) = (0, 0, 0, 0, 0, 0);
+    for state in nodes.values().filter(|state| state.exists) {
+        let Some((object, pod)) = state.pods.first() else {
+            desired += i64::from(state.fit.should_run);
             continue;
         };
-        if !place.fit.runs {
-            strays += 1;
+        if !state.fit.should_run {
+            misscheduled += 1;
             continue;
         }
-        wanted += 1;
-        there += 1;
+        desired += 1;
+        scheduled += 1;
         ready += i64::from(pods::is_ready(pod));
-        available += i64::from(places::is_available(work, pod));
-        updated += i64::from(places::is_updated(work, object));
+        available += i64::from(node_pods::is_available(ctx, pod));
+        updated += i64::from(node_pods::is_updated(ctx, object));
     }
-    for (_, pod) in places.values().flat_map(|place| &place.pods) {
-        if let Err(left) = places::available(work, pod) {
-            work.plan.requeue(left);
+    for (_, pod) in nodes.values().flat_map(|state| &state.pods) {
+        if let Err(left) = node_pods::available(ctx, pod) {
+            ctx.plan.requeue(left);
         }
     }
-    let some = |count: i64| (count > 0).then(|| number(count));
-    let old = work.set.status.clone().unwrap_or_default();
+    let non_zero = |count: i64| (count > 0).then(|| saturating_i32(count));
+    let old = ctx.set.status.clone().unwrap_or_default();
     let status = DaemonSetStatus {
-        observed_generation: work.set.metadata.generation,
-        desired_number_scheduled: number(wanted),
-        current_number_scheduled: number(there),
-        number_misscheduled: number(strays),
-        number_ready: number(ready),
-        updated_number_scheduled: some(updated),
-        number_available: some(available),
-        number_unavailable: some(wanted - available),
+        observed_generation: ctx.set.metadata.generation,
+        desired_number_scheduled: saturating_i32(desired),
+        current_number_scheduled: saturating_i32(scheduled),
+        number_misscheduled: saturating_i32(misscheduled),
+        number_ready: saturating_i32(ready),
+        updated_number_scheduled: non_zero(updated),
+        number_available: non_zero(available),
+        number_unavailable: non_zero(desired - available),
         ..old
     };
-    if let Some(patch) = patch::status(&work.set.status, &status) {
-        work.plan.push(Action::merge_status(&work.subject.object, patch));
+    if let Some(patch) = patch::status(&ctx.set.status, &status) {
+        ctx.plan.push(Action::merge_status(&ctx.subject.object, patch));
     }
 }

@@ -1,6 +1,6 @@
-//! Conditions that come with single steps of a Deployment.
+//! Deployment conditions, and the `Progressing` updates of individual rollout steps.
 
-use super::Work;
+use super::SyncContext;
 use crate::{Action, conditions, patch};
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -11,11 +11,11 @@ pub(super) const NEW_AVAILABLE: &str = "NewReplicaSetAvailable";
 const PAUSED: &str = "DeploymentPaused";
 const RESUMED: &str = "DeploymentResumed";
 
-/// A progress deadline that says "never" (upstream's marker).
+/// Upstream's marker for "no progress deadline".
 const NO_DEADLINE: i32 = i32::MAX;
 
-pub(super) fn has_deadline(work: &Work<'_>) -> bool {
-    work.spec.progress_deadline_seconds.is_some_and(|seconds| seconds != NO_DEADLINE)
+pub(super) fn has_deadline(ctx: &SyncContext<'_>) -> bool {
+    ctx.spec.progress_deadline_seconds.is_some_and(|seconds| seconds != NO_DEADLINE)
 }
 
 pub(super) fn get<'a>(status: &'a DeploymentStatus, kind: &str) -> Option<&'a DeploymentCondition> {
@@ -26,7 +26,7 @@ pub(super) fn remove(status: &mut DeploymentStatus, kind: &str) {
     conditions::remove(&mut status.conditions, kind);
 }
 
-/// Sets a condition unless it stands there with this status and reason.
+/// Sets a condition unless it already has this status and reason.
 pub(super) fn set(status: &mut DeploymentStatus, kind: &str, value: &str, reason: &str, message: String, now: Time) {
     if get(status, kind).is_some_and(|old| old.status == value && old.reason.as_deref() == Some(reason)) {
         return;
@@ -42,62 +42,62 @@ pub(super) fn set(status: &mut DeploymentStatus, kind: &str, value: &str, reason
     conditions::set(&mut status.conditions, condition);
 }
 
-/// A status patch that sets one value of `Progressing`.
-fn progressing(work: &Work<'_>, value: &str, reason: &str, message: String) -> Option<Action> {
-    let mut status = work.deployment.status.clone().unwrap_or_default();
-    set(&mut status, PROGRESSING, value, reason, message, Time(work.now.time));
-    Some(work.patch(patch::status(&work.deployment.status, &status)?))
+/// A status patch that sets `Progressing`.
+fn progressing(ctx: &SyncContext<'_>, value: &str, reason: &str, message: String) -> Option<Action> {
+    let mut status = ctx.deployment.status.clone().unwrap_or_default();
+    set(&mut status, PROGRESSING, value, reason, message, Time(ctx.now.time));
+    Some(ctx.patch_status(patch::status(&ctx.deployment.status, &status)?))
 }
 
-/// Notes that the deployment was paused or resumed, so that the deadline does not count the pause. True if it did.
-pub(super) fn pause_changed(work: &mut Work<'_>, paused: bool) -> bool {
-    if !has_deadline(work) {
+/// Records a pause or resume, so that the progress deadline excludes the pause. Returns true if it planned a write.
+pub(super) fn sync_paused(ctx: &mut SyncContext<'_>, paused: bool) -> bool {
+    if !has_deadline(ctx) {
         return false;
     }
-    let reason = work.deployment.status.as_ref().and_then(|status| get(status, PROGRESSING)?.reason.as_deref());
+    let reason = ctx.deployment.status.as_ref().and_then(|status| get(status, PROGRESSING)?.reason.as_deref());
     let action = match reason {
         Some(TIMED_OUT) => None,
-        Some(PAUSED) if !paused => progressing(work, "Unknown", RESUMED, "Deployment is resumed".to_owned()),
+        Some(PAUSED) if !paused => progressing(ctx, "Unknown", RESUMED, "Deployment is resumed".to_owned()),
         Some(PAUSED) => None,
-        _ if paused => progressing(work, "Unknown", PAUSED, "Deployment is paused".to_owned()),
+        _ if paused => progressing(ctx, "Unknown", PAUSED, "Deployment is paused".to_owned()),
         _ => None,
     };
     let changed = action.is_some();
-    work.plan.chain(action.into_iter().collect());
+    ctx.plan.chain(action.into_iter().collect());
     changed
 }
 
-/// The new ReplicaSet was there before anything was known of progress. False if the plan must be made again.
-pub(super) fn found(work: &mut Work<'_>, set: &str) -> bool {
-    let known = work.deployment.status.as_ref().is_some_and(|status| get(status, PROGRESSING).is_some());
-    if known || !has_deadline(work) {
+/// Sets a missing `Progressing` for an existing new ReplicaSet. Returns false if the Deployment must be planned again.
+pub(super) fn record_found(ctx: &mut SyncContext<'_>, set: &str) -> bool {
+    let has_condition = ctx.deployment.status.as_ref().is_some_and(|status| get(status, PROGRESSING).is_some());
+    if has_condition || !has_deadline(ctx) {
         return true;
     }
-    let action = progressing(work, "True", "FoundNewReplicaSet", format!("Found new replica set \"{set}\""));
-    work.plan.chain(action.into_iter().collect());
+    let action = progressing(ctx, "True", "FoundNewReplicaSet", format!("Found new replica set \"{set}\""));
+    ctx.plan.chain(action.into_iter().collect());
     false
 }
 
-/// The new ReplicaSet has been made.
-pub(super) fn created(work: &Work<'_>, set: &str) -> Option<Action> {
-    has_deadline(work)
-        .then(|| progressing(work, "True", "NewReplicaSetCreated", format!("Created new replica set \"{set}\"")))
+/// The status patch for a newly created ReplicaSet.
+pub(super) fn created(ctx: &SyncContext<'_>, set: &str) -> Option<Action> {
+    has_deadline(ctx)
+        .then(|| progressing(ctx, "True", "NewReplicaSetCreated", format!("Created new replica set \"{set}\"")))
         .flatten()
 }
 
-/// The last plan's ReplicaSet was refused.
-pub(super) fn refused(work: &mut Work<'_>) {
-    let Some(failure) = work.now.failure.clone().filter(|failure| failure.verb == "create") else {
+/// Reports that the API rejected the ReplicaSet of the last plan.
+pub(super) fn report_create_failure(ctx: &mut SyncContext<'_>) {
+    let Some(failure) = ctx.now.failure.clone().filter(|failure| failure.verb == "create") else {
         return;
     };
     let mut chain = Vec::new();
-    if has_deadline(work) {
-        chain.extend(progressing(work, "False", "ReplicaSetCreateError", failure.message.clone()));
+    if has_deadline(ctx) {
+        chain.extend(progressing(ctx, "False", "ReplicaSetCreateError", failure.message.clone()));
     }
-    chain.push(work.subject.event(
+    chain.push(ctx.subject.event(
         false,
         "ReplicaSetCreateError",
         format!("Failed to create new replica set: {}", failure.message),
     ));
-    work.plan.chain(chain);
+    ctx.plan.chain(chain);
 }

@@ -1,11 +1,11 @@
-//! `apps/v1 Deployment`: replaces pods of one template by those of another through ReplicaSets.
+//! Deployment controller: rolls out pod templates through ReplicaSets.
 
 mod conditions;
-mod numbers;
+mod limits;
+mod replica_sets;
 mod revisions;
 mod rollout;
 mod scale;
-mod sets;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -16,14 +16,13 @@ use crate::{Action, Controller, Now, Plan, WorkKey, ownership, selector};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec};
 use raftsman_api::selector::Selector;
 use raftsman_state::{Change, Object, View};
-use sets::{Set, Sets};
+use replica_sets::{OwnedReplicaSet, OwnedReplicaSets};
 use std::sync::Arc;
 
-/// The controller of Deployments.
-pub struct Deployments;
+pub struct DeploymentController;
 
-/// Everything one plan looks at and adds to.
-struct Work<'a> {
+/// The inputs and the accumulated output of one plan.
+struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
     subject: Subject,
@@ -32,31 +31,30 @@ struct Work<'a> {
     plan: Plan,
 }
 
-impl Work<'_> {
+impl SyncContext<'_> {
     fn replicas(&self) -> i64 {
-        numbers::replicas(self.spec)
+        limits::replicas(self.spec)
     }
 
-    /// A patch of the deployment's status.
-    fn patch(&self, patch: serde_json::Value) -> Action {
+    fn patch_status(&self, patch: serde_json::Value) -> Action {
         Action::merge_status(&self.subject.object, patch)
     }
 }
 
-impl Controller for Deployments {
+impl Controller for DeploymentController {
     fn name(&self) -> &'static str {
         "deployment-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *DEPLOYMENTS {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };
         }
         if *resource == *REPLICA_SETS {
-            return ownership::concerned(change, view, &DEPLOYMENTS, selects);
+            return ownership::affected_owners(change, view, &DEPLOYMENTS, selects);
         }
-        if *resource != *PODS || !sets::recounts(change) {
+        if *resource != *PODS || !replica_sets::affects_counts(change) {
             return Vec::new();
         }
         let owner = |object: &Object| ownership::controller_of(view, object.key.namespace(), &object.meta);
@@ -65,7 +63,7 @@ impl Controller for Deployments {
         deployment.map(|owner| owner.key.clone()).into_iter().collect()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &DEPLOYMENTS)
     }
 
@@ -73,17 +71,17 @@ impl Controller for Deployments {
         let Some((object, deployment)) = objects::get::<Deployment>(view, key) else {
             return Plan::none();
         };
-        let held = deployment.clone();
-        let Some(spec) = &held.spec else {
+        let typed = deployment.clone();
+        let Some(spec) = &typed.spec else {
             return Plan::none();
         };
-        let Some(selector) = selector::of(&spec.selector) else {
+        let Some(selector) = selector::for_workload(&spec.selector) else {
             return Plan::none();
         };
-        let subject = Subject { object, names: ("apps/v1", "Deployment") };
-        let mut work = Work { view, now, subject, deployment, spec, plan: Plan::none() };
-        plan(&mut work, &selector);
-        work.plan
+        let subject = Subject { object, type_meta: ("apps/v1", "Deployment") };
+        let mut ctx = SyncContext { view, now, subject, deployment, spec, plan: Plan::none() };
+        reconcile(&mut ctx, &selector);
+        ctx.plan
     }
 }
 
@@ -91,49 +89,51 @@ fn selects(deployment: &Arc<Object>, set: &Object) -> bool {
     let Some(typed) = objects::decode::<Deployment>(deployment) else {
         return false;
     };
-    let selector = typed.spec.as_ref().and_then(|spec| selector::of(&spec.selector));
+    let selector = typed.spec.as_ref().and_then(|spec| selector::for_workload(&spec.selector));
     selector.is_some_and(|selector| selector::matches(&selector, set))
 }
 
-fn plan(work: &mut Work<'_>, selector: &Selector) {
-    let (mut sets, claims) = sets::claim(work, selector);
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
+    let (mut sets, claims) = replica_sets::claim(ctx, selector);
     if !claims.is_empty() {
-        claims.into_iter().for_each(|claim| work.plan.push(claim));
+        claims.into_iter().for_each(|claim| ctx.plan.push(claim));
         return;
     }
-    if work.subject.is_deleting() {
-        return status::sync(work, &sets, false);
+    if ctx.subject.is_deleting() {
+        return status::sync(ctx, &sets, false);
     }
-    let paused = work.spec.paused == Some(true);
-    if conditions::pause_changed(work, paused) {
+    let paused = ctx.spec.paused == Some(true);
+    if conditions::sync_paused(ctx, paused) {
         return;
     }
-    if paused || is_scaling(work, &sets) {
-        if !revisions::sync(work, &mut sets, false) {
-            return status::sync(work, &sets, false);
+    if paused || is_scaling(ctx, &sets) {
+        if !revisions::sync(ctx, &mut sets, false) {
+            return status::sync(ctx, &sets, false);
         }
-        scale::scale(work, &mut sets);
+        scale::scale(ctx, &mut sets);
         if paused {
-            rollout::clean_up(work, &sets);
+            rollout::clean_up(ctx, &sets);
         }
-        return status::sync(work, &sets, false);
+        return status::sync(ctx, &sets, false);
     }
-    let recreate = work.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref()) == Some("Recreate");
+    let recreate = ctx.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref()) == Some("Recreate");
     if recreate {
-        rollout::recreate(work, &mut sets);
+        rollout::recreate(ctx, &mut sets);
     } else {
-        rollout::roll(work, &mut sets);
+        rollout::rolling_update(ctx, &mut sets);
     }
 }
 
-/// The deployment's size is not the one that its ReplicaSets were last scaled for.
-fn is_scaling(work: &Work<'_>, sets: &Sets) -> bool {
-    let desired = work.replicas();
-    sets.all().filter(|set| set.replicas > 0).any(|set| set.number(sets::DESIRED).is_some_and(|was| was != desired))
+/// Whether `spec.replicas` differs from the value that the active ReplicaSets were last scaled for.
+fn is_scaling(ctx: &SyncContext<'_>, sets: &OwnedReplicaSets) -> bool {
+    let desired = ctx.replicas();
+    sets.all()
+        .filter(|set| set.replicas > 0)
+        .any(|set| set.int_annotation(replica_sets::DESIRED_REPLICAS).is_some_and(|annotated| annotated != desired))
 }
 
-impl Set {
-    fn number(&self, annotation: &str) -> Option<i64> {
+impl OwnedReplicaSet {
+    fn int_annotation(&self, annotation: &str) -> Option<i64> {
         self.annotation(annotation)?.parse().ok().map(|number: i32| number.into())
     }
 }

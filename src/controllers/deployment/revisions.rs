@@ -1,25 +1,24 @@
-//! Revisions: finding or making the new ReplicaSet, and numbering it.
+//! Finds or creates the new ReplicaSet, and maintains revision numbers.
 
-use super::{Sets, Work, conditions, numbers, sets};
+use super::{OwnedReplicaSets, SyncContext, conditions, limits, replica_sets};
 use crate::objects::REPLICA_SETS;
-use crate::{Action, Key, tally};
+use crate::{Action, Key, pod_counts};
 use k8s_openapi::api::apps::v1::{ReplicaSet, ReplicaSetSpec};
 use raftsman_api::names;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Annotation: the number of a template among those that the deployment had.
+/// Annotation: the revision number of a template.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 const HISTORY: &str = "deployment.kubernetes.io/revision-history";
-/// Longest text of the history annotation.
-const HISTORY_MOST: usize = 2000;
-/// Annotations of the deployment that are not its ReplicaSets'.
-const OWN: &[&str] = &[
+const MAX_HISTORY_LEN: usize = 2000;
+/// Deployment annotations that are not copied to ReplicaSets.
+const NOT_INHERITED: &[&str] = &[
     "kubectl.kubernetes.io/last-applied-configuration",
     REVISION,
     HISTORY,
-    sets::DESIRED,
-    sets::MOST,
+    replica_sets::DESIRED_REPLICAS,
+    replica_sets::MAX_REPLICAS,
     "deprecated.deployment.rollback.to",
 ];
 
@@ -27,125 +26,125 @@ pub(super) fn revision(annotations: Option<&BTreeMap<String, String>>) -> i64 {
     annotations.and_then(|all| all.get(REVISION)?.parse().ok()).unwrap_or(0)
 }
 
-/// Brings the new ReplicaSet's annotations and the deployment's revision up to date; makes the set if `create`. False if
-/// the plan must be made again on what it writes.
-pub(super) fn sync(work: &mut Work<'_>, all: &mut Sets, create: bool) -> bool {
+/// Updates the new ReplicaSet's annotations and the Deployment's revision; creates the ReplicaSet if `create`. Returns
+/// false if the rest must wait for these writes.
+pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets, create: bool) -> bool {
     let newest = all.old.iter().map(|set| revision(set.typed.metadata.annotations.as_ref())).max().unwrap_or(0);
-    let number = newest.saturating_add(1);
+    let next_revision = newest.saturating_add(1);
     let Some(new) = &all.new else {
         if create {
-            make(work, all, number);
+            create_replica_set(ctx, all, next_revision);
         }
         return !create;
     };
-    let mut changes = inherited(work, new.typed.metadata.annotations.as_ref());
+    let mut changes = inherited(ctx, new.typed.metadata.annotations.as_ref());
     let before = new.annotation(REVISION).unwrap_or("");
     let current = revision(new.typed.metadata.annotations.as_ref());
-    if number > current {
-        changes.push((REVISION.to_owned(), number.to_string().into()));
+    if next_revision > current {
+        changes.push((REVISION.to_owned(), next_revision.to_string().into()));
         if !before.is_empty() && current > 0 {
             let history = history(new.annotation(HISTORY).unwrap_or(""), before);
             changes.push((HISTORY.to_owned(), history.into()));
         }
     }
-    let min_ready = work.spec.min_ready_seconds;
-    let waits = new.typed.spec.as_ref().and_then(|spec| spec.min_ready_seconds);
-    if !changes.is_empty() || min_ready.unwrap_or(0) != waits.unwrap_or(0) {
-        let mut patch = sets::annotations(changes);
-        if min_ready.unwrap_or(0) != waits.unwrap_or(0) {
+    let min_ready = ctx.spec.min_ready_seconds;
+    let current_min_ready = new.typed.spec.as_ref().and_then(|spec| spec.min_ready_seconds);
+    if !changes.is_empty() || min_ready.unwrap_or(0) != current_min_ready.unwrap_or(0) {
+        let mut patch = replica_sets::annotations(changes);
+        if min_ready.unwrap_or(0) != current_min_ready.unwrap_or(0) {
             patch["spec"] = json!({ "minReadySeconds": min_ready });
         }
         let patch = new.patch(patch);
-        work.plan.push(patch);
-        // The set's revision moves: what else is to be done with it comes with the next plan.
+        ctx.plan.push(patch);
+        // The patch changes the ReplicaSet's store revision, so further writes wait for the next plan.
         return false;
     }
-    number_deployment(work, current.max(number));
-    conditions::found(work, new.name())
+    set_deployment_revision(ctx, current.max(next_revision));
+    conditions::record_found(ctx, new.name())
 }
 
-/// Annotations that a set takes over from the deployment.
-fn inherited(work: &Work<'_>, present: Option<&BTreeMap<String, String>>) -> Vec<(String, Value)> {
-    let ours = work.deployment.metadata.annotations.iter().flatten();
-    let ours = ours.filter(|(key, _)| !OWN.contains(&key.as_str()));
-    ours.filter(|(key, value)| present.and_then(|all| all.get(*key)) != Some(value))
+/// The Deployment's annotations that a ReplicaSet does not have yet.
+fn inherited(ctx: &SyncContext<'_>, present: Option<&BTreeMap<String, String>>) -> Vec<(String, Value)> {
+    let annotations = ctx.deployment.metadata.annotations.iter().flatten();
+    let annotations = annotations.filter(|(key, _)| !NOT_INHERITED.contains(&key.as_str()));
+    annotations
+        .filter(|(key, value)| present.and_then(|all| all.get(*key)) != Some(value))
         .map(|(key, value)| (key.clone(), value.as_str().into()))
         .collect()
 }
 
-/// The history with one more revision, the oldest dropped where it grows too long.
+/// Appends a revision to the history, dropping the oldest entries if it gets too long.
 fn history(old: &str, revision: &str) -> String {
     let mut parts: Vec<&str> = old.split(',').filter(|part| !part.is_empty()).chain([revision]).collect();
-    while parts.len() > 1 && parts.iter().map(|part| part.len() + 1).sum::<usize>() > HISTORY_MOST {
+    while parts.len() > 1 && parts.iter().map(|part| part.len() + 1).sum::<usize>() > MAX_HISTORY_LEN {
         parts.remove(0);
     }
     parts.join(",")
 }
 
-fn number_deployment(work: &mut Work<'_>, number: i64) {
-    if revision(work.deployment.metadata.annotations.as_ref()) != number {
-        let patch = sets::annotations([(REVISION.to_owned(), number.to_string().into())]);
-        // As a part of the status: the deployment's generation counts annotations that others set.
-        let patch = work.patch(patch);
-        work.plan.push(patch);
+fn set_deployment_revision(ctx: &mut SyncContext<'_>, next_revision: i64) {
+    if revision(ctx.deployment.metadata.annotations.as_ref()) != next_revision {
+        let patch = replica_sets::annotations([(REVISION.to_owned(), next_revision.to_string().into())]);
+        // Written through the status subresource, because other annotation changes increment the generation.
+        let patch = ctx.patch_status(patch);
+        ctx.plan.push(patch);
     }
 }
 
-/// Makes the ReplicaSet of the deployment's template.
-fn make(work: &mut Work<'_>, all: &Sets, number: i64) {
-    let collisions = work.deployment.status.as_ref().and_then(|status| status.collision_count);
-    let Ok(json) = serde_json::to_value(&work.spec.template) else {
+fn create_replica_set(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, next_revision: i64) {
+    let collisions = ctx.deployment.status.as_ref().and_then(|status| status.collision_count);
+    let Ok(json) = serde_json::to_value(&ctx.spec.template) else {
         return;
     };
     let hash = names::template_hash(&json, collisions.map(i64::from));
-    let (name, namespace) = (work.subject.object.key.name(), work.subject.object.key.namespace());
+    let (name, namespace) = (ctx.subject.object.key.name(), ctx.subject.object.key.namespace());
     let key = Key::new(&REPLICA_SETS, namespace, &format!("{name}-{hash}"));
-    if work.view.get(&key).is_some() {
-        // Another template has this hash, or somebody else this name.
+    if ctx.view.get(&key).is_some() {
+        // Hash collision, or an unrelated object has this name.
         let patch = json!({ "status": { "collisionCount": collisions.unwrap_or(0).saturating_add(1) } });
-        let patch = work.patch(patch);
-        return work.plan.push(patch);
+        let patch = ctx.patch_status(patch);
+        return ctx.plan.push(patch);
     }
-    let replicas = first_size(work, all);
-    let Some(object) = set(work, &key, &hash, number, replicas) else {
+    let replicas = initial_replicas(ctx, all);
+    let Some(object) = build_replica_set(ctx, &key, &hash, next_revision, replicas) else {
         return;
     };
     let mut chain = vec![Action::Create { key: key.clone(), object }];
     if replicas > 0 {
-        chain.push(sets::scaled(work, key.name(), 0, replicas));
+        chain.push(replica_sets::scaled_event(ctx, key.name(), 0, replicas));
     }
-    chain.extend(conditions::created(work, key.name()));
-    work.plan.chain(chain);
-    conditions::refused(work);
-    number_deployment(work, number);
+    chain.extend(conditions::created(ctx, key.name()));
+    ctx.plan.chain(chain);
+    conditions::report_create_failure(ctx);
+    set_deployment_revision(ctx, next_revision);
 }
 
-/// What a new set may begin with beside the old ones.
-pub(super) fn first_size(work: &Work<'_>, all: &Sets) -> i64 {
-    grown(work, all, 0)
+/// The replicas that a new ReplicaSet may start with.
+pub(super) fn initial_replicas(ctx: &SyncContext<'_>, all: &OwnedReplicaSets) -> i64 {
+    max_new_replicas(ctx, all, 0)
 }
 
-/// What the new set may grow to from `current`.
-pub(super) fn grown(work: &Work<'_>, all: &Sets, current: i64) -> i64 {
-    let Some(held) = all.held() else { return current };
-    let room = work.replicas().saturating_add(numbers::surge(work.spec)) - held;
-    if room <= 0 { current } else { current + room.min(work.replicas() - current) }
+/// The size that the new ReplicaSet may scale up to from `current`.
+pub(super) fn max_new_replicas(ctx: &SyncContext<'_>, all: &OwnedReplicaSets, current: i64) -> i64 {
+    let Some(occupied) = all.occupied() else { return current };
+    let headroom = ctx.replicas().saturating_add(limits::surge(ctx.spec)) - occupied;
+    if headroom <= 0 { current } else { current + headroom.min(ctx.replicas() - current) }
 }
 
-fn set(work: &Work<'_>, key: &Key, hash: &str, number: i64, replicas: i64) -> Option<Value> {
-    let mut template = work.spec.template.clone();
+fn build_replica_set(ctx: &SyncContext<'_>, key: &Key, hash: &str, next_revision: i64, replicas: i64) -> Option<Value> {
+    let mut template = ctx.spec.template.clone();
     let labels = template.metadata.get_or_insert_default().labels.get_or_insert_default();
-    labels.insert(sets::HASH.to_owned(), hash.to_owned());
+    labels.insert(replica_sets::HASH_LABEL.to_owned(), hash.to_owned());
     let labels = labels.clone();
-    let mut selector = work.spec.selector.clone();
-    selector.match_labels.get_or_insert_default().insert(sets::HASH.to_owned(), hash.to_owned());
-    let (desired, most) = (work.replicas(), numbers::most(work.spec));
+    let mut selector = ctx.spec.selector.clone();
+    selector.match_labels.get_or_insert_default().insert(replica_sets::HASH_LABEL.to_owned(), hash.to_owned());
+    let (desired, max_replicas) = (ctx.replicas(), limits::max_replicas(ctx.spec));
     let mut annotations: BTreeMap<String, String> =
-        inherited(work, None).into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))).collect();
-    annotations.insert(REVISION.to_owned(), number.to_string());
-    annotations.insert(sets::DESIRED.to_owned(), desired.to_string());
-    annotations.insert(sets::MOST.to_owned(), most.to_string());
-    let owner = work.subject.reference();
+        inherited(ctx, None).into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))).collect();
+    annotations.insert(REVISION.to_owned(), next_revision.to_string());
+    annotations.insert(replica_sets::DESIRED_REPLICAS.to_owned(), desired.to_string());
+    annotations.insert(replica_sets::MAX_REPLICAS.to_owned(), max_replicas.to_string());
+    let owner = ctx.subject.reference();
     let mut set = ReplicaSet::default();
     set.metadata.name = Some(key.name().to_owned());
     set.metadata.namespace = Some(key.namespace().to_owned());
@@ -153,8 +152,8 @@ fn set(work: &Work<'_>, key: &Key, hash: &str, number: i64, replicas: i64) -> Op
     set.metadata.annotations = Some(annotations);
     set.metadata.owner_references = Some(vec![owner]);
     set.spec = Some(ReplicaSetSpec {
-        replicas: Some(tally::number(replicas)),
-        min_ready_seconds: work.spec.min_ready_seconds,
+        replicas: Some(pod_counts::saturating_i32(replicas)),
+        min_ready_seconds: ctx.spec.min_ready_seconds,
         selector,
         template: Some(template),
     });

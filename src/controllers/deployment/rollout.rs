@@ -1,108 +1,107 @@
-//! The two strategies, and what is left behind by them.
+//! The `RollingUpdate` and `Recreate` strategies, and cleanup of old ReplicaSets.
 
-use super::sets::Set;
-use super::{Sets, Work, numbers, revisions, sets, status};
+use super::replica_sets::OwnedReplicaSet;
+use super::{OwnedReplicaSets, SyncContext, limits, replica_sets, revisions, status};
 use crate::Action;
 
-/// `RollingUpdate`.
-pub(super) fn roll(work: &mut Work<'_>, all: &mut Sets) {
-    if !revisions::sync(work, all, true) {
-        return status::sync(work, all, true);
+pub(super) fn rolling_update(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
+    if !revisions::sync(ctx, all, true) {
+        return status::sync(ctx, all, true);
     }
-    if !resize_new(work, all) && !shrink_old(work, all) && status::is_complete(work, all) {
-        clean_up(work, all);
+    if !scale_new(ctx, all) && !scale_down_old(ctx, all) && status::is_complete(ctx, all) {
+        clean_up(ctx, all);
     }
-    status::sync(work, all, true);
+    status::sync(ctx, all, true);
 }
 
-/// `Recreate`: the old ones end before the new ones begin.
-pub(super) fn recreate(work: &mut Work<'_>, all: &mut Sets) {
-    let known = all.new.is_some();
-    if known && !revisions::sync(work, all, false) {
-        return status::sync(work, all, true);
+/// Old pods terminate before new ones are created.
+pub(super) fn recreate(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
+    let has_new = all.new.is_some();
+    if has_new && !revisions::sync(ctx, all, false) {
+        return status::sync(ctx, all, true);
     }
-    let mut shrunk = false;
+    let mut scaled_down = false;
     for old in &mut all.old {
         if old.replicas > 0 {
-            shrunk |= sets::scale(work, old, 0);
+            scaled_down |= replica_sets::scale(ctx, old, 0);
         }
     }
-    if shrunk || sets::old_pods_run(all) {
-        return status::sync(work, all, true);
+    if scaled_down || replica_sets::old_pods_running(all) {
+        return status::sync(ctx, all, true);
     }
-    if !known {
-        revisions::sync(work, all, true);
-        return status::sync(work, all, true);
+    if !has_new {
+        revisions::sync(ctx, all, true);
+        return status::sync(ctx, all, true);
     }
-    let desired = work.replicas();
+    let desired = ctx.replicas();
     if let Some(new) = &mut all.new
         && new.replicas != desired
     {
-        sets::scale(work, new, desired);
-    } else if status::is_complete(work, all) {
-        clean_up(work, all);
+        replica_sets::scale(ctx, new, desired);
+    } else if status::is_complete(ctx, all) {
+        clean_up(ctx, all);
     }
-    status::sync(work, all, true);
+    status::sync(ctx, all, true);
 }
 
-/// Brings the new set nearer to its size. True if it moved.
-fn resize_new(work: &mut Work<'_>, all: &mut Sets) -> bool {
-    let desired = work.replicas();
+/// Scales the new ReplicaSet towards the desired size. Returns true if its size changed.
+fn scale_new(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) -> bool {
+    let desired = ctx.replicas();
     let Some(current) = all.new.as_ref().map(|new| new.replicas) else {
         return false;
     };
     let to = match current {
         _ if current == desired => return false,
         _ if current > desired => desired,
-        _ => revisions::grown(work, all, current),
+        _ => revisions::max_new_replicas(ctx, all, current),
     };
-    all.new.as_mut().is_some_and(|new| sets::scale(work, new, to))
+    all.new.as_mut().is_some_and(|new| replica_sets::scale(ctx, new, to))
 }
 
-/// Takes from the old sets what availability allows. True if one moved.
-fn shrink_old(work: &mut Work<'_>, all: &mut Sets) -> bool {
-    // A set that has yet to hear of its size may be deleting pods that are still counted.
-    let settled = |set: &Set| set.pods.active == 0 || set.is_observed();
+/// Scales old ReplicaSets down as far as availability allows. Returns true if any size changed.
+fn scale_down_old(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) -> bool {
+    // A ReplicaSet that has not observed its new size may be deleting pods that are still counted.
+    let settled = |set: &OwnedReplicaSet| set.pods.active == 0 || set.is_observed();
     if all.old.iter().all(|old| old.replicas == 0) || !all.all().all(settled) {
         return false;
     }
-    let least = work.replicas() - numbers::unavailable(work.spec);
+    let min_available = ctx.replicas() - limits::unavailable(ctx.spec);
     let new_unavailable = all.new.as_ref().map_or(0, |new| (new.replicas - new.pods.available).max(0));
-    let mut most = all.replicas() - least - new_unavailable;
-    if most <= 0 {
+    let mut max_scale_down = all.replicas() - min_available - new_unavailable;
+    if max_scale_down <= 0 {
         return false;
     }
-    // A set that is still shrinking counts for what it shrinks to: it has pods that are about to go.
-    let available = all.count(|set| set.pods.available.min(set.replicas));
+    // A ReplicaSet that is scaling down counts at its target size: its other pods are about to be deleted.
+    let available = all.sum(|set| set.pods.available.min(set.replicas));
     let mut sizes: Vec<i64> = all.old.iter().map(|old| old.replicas).collect();
-    // Pods that serve nobody first: they may be what keeps the rollout from ending. Of these, those that are ready and only have
-    // not been so for long enough are the last: their set deletes others before them.
-    let healthy: [fn(&Set) -> i64; 2] = [|old| old.pods.ready, |old| old.pods.available];
+    // Remove unavailable pods first, since they may block the rollout. Ready but not yet available pods come last among
+    // them, because their ReplicaSet deletes unready pods first.
+    let healthy: [fn(&OwnedReplicaSet) -> i64; 2] = [|old| old.pods.ready, |old| old.pods.available];
     for healthy in healthy {
         for (old, size) in all.old.iter().zip(&mut sizes) {
-            let unhealthy = (*size - healthy(old)).clamp(0, most);
+            let unhealthy = (*size - healthy(old)).clamp(0, max_scale_down);
             *size -= unhealthy;
-            most -= unhealthy;
+            max_scale_down -= unhealthy;
         }
     }
-    let mut healthy = (available - least).max(0);
+    let mut healthy = (available - min_available).max(0);
     for size in &mut sizes {
         let fewer = (*size).min(healthy);
         *size -= fewer;
         healthy -= fewer;
     }
-    let mut moved = false;
+    let mut scaled = false;
     for (old, size) in all.old.iter_mut().zip(sizes) {
         if old.replicas != size {
-            moved |= sets::scale(work, old, size);
+            scaled |= replica_sets::scale(ctx, old, size);
         }
     }
-    moved
+    scaled
 }
 
 /// Deletes old sets without pods beyond `revisionHistoryLimit`, lowest revision first.
-pub(super) fn clean_up(work: &mut Work<'_>, all: &Sets) {
-    let Some(limit) = work.spec.revision_history_limit else {
+pub(super) fn clean_up(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets) {
+    let Some(limit) = ctx.spec.revision_history_limit else {
         return;
     };
     let mut old: Vec<_> = all.old.iter().filter(|set| !set.object.meta.deleting).collect();
@@ -110,7 +109,7 @@ pub(super) fn clean_up(work: &mut Work<'_>, all: &Sets) {
     let excess = old.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
     for set in old.into_iter().take(excess) {
         if set.replicas == 0 && set.pods.active == 0 && set.is_observed() {
-            work.plan.push(Action::delete_seen(&set.object));
+            ctx.plan.push(Action::delete_if_unchanged(&set.object));
         }
     }
 }

@@ -1,29 +1,30 @@
-//! Scaling a Deployment that is paused or in the middle of a rollout: every set gets its share.
+//! Proportional scaling of a Deployment that is paused or in the middle of a rollout.
 
-use super::{Set, Sets, Work, numbers, sets};
+use super::{OwnedReplicaSet, OwnedReplicaSets, SyncContext, limits, replica_sets};
 
-/// Spreads the deployment's size over its sets.
-pub(super) fn scale(work: &mut Work<'_>, all: &mut Sets) {
-    let desired = work.replicas();
+/// Distributes the desired replicas over the ReplicaSets.
+pub(super) fn scale(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
+    let desired = ctx.replicas();
     if let Some(only) = active_or_newest(all) {
-        // Also when it has that size already: until it is noted there, this counts as a change of size and nothing rolls.
-        sets::scale(work, only, desired);
+        // Even if its size is right: until its annotation is updated, this counts as a scaling event and blocks the
+        // rollout.
+        replica_sets::scale(ctx, only, desired);
         return;
     }
-    if all.new.as_ref().is_some_and(|new| saturated(new, desired)) {
+    if all.new.as_ref().is_some_and(|new| is_saturated(new, desired)) {
         for old in all.old.iter_mut().filter(|old| old.replicas > 0) {
-            sets::scale(work, old, 0);
+            replica_sets::scale(ctx, old, 0);
         }
         return;
     }
-    let strategy = work.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
+    let strategy = ctx.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
     if strategy != Some("Recreate") {
-        proportionally(work, all);
+        scale_proportionally(ctx, all);
     }
 }
 
 /// The only set with pods, or the newest one if none has any.
-fn active_or_newest(all: &mut Sets) -> Option<&mut Set> {
+fn active_or_newest(all: &mut OwnedReplicaSets) -> Option<&mut OwnedReplicaSet> {
     let active = all.all().filter(|set| set.replicas > 0).count();
     match active {
         0 if all.new.is_some() => all.new.as_mut(),
@@ -34,17 +35,19 @@ fn active_or_newest(all: &mut Sets) -> Option<&mut Set> {
 }
 
 /// The new set has every pod of the deployment, and they are available.
-fn saturated(new: &Set, desired: i64) -> bool {
-    new.replicas == desired && new.number(sets::DESIRED) == Some(desired) && new.pods.available == desired
+fn is_saturated(new: &OwnedReplicaSet, desired: i64) -> bool {
+    new.replicas == desired
+        && new.int_annotation(replica_sets::DESIRED_REPLICAS) == Some(desired)
+        && new.pods.available == desired
 }
 
-fn proportionally(work: &mut Work<'_>, all: &mut Sets) {
-    let desired = work.replicas();
-    let size = if desired > 0 { numbers::most(work.spec) } else { 0 };
+fn scale_proportionally(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
+    let desired = ctx.replicas();
+    let size = if desired > 0 { limits::max_replicas(ctx.spec) } else { 0 };
     let to_add = size - all.replicas();
-    let was: i32 = work.deployment.status.as_ref().and_then(|status| status.replicas).unwrap_or(0);
+    let status_replicas: i32 = ctx.deployment.status.as_ref().and_then(|status| status.replicas).unwrap_or(0);
     // The largest first; among equals the newest when growing, the oldest when shrinking.
-    let mut active: Vec<&mut Set> =
+    let mut active: Vec<&mut OwnedReplicaSet> =
         all.new.iter_mut().chain(all.old.iter_mut().rev()).filter(|set| set.replicas > 0).collect();
     if to_add < 0 {
         active.reverse();
@@ -53,7 +56,7 @@ fn proportionally(work: &mut Work<'_>, all: &mut Sets) {
     let mut sizes: Vec<i64> = Vec::new();
     let mut added = 0;
     for set in &active {
-        let share = share(set, desired, size, was.into(), to_add, added);
+        let share = share(set, desired, size, status_replicas.into(), to_add, added);
         added += share;
         sizes.push(set.replicas + share);
     }
@@ -61,12 +64,12 @@ fn proportionally(work: &mut Work<'_>, all: &mut Sets) {
         if index == 0 {
             size = (size + to_add - added).max(0);
         }
-        sets::scale(work, set, size);
+        replica_sets::scale(ctx, set, size);
     }
 }
 
-/// A set's part of the change: in proportion to its part of the size that it was last scaled for.
-fn share(set: &Set, desired: i64, size: i64, was: i64, to_add: i64, added: i64) -> i64 {
+/// A ReplicaSet's part of the change, in proportion to its part of the total that it was last scaled for.
+fn share(set: &OwnedReplicaSet, desired: i64, size: i64, status_replicas: i64, to_add: i64, added: i64) -> i64 {
     let allowed = to_add - added;
     if set.replicas == 0 || to_add == 0 || allowed == 0 {
         return 0;
@@ -74,7 +77,8 @@ fn share(set: &Set, desired: i64, size: i64, was: i64, to_add: i64, added: i64) 
     let fraction = if desired == 0 {
         -set.replicas
     } else {
-        let annotated = set.number(sets::MOST).filter(|most| *most > 0).unwrap_or(was);
+        let annotated =
+            set.int_annotation(replica_sets::MAX_REPLICAS).filter(|max| *max > 0).unwrap_or(status_replicas);
         if annotated == 0 {
             return 0;
         }

@@ -1,100 +1,101 @@
 //! The status of a Deployment.
 
 use super::conditions::{self, NEW_AVAILABLE, PROGRESSING, TIMED_OUT};
-use super::{Sets, Work, numbers};
+use super::{OwnedReplicaSets, SyncContext, limits};
 use crate::patch;
-use crate::tally::number;
+use crate::pod_counts::saturating_i32;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::time::Duration;
 
 const AVAILABLE: &str = "Available";
 
-fn some(count: i64) -> Option<i32> {
-    (count != 0).then_some(number(count))
+fn non_zero(count: i64) -> Option<i32> {
+    (count != 0).then_some(saturating_i32(count))
 }
 
-/// Counts and the condition `Available`; other conditions as they are.
-fn calculate(work: &Work<'_>, all: &Sets) -> DeploymentStatus {
-    let old = work.deployment.status.clone().unwrap_or_default();
-    let available = all.count(|set| set.pods.available);
+/// Computes the counts and `Available`; keeps the other conditions.
+fn calculate(ctx: &SyncContext<'_>, all: &OwnedReplicaSets) -> DeploymentStatus {
+    let old = ctx.deployment.status.clone().unwrap_or_default();
+    let available = all.sum(|set| set.pods.available);
     let mut status = DeploymentStatus {
-        observed_generation: work.deployment.metadata.generation,
-        replicas: some(all.count(|set| set.pods.active)),
-        updated_replicas: some(all.new.as_ref().map_or(0, |new| new.pods.active)),
-        ready_replicas: some(all.count(|set| set.pods.ready)),
-        available_replicas: some(available),
-        unavailable_replicas: some((all.replicas() - available).max(0)),
-        terminating_replicas: Some(number(all.count(|set| set.pods.terminating))),
+        observed_generation: ctx.deployment.metadata.generation,
+        replicas: non_zero(all.sum(|set| set.pods.active)),
+        updated_replicas: non_zero(all.new.as_ref().map_or(0, |new| new.pods.active)),
+        ready_replicas: non_zero(all.sum(|set| set.pods.ready)),
+        available_replicas: non_zero(available),
+        unavailable_replicas: non_zero((all.replicas() - available).max(0)),
+        terminating_replicas: Some(saturating_i32(all.sum(|set| set.pods.terminating))),
         collision_count: old.collision_count,
         conditions: old.conditions,
     };
-    let (value, reason, message) = if available >= work.replicas() - numbers::unavailable(work.spec) {
+    let (value, reason, message) = if available >= ctx.replicas() - limits::unavailable(ctx.spec) {
         ("True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
     } else {
         ("False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
     };
-    conditions::set(&mut status, AVAILABLE, value, reason, message.to_owned(), Time(work.now.time));
+    conditions::set(&mut status, AVAILABLE, value, reason, message.to_owned(), Time(ctx.now.time));
     status
 }
 
 /// Every pod is of the new template and available, and there are no others.
-fn complete(work: &Work<'_>, status: &DeploymentStatus) -> bool {
-    let desired = some(work.replicas());
+fn complete(ctx: &SyncContext<'_>, status: &DeploymentStatus) -> bool {
+    let desired = non_zero(ctx.replicas());
     status.updated_replicas == desired
         && status.replicas == desired
         && status.available_replicas == desired
-        && status.observed_generation >= work.deployment.metadata.generation
+        && status.observed_generation >= ctx.deployment.metadata.generation
 }
 
-pub(super) fn is_complete(work: &Work<'_>, all: &Sets) -> bool {
-    complete(work, &work.deployment.status.clone().unwrap_or_default()) && complete(work, &calculate(work, all))
+pub(super) fn is_complete(ctx: &SyncContext<'_>, all: &OwnedReplicaSets) -> bool {
+    complete(ctx, &ctx.deployment.status.clone().unwrap_or_default()) && complete(ctx, &calculate(ctx, all))
 }
 
-/// Brings the status up to date; `progress` judges the rollout too.
-pub(super) fn sync(work: &mut Work<'_>, all: &Sets, progress: bool) {
-    // A condition that an earlier step of this plan writes must not be overwritten by one that does not know of it.
-    let own = |action: &crate::Action| *action.key() == work.subject.object.key && action.verb() == "patch";
-    if work.plan.actions().any(|action| own(action) && action.to_string().contains("/status")) {
+/// Updates the status; with `progress`, also the rollout's conditions.
+pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, progress: bool) {
+    // Do not overwrite a condition that an earlier step of this plan writes.
+    let is_own_patch = |action: &crate::Action| *action.key() == ctx.subject.object.key && action.verb() == "patch";
+    if ctx.plan.actions().any(|action| is_own_patch(action) && action.to_string().contains("/status")) {
         return;
     }
-    let mut status = calculate(work, all);
+    let mut status = calculate(ctx, all);
     if progress {
-        judge(work, all, &mut status);
+        update_progress(ctx, all, &mut status);
     }
-    if let Some(patch) = patch::status(&work.deployment.status, &status) {
-        // Whoever waits for a deployment waits for one of these.
-        let old = work.deployment.status.clone().unwrap_or_default();
-        let told = |status: &DeploymentStatus| {
-            let all = [AVAILABLE, PROGRESSING]
-                .map(|kind| conditions::get(status, kind).map(|one| (one.status.clone(), one.reason.clone())));
+    if let Some(patch) = patch::status(&ctx.deployment.status, &status) {
+        // Clients wait for these fields, so their changes are written immediately.
+        let old = ctx.deployment.status.clone().unwrap_or_default();
+        let summary = |status: &DeploymentStatus| {
+            let all = [AVAILABLE, PROGRESSING].map(|kind| {
+                conditions::get(status, kind).map(|condition| (condition.status.clone(), condition.reason.clone()))
+            });
             (status.observed_generation, all)
         };
-        match work.now.may_wait(complete(work, &status) || told(&old) != told(&status)) {
+        match ctx.now.status_delay(complete(ctx, &status) || summary(&old) != summary(&status)) {
             Duration::ZERO => {
-                let patch = work.patch(patch);
-                work.plan.push(patch);
+                let patch = ctx.patch_status(patch);
+                ctx.plan.push(patch);
             }
-            wait => work.plan.requeue(wait),
+            wait => ctx.plan.requeue(wait),
         }
     }
 }
 
-fn judge(work: &mut Work<'_>, all: &Sets, status: &mut DeploymentStatus) {
-    let time = Time(work.now.time);
-    let old = work.deployment.status.clone().unwrap_or_default();
+fn update_progress(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, status: &mut DeploymentStatus) {
+    let time = Time(ctx.now.time);
+    let old = ctx.deployment.status.clone().unwrap_or_default();
     let current = conditions::get(&old, PROGRESSING).cloned();
-    if !conditions::has_deadline(work) {
+    if !conditions::has_deadline(ctx) {
         conditions::remove(status, PROGRESSING);
     }
     let settled = status.replicas == status.updated_replicas
         && current.as_ref().is_some_and(|current| current.reason.as_deref() == Some(NEW_AVAILABLE));
-    if conditions::has_deadline(work) && !settled {
+    if conditions::has_deadline(ctx) && !settled {
         let subject = match &all.new {
             Some(new) => format!("ReplicaSet \"{}\"", new.name()),
-            None => format!("Deployment \"{}\"", work.subject.object.key.name()),
+            None => format!("Deployment \"{}\"", ctx.subject.object.key.name()),
         };
-        if complete(work, status) {
+        if complete(ctx, status) {
             let message = format!("{subject} has successfully progressed.");
             conditions::set(status, PROGRESSING, "True", NEW_AVAILABLE, message, time);
         } else if progressed(&old, status) {
@@ -110,23 +111,23 @@ fn judge(work: &mut Work<'_>, all: &Sets, status: &mut DeploymentStatus) {
                 last_update_time: Some(time),
             });
         } else {
-            match left(work, current.as_ref()) {
+            match time_to_deadline(ctx, current.as_ref()) {
                 Some(Duration::ZERO) => {
                     let message = format!("{subject} has timed out progressing.");
                     conditions::set(status, PROGRESSING, "False", TIMED_OUT, message, time);
                 }
-                Some(left) => work.plan.requeue(left),
+                Some(left) => ctx.plan.requeue(left),
                 None => {}
             }
         }
     }
-    replica_failure(all, status);
+    copy_replica_failure(all, status);
     if status.conditions.as_ref().is_some_and(Vec::is_empty) {
         status.conditions = None;
     }
 }
 
-/// Something moved in the right direction since the last status.
+/// Whether the rollout has made progress since the last status.
 fn progressed(old: &DeploymentStatus, new: &DeploymentStatus) -> bool {
     let count = |count: Option<i32>| i64::from(count.unwrap_or(0));
     let outdated = |status: &DeploymentStatus| count(status.replicas) - count(status.updated_replicas);
@@ -137,7 +138,7 @@ fn progressed(old: &DeploymentStatus, new: &DeploymentStatus) -> bool {
 }
 
 /// Time until the progress deadline; zero when it has passed, `None` if it does not run.
-fn left(work: &Work<'_>, current: Option<&DeploymentCondition>) -> Option<Duration> {
+fn time_to_deadline(ctx: &SyncContext<'_>, current: Option<&DeploymentCondition>) -> Option<Duration> {
     let current = current?;
     if current.reason.as_deref() == Some(TIMED_OUT) {
         return Some(Duration::ZERO);
@@ -146,12 +147,12 @@ fn left(work: &Work<'_>, current: Option<&DeploymentCondition>) -> Option<Durati
         return None;
     }
     let since = current.last_update_time.as_ref()?.0;
-    let deadline = Duration::from_secs(work.spec.progress_deadline_seconds?.max(0).unsigned_abs().into());
-    Some(deadline.saturating_sub(work.now.since(since)))
+    let deadline = Duration::from_secs(ctx.spec.progress_deadline_seconds?.max(0).unsigned_abs().into());
+    Some(deadline.saturating_sub(ctx.now.since(since)))
 }
 
-/// Carries up what keeps a ReplicaSet from having its pods.
-fn replica_failure(all: &Sets, status: &mut DeploymentStatus) {
+/// Copies a ReplicaSet's `ReplicaFailure` condition to the Deployment.
+fn copy_replica_failure(all: &OwnedReplicaSets, status: &mut DeploymentStatus) {
     let failed = all.all().find_map(|set| {
         let status = set.typed.status.as_ref()?;
         status.conditions.iter().flatten().find(|condition| condition.type_ == "ReplicaFailure").cloned()

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Key;
-use crate::replicas::Replicas;
+use crate::replicas::ReplicasController;
 use crate::testing::Cluster;
 use proptest::prelude::*;
 use raftsman_api::value::{At, set};
@@ -22,12 +22,12 @@ fn deployment(replicas: i64, image: &str, surge: Value, unavailable: Value) -> V
     })
 }
 
-struct World {
+struct Fixture {
     cluster: Cluster,
     key: Key,
 }
 
-impl World {
+impl Fixture {
     fn new(object: Value) -> Self {
         let mut cluster = Cluster::default();
         let key = cluster.put(object).key.clone();
@@ -35,10 +35,10 @@ impl World {
     }
 
     fn settle(&mut self) {
-        self.cluster.settle(&[&Deployments, &Replicas::replica_sets()]);
+        self.cluster.settle(&[&DeploymentController, &ReplicasController::replica_sets()]);
     }
 
-    /// Everything runs and is ready, again and again, until nothing moves.
+    /// Makes all pods ready and runs the controllers, repeatedly, until nothing changes.
     fn roll_out(&mut self) {
         for _ in 0..100 {
             self.settle();
@@ -51,7 +51,7 @@ impl World {
                 return;
             }
         }
-        panic!("the rollout does not end");
+        panic!("the rollout did not finish");
     }
 
     fn set_image(&mut self, image: &str) {
@@ -64,7 +64,7 @@ impl World {
         self.cluster.json(&self.key)
     }
 
-    /// (revision, image, wanted replicas) of every set, by revision.
+    /// The revision, image and `spec.replicas` of every ReplicaSet, sorted by revision.
     fn sets(&self) -> Vec<(String, String, i64)> {
         let view = self.cluster.view();
         let mut sets: Vec<_> = view
@@ -100,177 +100,178 @@ fn pair(a: &str, b: &str) -> (String, String) {
     (a.to_owned(), b.to_owned())
 }
 
-fn sized(sets: &[(&str, &str, i64)]) -> Vec<(String, String, i64)> {
+fn expected_sets(sets: &[(&str, &str, i64)]) -> Vec<(String, String, i64)> {
     sets.iter().map(|(revision, image, size)| ((*revision).to_owned(), (*image).to_owned(), *size)).collect()
 }
 
 #[test]
 fn a_new_deployment_becomes_available() {
-    let mut world = World::new(deployment(3, "v1", json!("25%"), json!("25%")));
-    world.settle();
-    assert_eq!(world.condition("Available"), pair("False", "MinimumReplicasUnavailable"));
-    assert_eq!(world.condition("Progressing").0, "True");
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 3)]));
-    assert_eq!(world.condition("Available"), pair("True", "MinimumReplicasAvailable"));
-    assert_eq!(world.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
-    let json = world.json();
+    let mut fixture = Fixture::new(deployment(3, "v1", json!("25%"), json!("25%")));
+    fixture.settle();
+    assert_eq!(fixture.condition("Available"), pair("False", "MinimumReplicasUnavailable"));
+    assert_eq!(fixture.condition("Progressing").0, "True");
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3)]));
+    assert_eq!(fixture.condition("Available"), pair("True", "MinimumReplicasAvailable"));
+    assert_eq!(fixture.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
+    let json = fixture.json();
     assert_eq!(json["metadata"]["annotations"][revisions::REVISION], "1");
     for count in ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"] {
         assert_eq!(json["status"][count], 3, "{count}");
     }
     assert_eq!(json["status"].get("unavailableReplicas"), None);
-    let name = world.cluster.names(&REPLICA_SETS)[0].clone();
-    assert_eq!(world.events("ScalingReplicaSet"), [format!("Scaled up replica set {name} from 0 to 3")]);
-    let set = world.cluster.json(&Key::new(&REPLICA_SETS, "x", &name));
+    let name = fixture.cluster.names(&REPLICA_SETS)[0].clone();
+    assert_eq!(fixture.events("ScalingReplicaSet"), [format!("Scaled up replica set {name} from 0 to 3")]);
+    let set = fixture.cluster.json(&Key::new(&REPLICA_SETS, "x", &name));
     let hash = name.strip_prefix("web-").unwrap();
     assert_eq!(set["spec"]["selector"]["matchLabels"], json!({"app": "web", "pod-template-hash": hash}));
     assert_eq!(set["spec"]["template"]["metadata"]["labels"]["pod-template-hash"], hash);
 }
 
 #[test]
-fn a_set_that_has_yet_to_shrink_makes_no_room() {
-    let mut world = World::new(deployment(4, "v1", json!(1), json!(1)));
-    world.roll_out();
-    world.set_image("v2");
-    // Nobody deletes or makes pods meanwhile.
-    world.cluster.settle(&[&Deployments]);
-    assert_eq!(world.sets(), sized(&[("1", "v1", 3), ("2", "v2", 1)]));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 4)]));
+fn pods_pending_deletion_count_against_the_surge() {
+    let mut fixture = Fixture::new(deployment(4, "v1", json!(1), json!(1)));
+    fixture.roll_out();
+    fixture.set_image("v2");
+    // The ReplicaSet controller does not run.
+    fixture.cluster.settle(&[&DeploymentController]);
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3), ("2", "v2", 1)]));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 4)]));
 }
 
 #[test]
-fn a_rollout_is_numbered_and_can_be_undone() {
-    let mut world = World::new(deployment(2, "v1", json!(1), json!(0)));
-    world.roll_out();
-    world.set_image("v2");
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 2)]));
+fn rollouts_get_revisions_and_can_be_undone() {
+    let mut fixture = Fixture::new(deployment(2, "v1", json!(1), json!(0)));
+    fixture.roll_out();
+    fixture.set_image("v2");
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 2)]));
     // What `kubectl rollout undo` does: the old template again.
-    world.set_image("v1");
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("2", "v2", 0), ("3", "v1", 2)]));
-    assert_eq!(world.json()["metadata"]["annotations"][revisions::REVISION], "3");
-    let view = world.cluster.view();
-    let set = view.list(&REPLICA_SETS, None).map(|set| world.cluster.json(&set.key));
-    let again = set.into_iter().find(|set| set["metadata"]["annotations"][revisions::REVISION] == "3").unwrap();
-    assert_eq!(again["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"], "1");
-    // Only so many old sets are kept.
+    fixture.set_image("v1");
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("2", "v2", 0), ("3", "v1", 2)]));
+    assert_eq!(fixture.json()["metadata"]["annotations"][revisions::REVISION], "3");
+    let view = fixture.cluster.view();
+    let set = view.list(&REPLICA_SETS, None).map(|set| fixture.cluster.json(&set.key));
+    let restored = set.into_iter().find(|set| set["metadata"]["annotations"][revisions::REVISION] == "3").unwrap();
+    assert_eq!(restored["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"], "1");
+    // Old ReplicaSets beyond `revisionHistoryLimit` are deleted.
     for image in ["v3", "v4", "v5"] {
-        world.set_image(image);
-        world.roll_out();
+        fixture.set_image(image);
+        fixture.roll_out();
     }
-    assert_eq!(world.sets(), sized(&[("4", "v3", 0), ("5", "v4", 0), ("6", "v5", 2)]));
+    assert_eq!(fixture.sets(), expected_sets(&[("4", "v3", 0), ("5", "v4", 0), ("6", "v5", 2)]));
 }
 
 #[test]
-fn recreate_ends_the_old_before_it_begins_the_new() {
+fn recreate_waits_for_old_pods_to_terminate() {
     let mut object = deployment(2, "v1", json!(1), json!(0));
     set(&mut object, "spec.strategy", json!({"type": "Recreate"}));
-    let mut world = World::new(object);
-    world.roll_out();
-    for name in world.cluster.names(&PODS) {
-        world.cluster.edit(&Key::new(&PODS, "x", &name), |pod| set(pod, "spec.nodeName", "n1"));
+    let mut fixture = Fixture::new(object);
+    fixture.roll_out();
+    for name in fixture.cluster.names(&PODS) {
+        fixture.cluster.edit(&Key::new(&PODS, "x", &name), |pod| set(pod, "spec.nodeName", "n1"));
     }
-    world.set_image("v2");
-    world.settle();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0)]), "pods of the old template are still ending");
-    for name in world.cluster.names(&PODS) {
-        world.cluster.remove(&Key::new(&PODS, "x", &name));
+    fixture.set_image("v2");
+    fixture.settle();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0)]), "pods of the old template are still terminating");
+    for name in fixture.cluster.names(&PODS) {
+        fixture.cluster.remove(&Key::new(&PODS, "x", &name));
     }
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 2)]));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 2)]));
 }
 
 #[test]
 fn paused_scales_but_does_not_roll_and_resumes() {
-    let mut world = World::new(deployment(2, "v1", json!(1), json!(0)));
-    world.roll_out();
-    world.cluster.edit(&world.key.clone(), |web| set(web, "spec.paused", true));
-    world.set_image("v2");
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 2)]));
-    assert_eq!(world.condition("Progressing"), pair("Unknown", "DeploymentPaused"));
-    world.cluster.edit(&world.key.clone(), |web| set(web, "spec.replicas", 4));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 4)]));
-    world.cluster.edit(&world.key.clone(), |web| set(web, "spec.paused", false));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 4)]));
-    assert_eq!(world.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
+    let mut fixture = Fixture::new(deployment(2, "v1", json!(1), json!(0)));
+    fixture.roll_out();
+    fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.paused", true));
+    fixture.set_image("v2");
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 2)]));
+    assert_eq!(fixture.condition("Progressing"), pair("Unknown", "DeploymentPaused"));
+    fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.replicas", 4));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 4)]));
+    fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.paused", false));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 4)]));
+    assert_eq!(fixture.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
 }
 
 #[test]
-fn scaling_in_mid_rollout_gives_every_set_its_share() {
-    let mut world = World::new(deployment(10, "v1", json!(3), json!(2)));
-    world.roll_out();
-    world.set_image("v2");
-    world.settle();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 8), ("2", "v2", 5)]), "the new ones never become ready");
-    world.cluster.edit(&world.key.clone(), |web| set(web, "spec.replicas", 15));
-    world.settle();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 11), ("2", "v2", 7)]));
+fn scaling_during_a_rollout_is_proportional() {
+    let mut fixture = Fixture::new(deployment(10, "v1", json!(3), json!(2)));
+    fixture.roll_out();
+    fixture.set_image("v2");
+    fixture.settle();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 8), ("2", "v2", 5)]), "the new ones never become ready");
+    fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.replicas", 15));
+    fixture.settle();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 11), ("2", "v2", 7)]));
 }
 
 #[test]
 fn a_rollout_without_progress_times_out() {
-    let mut world = World::new(deployment(1, "v1", json!(1), json!(0)));
-    world.roll_out();
-    world.set_image("broken");
-    world.settle();
-    let plan = world.cluster.step(&Deployments, &world.key.clone());
+    let mut fixture = Fixture::new(deployment(1, "v1", json!(1), json!(0)));
+    fixture.roll_out();
+    fixture.set_image("broken");
+    fixture.settle();
+    let plan = fixture.cluster.step(&DeploymentController, &fixture.key.clone());
     assert_eq!(plan.requeue_after, Some(std::time::Duration::from_secs(600)));
-    world.cluster.pass(600);
-    world.settle();
-    assert_eq!(world.condition("Progressing"), pair("False", "ProgressDeadlineExceeded"));
-    assert_eq!(world.condition("Available"), pair("True", "MinimumReplicasAvailable"));
-    world.set_image("v1");
-    world.roll_out();
-    assert_eq!(world.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
+    fixture.cluster.advance(600);
+    fixture.settle();
+    assert_eq!(fixture.condition("Progressing"), pair("False", "ProgressDeadlineExceeded"));
+    assert_eq!(fixture.condition("Available"), pair("True", "MinimumReplicasAvailable"));
+    fixture.set_image("v1");
+    fixture.roll_out();
+    assert_eq!(fixture.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
 }
 
 #[test]
-fn a_name_that_is_taken_counts_as_a_collision() {
-    let mut world = World::new(deployment(1, "v1", json!(1), json!(0)));
-    world.settle();
-    let name = world.cluster.names(&REPLICA_SETS)[0].clone();
+fn taken_name_increments_the_collision_count() {
+    let mut fixture = Fixture::new(deployment(1, "v1", json!(1), json!(0)));
+    fixture.settle();
+    let name = fixture.cluster.names(&REPLICA_SETS)[0].clone();
     let other = json!({
         "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": name, "namespace": "x"},
         "spec": {"replicas": 0, "selector": {"matchLabels": {"app": "other"}}, "template": {"metadata": {"labels": {"app": "other"}}}},
     });
-    let mut world = World::new(deployment(1, "v1", json!(1), json!(0)));
-    world.cluster.put(other);
-    world.roll_out();
-    assert_eq!(world.json()["status"]["collisionCount"], 1);
-    assert_eq!(world.cluster.names(&REPLICA_SETS).len(), 2);
+    let mut fixture = Fixture::new(deployment(1, "v1", json!(1), json!(0)));
+    fixture.cluster.put(other);
+    fixture.roll_out();
+    assert_eq!(fixture.json()["status"]["collisionCount"], 1);
+    assert_eq!(fixture.cluster.names(&REPLICA_SETS).len(), 2);
 }
 
 #[test]
-fn a_rollout_turned_at_once_takes_no_more_than_it_may() {
-    let mut world = World::new(deployment(3, "v0", json!(1), json!(1)));
-    world.roll_out();
+fn rollover_respects_max_unavailable() {
+    let mut fixture = Fixture::new(deployment(3, "v0", json!(1), json!(1)));
+    fixture.roll_out();
     for image in ["v2", "v1"] {
-        world.set_image(image);
+        fixture.set_image(image);
         for _ in 0..2 {
-            world.cluster.step(&Deployments, &world.key.clone());
+            fixture.cluster.step(&DeploymentController, &fixture.key.clone());
         }
     }
-    // The first set was told to shrink to two and has not yet: it must not be told to shrink by what it still has too much.
-    assert!(world.sets().contains(&("1".into(), "v0".into(), 2)), "{:?}", world.sets());
+    // The first ReplicaSet was scaled to two but still has three pods; the extra pod must not justify scaling it down
+    // further.
+    assert!(fixture.sets().contains(&("1".into(), "v0".into(), 2)), "{:?}", fixture.sets());
 }
 
 #[test]
-fn a_size_that_the_old_set_has_by_chance_does_not_stop_the_rollout() {
-    let mut world = World::new(deployment(6, "v0", json!(0), json!(0)));
-    world.roll_out();
-    world.set_image("v1");
+fn scaling_to_the_old_sets_size_does_not_stall_the_rollout() {
+    let mut fixture = Fixture::new(deployment(6, "v0", json!(0), json!(0)));
+    fixture.roll_out();
+    fixture.set_image("v1");
     for _ in 0..2 {
-        world.cluster.step(&Deployments, &world.key.clone());
+        fixture.cluster.step(&DeploymentController, &fixture.key.clone());
     }
-    world.cluster.edit(&world.key.clone(), |web| set(web, "spec.replicas", 5));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v0", 0), ("2", "v1", 5)]));
+    fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.replicas", 5));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v0", 0), ("2", "v1", 5)]));
 }
 
 #[derive(Debug, Clone)]
@@ -295,148 +296,149 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[test]
-fn an_old_set_makes_no_room_before_it_has_heard_of_its_new_size() {
-    let mut world = World::new(deployment(3, "v1", json!(1), json!(0)));
-    world.roll_out();
-    // One of its pods has yet to be made, as its controller still believes: it was to shrink before that could happen.
-    let old = Key::new(&REPLICA_SETS, "x", &world.cluster.names(&REPLICA_SETS)[0]);
-    world.cluster.remove(&Key::new(&PODS, "x", &world.cluster.names(&PODS)[0]));
-    world.cluster.edit(&old, |old| set(old, "spec.replicas", 2));
-    world.set_image("v2");
-    world.cluster.step(&Deployments, &world.key.clone());
-    assert_eq!(world.sets(), sized(&[("1", "v1", 2), ("2", "v2", 0)]));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 3)]));
+fn unobserved_scale_down_frees_no_surge() {
+    let mut fixture = Fixture::new(deployment(3, "v1", json!(1), json!(0)));
+    fixture.roll_out();
+    // The ReplicaSet is scaled down while its controller may still be creating the missing pod.
+    let old = Key::new(&REPLICA_SETS, "x", &fixture.cluster.names(&REPLICA_SETS)[0]);
+    fixture.cluster.remove(&Key::new(&PODS, "x", &fixture.cluster.names(&PODS)[0]));
+    fixture.cluster.edit(&old, |old| set(old, "spec.replicas", 2));
+    fixture.set_image("v2");
+    fixture.cluster.step(&DeploymentController, &fixture.key.clone());
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 2), ("2", "v2", 0)]));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 3)]));
 }
 
 #[test]
-fn a_status_that_nobody_kept_up_takes_no_ready_pod() {
-    let mut world = World::new(deployment(3, "v1", json!(1), json!(0)));
-    world.roll_out();
-    world.set_image("v2");
-    world.settle();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 3), ("2", "v2", 1)]));
-    // All sets tell of a time when every pod was ready.
-    for name in world.cluster.names(&REPLICA_SETS) {
+fn stale_replica_set_status_causes_no_scale_down() {
+    let mut fixture = Fixture::new(deployment(3, "v1", json!(1), json!(0)));
+    fixture.roll_out();
+    fixture.set_image("v2");
+    fixture.settle();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3), ("2", "v2", 1)]));
+    // Every ReplicaSet's status claims that all its pods are available.
+    for name in fixture.cluster.names(&REPLICA_SETS) {
         let key = Key::new(&REPLICA_SETS, "x", &name);
-        world.cluster.edit(&key, |held| {
-            let size = held.int("spec.replicas").unwrap();
-            set(held, "status.availableReplicas", size);
+        fixture.cluster.edit(&key, |replica_set| {
+            let size = replica_set.int("spec.replicas").unwrap();
+            set(replica_set, "status.availableReplicas", size);
         });
     }
-    world.cluster.step(&Deployments, &world.key.clone());
-    assert_eq!(world.sets(), sized(&[("1", "v1", 3), ("2", "v2", 1)]));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 3)]));
+    fixture.cluster.step(&DeploymentController, &fixture.key.clone());
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3), ("2", "v2", 1)]));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 3)]));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
-    /// However its steps interleave with those of its ReplicaSets and with pods becoming ready, a rolling update asks for no
-    /// more pods than surge allows and takes no available pod below the bound; and it ends.
+    /// However its steps interleave with those of its ReplicaSets and with pods becoming ready, a rolling update
+    /// respects `maxSurge` and `maxUnavailable`, and finishes.
     #[test]
-    fn rolling_keeps_its_bounds(
+    fn rolling_update_respects_its_bounds(
         replicas in 1..8_i64, surge in 0..3_i64, unavailable in 0..3_i64, steps in prop::collection::vec(step(), 0..120),
     ) {
-        let mut world = World::new(deployment(replicas, "v0", json!(surge), json!(unavailable)));
-        world.roll_out();
+        let mut fixture = Fixture::new(deployment(replicas, "v0", json!(surge), json!(unavailable)));
+        fixture.roll_out();
         let unavailable = if surge == 0 && unavailable == 0 { 1 } else { unavailable };
         let mut scaled = false;
         for step in steps {
-            let pods = world.cluster.names(&PODS);
-            let sets = world.cluster.names(&REPLICA_SETS);
-            let ready = |world: &World| {
-                let pods = world.cluster.view();
-                let pods = pods.list(&PODS, None).filter(|pod| crate::pods::is_ready(&pod.typed(raftsman_api::kind::read::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
+            let pods = fixture.cluster.names(&PODS);
+            let sets = fixture.cluster.names(&REPLICA_SETS);
+            let ready = |fixture: &Fixture| {
+                let pods = fixture.cluster.view();
+                let pods = pods.list(&PODS, None).filter(|pod| crate::pods::is_ready(&pod.typed(raftsman_api::kind::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
                 i64::try_from(pods).unwrap()
             };
-            let before = ready(&world);
+            let before = ready(&fixture);
             match step {
-                Step::Deployment => { world.cluster.step(&Deployments, &world.key.clone()); }
-                Step::Set(at) => {
-                    let key = Key::new(&REPLICA_SETS, "x", &sets[at % sets.len()]);
-                    world.cluster.step(&Replicas::replica_sets(), &key);
-                    let wanted = world.json().int("spec.replicas").unwrap();
-                    let least = (wanted - unavailable.min(wanted)).min(before);
-                    prop_assert!(scaled || ready(&world) >= least, "{} ready of {before}, {least} needed", ready(&world));
+                Step::Deployment => { fixture.cluster.step(&DeploymentController, &fixture.key.clone()); }
+                Step::Set(index) => {
+                    let key = Key::new(&REPLICA_SETS, "x", &sets[index % sets.len()]);
+                    fixture.cluster.step(&ReplicasController::replica_sets(), &key);
+                    let desired = fixture.json().int("spec.replicas").unwrap();
+                    let min_ready = (desired - unavailable.min(desired)).min(before);
+                    prop_assert!(scaled || ready(&fixture) >= min_ready, "{} ready of {before}, {min_ready} needed", ready(&fixture));
                 }
-                Step::Ready(at) if !pods.is_empty() => {
-                    world.cluster.run_pod(&Key::new(&PODS, "x", &pods[at % pods.len()]), true);
+                Step::Ready(index) if !pods.is_empty() => {
+                    fixture.cluster.run_pod(&Key::new(&PODS, "x", &pods[index % pods.len()]), true);
                 }
-                Step::Unready(at) if !pods.is_empty() => {
-                    // Not the rollout's doing: from here the bound on availability is not its own.
+                Step::Unready(index) if !pods.is_empty() => {
+                    // Not caused by the rollout, so the availability bound no longer applies.
                     scaled = true;
-                    world.cluster.run_pod(&Key::new(&PODS, "x", &pods[at % pods.len()]), false);
+                    fixture.cluster.run_pod(&Key::new(&PODS, "x", &pods[index % pods.len()]), false);
                 }
-                Step::Image(image) => world.set_image(&format!("v{image}")),
+                Step::Image(image) => fixture.set_image(&format!("v{image}")),
                 Step::Scale(size) => {
                     scaled = true;
-                    world.cluster.edit(&world.key.clone(), |web| set(web, "spec.replicas", size));
+                    fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.replicas", size));
                 }
                 _ => {}
             }
-            let total: i64 = world.sets().iter().map(|(_, _, size)| size).sum();
-            let wanted = world.json().int("spec.replicas").unwrap();
-            prop_assert!(scaled || total <= wanted + surge, "{total} pods asked for, {wanted} + {surge} allowed");
-            let active = world.cluster.view().list(&PODS, None).filter(|pod| !pod.meta.deleting).count();
-            prop_assert!(scaled || i64::try_from(active).unwrap() <= wanted + surge, "{active} pods, {wanted} + {surge} allowed");
+            let total: i64 = fixture.sets().iter().map(|(_, _, size)| size).sum();
+            let desired = fixture.json().int("spec.replicas").unwrap();
+            prop_assert!(scaled || total <= desired + surge, "{total} replicas requested, {desired} + {surge} allowed");
+            let active = fixture.cluster.view().list(&PODS, None).filter(|pod| !pod.meta.deleting).count();
+            prop_assert!(scaled || i64::try_from(active).unwrap() <= desired + surge, "{active} pods, {desired} + {surge} allowed");
         }
-        world.roll_out();
-        let wanted = world.json().int("spec.replicas").unwrap();
-        let image = world.json()["spec"]["template"]["spec"]["containers"][0]["image"].clone();
-        for (_, held, size) in world.sets() {
-            prop_assert_eq!(size, if held == image { wanted } else { 0 });
+        fixture.roll_out();
+        let desired = fixture.json().int("spec.replicas").unwrap();
+        let image = fixture.json()["spec"]["template"]["spec"]["containers"][0]["image"].clone();
+        for (_, held, size) in fixture.sets() {
+            prop_assert_eq!(size, if held == image { desired } else { 0 });
         }
-        prop_assert_eq!(world.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
+        prop_assert_eq!(fixture.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
     }
 }
 
 #[test]
-fn an_old_set_that_somebody_scaled_beyond_all_bounds_is_scaled_down_again() {
-    let mut world = World::new(deployment(2, "v1", json!(1), json!(0)));
-    world.roll_out();
-    world.set_image("v2");
-    world.roll_out();
-    let old = world.cluster.names(&REPLICA_SETS).into_iter().map(|name| Key::new(&REPLICA_SETS, "x", &name));
-    let old = old.into_iter().find(|key| world.cluster.json(key).int("spec.replicas") == Some(0)).unwrap();
-    world.cluster.edit(&old, |old| set(old, "spec.replicas", i32::MAX));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 2)]));
+fn old_set_scaled_to_a_huge_size_is_scaled_down_again() {
+    let mut fixture = Fixture::new(deployment(2, "v1", json!(1), json!(0)));
+    fixture.roll_out();
+    fixture.set_image("v2");
+    fixture.roll_out();
+    let old = fixture.cluster.names(&REPLICA_SETS).into_iter().map(|name| Key::new(&REPLICA_SETS, "x", &name));
+    let old = old.into_iter().find(|key| fixture.cluster.json(key).int("spec.replicas") == Some(0)).unwrap();
+    fixture.cluster.edit(&old, |old| set(old, "spec.replicas", i32::MAX));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 2)]));
 }
 
-/// A deployment of one pod, which is there since `age` seconds; then an image that is nowhere, and two seconds later a good one.
-fn mended_at_once(min_ready: i64, age: u64) -> World {
+/// A Deployment with one pod that has been ready for `age` seconds, updated to a missing image and two seconds later to
+/// a good one.
+fn broken_then_fixed_rollout(min_ready: i64, age: u64) -> Fixture {
     let mut object = deployment(1, "v1", json!(1), json!(0));
     set(&mut object, "spec.minReadySeconds", min_ready);
-    let mut world = World::new(object);
-    world.settle();
-    world.cluster.run_pod(&Key::new(&PODS, "x", &world.cluster.names(&PODS)[0]), true);
-    world.cluster.pass(age);
-    world.settle();
-    world.cluster.edit(&world.key.clone(), |web| set(web, "spec.minReadySeconds", 60));
-    world.set_image("nowhere");
-    world.settle();
-    world.cluster.pass(2);
-    world.set_image("v2");
-    world.settle();
-    world
+    let mut fixture = Fixture::new(object);
+    fixture.settle();
+    fixture.cluster.run_pod(&Key::new(&PODS, "x", &fixture.cluster.names(&PODS)[0]), true);
+    fixture.cluster.advance(age);
+    fixture.settle();
+    fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.minReadySeconds", 60));
+    fixture.set_image("nowhere");
+    fixture.settle();
+    fixture.cluster.advance(2);
+    fixture.set_image("v2");
+    fixture.settle();
+    fixture
 }
 
 #[test]
-fn the_only_pod_that_serves_stays_until_the_new_one_is_available() {
-    // Available by the number of its time, and ready but not yet available by any.
+fn only_ready_pod_stays_until_the_new_one_is_available() {
+    // First a pod that is available under its own `minReadySeconds`, then one that is ready but not yet available.
     for (min_ready, age) in [(0, 5), (60, 30)] {
-        let mut world = mended_at_once(min_ready, age);
-        assert_eq!(world.sets(), sized(&[("1", "v1", 1), ("2", "nowhere", 0), ("3", "v2", 1)]));
-        for name in world.cluster.names(&PODS) {
-            world.cluster.run_pod(&Key::new(&PODS, "x", &name), true);
+        let mut fixture = broken_then_fixed_rollout(min_ready, age);
+        assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 1), ("2", "nowhere", 0), ("3", "v2", 1)]));
+        for name in fixture.cluster.names(&PODS) {
+            fixture.cluster.run_pod(&Key::new(&PODS, "x", &name), true);
         }
-        world.cluster.pass(59);
-        world.settle();
-        assert_eq!(world.sets()[0], sized(&[("1", "v1", 1)])[0], "the new one is not available yet");
-        world.cluster.pass(1);
-        world.settle();
-        assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "nowhere", 0), ("3", "v2", 1)]));
+        fixture.cluster.advance(59);
+        fixture.settle();
+        assert_eq!(fixture.sets()[0], expected_sets(&[("1", "v1", 1)])[0], "the new one is not available yet");
+        fixture.cluster.advance(1);
+        fixture.settle();
+        assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "nowhere", 0), ("3", "v2", 1)]));
     }
 }
 
@@ -444,12 +446,12 @@ fn the_only_pod_that_serves_stays_until_the_new_one_is_available() {
 fn recreate_waits_for_pods_that_an_old_set_is_still_creating() {
     let mut object = deployment(1, "v1", json!(1), json!(0));
     set(&mut object, "spec.strategy", json!({"type": "Recreate"}));
-    let mut world = World::new(object);
-    world.cluster.settle(&[&Deployments]);
+    let mut fixture = Fixture::new(object);
+    fixture.cluster.settle(&[&DeploymentController]);
     // The ReplicaSet controller may have planned its first pod by now.
-    world.set_image("v2");
-    world.cluster.settle(&[&Deployments]);
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0)]));
-    world.roll_out();
-    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 1)]));
+    fixture.set_image("v2");
+    fixture.cluster.settle(&[&DeploymentController]);
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0)]));
+    fixture.roll_out();
+    assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 1)]));
 }

@@ -1,31 +1,32 @@
-//! How many pods the controllers of some want.
+//! The desired replicas of the controllers of a budget's pods.
 
 use crate::objects::{DEPLOYMENTS, REPLICA_SETS};
 use crate::ownership::controller_of;
-use crate::scale::Scalable;
+use crate::scale::ScalableKind;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_state::{Object, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The replicas that an object wants; `None` if it has no scale.
+/// An object's desired replicas; `None` if it has no scale subresource.
 pub(super) fn replicas(view: &View, object: &Object) -> Option<i64> {
-    let kind = Scalable::holding(view, &object.key.resource)?;
+    let kind = ScalableKind::by_resource(view, &object.key.resource)?;
     kind.scale(object).ok().map(|scale| scale.replicas)
 }
 
-/// The pods wanted, over all controllers of these, and whether some have none.
+/// The sum of the desired replicas of the pods' controllers, and whether some pods have no controller.
 ///
 /// # Errors
-/// A controller that is gone, or that has no scale.
-pub(super) fn of(view: &View, pods: &[(Arc<Object>, Arc<Pod>)]) -> Result<(i64, bool), String> {
+///
+/// A controller is missing or has no scale subresource.
+pub(super) fn expected_scale(view: &View, pods: &[(Arc<Object>, Arc<Pod>)]) -> Result<(i64, bool), String> {
     let (mut scales, mut unmanaged) = (BTreeMap::new(), false);
     for (pod, _) in pods {
-        let Some(by) = pod.meta.controller() else {
+        let Some(reference) = pod.meta.controller() else {
             unmanaged = true;
             continue;
         };
-        if scales.contains_key(&*by.uid) {
+        if scales.contains_key(&*reference.uid) {
             continue;
         }
         let namespace = pod.key.namespace();
@@ -33,11 +34,11 @@ pub(super) fn of(view: &View, pods: &[(Arc<Object>, Arc<Pod>)]) -> Result<(i64, 
             .ok_or_else(|| format!("found no controllers for pod {:?}", pod.key.name()))?;
         // A Deployment's scale covers all of its ReplicaSets. Any other owner of a ReplicaSet need not have a scale.
         let deployment = controller_of(view, namespace, &direct.meta)
-            .filter(|above| direct.key.resource == *REPLICA_SETS && above.key.resource == *DEPLOYMENTS);
+            .filter(|parent| direct.key.resource == *REPLICA_SETS && parent.key.resource == *DEPLOYMENTS);
         let owner = deployment.unwrap_or(direct);
-        let kind = Scalable::holding(view, &owner.key.resource);
+        let kind = ScalableKind::by_resource(view, &owner.key.resource);
         let kind = kind.ok_or_else(|| format!("found no kind for {}", owner.key.resource))?;
-        scales.insert(&*by.uid, (owner.meta.uid.clone(), kind.scale(owner)?.replicas));
+        scales.insert(&*reference.uid, (owner.meta.uid.clone(), kind.scale(owner)?.replicas));
     }
     let owners: BTreeMap<_, _> = scales.into_values().collect();
     Ok((owners.values().sum(), unmanaged))

@@ -1,4 +1,4 @@
-//! Pods that were about to be disrupted and then were not: the word of it is taken back after a while.
+//! Resets a stale `DisruptionTarget` condition on pods whose disruption never happened.
 
 use crate::objects;
 use crate::{Action, Now, Plan, WorkKey, conditions, pods};
@@ -10,14 +10,14 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Upstream's `stalePodDisruptionTimeout`.
-const AFTER: Duration = Duration::from_secs(120);
+const STALE_DISRUPTION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Since when a pod that goes on is said to be disrupted. What its node ends is not taken back.
-pub(super) fn since(object: &Object) -> Option<Timestamp> {
-    // It is asked of every change of a pod, and hardly any pod has the condition.
-    std::str::from_utf8(&object.json).ok().filter(|json| json.contains(pods::DISRUPTED))?;
+/// Since when an active pod has had the condition. A condition set by the pod's node is never reset.
+pub(super) fn disrupted_since(object: &Object) -> Option<Timestamp> {
+    // Fast path: this runs for every pod change, and few pods have the condition.
+    std::str::from_utf8(&object.json).ok().filter(|json| json.contains(pods::DISRUPTION_TARGET))?;
     let pod = objects::decode::<Pod>(object).filter(|pod| pods::is_active(pod))?;
-    let condition = pods::condition(&pod, pods::DISRUPTED).filter(|condition| condition.status == "True")?;
+    let condition = pods::condition(&pod, pods::DISRUPTION_TARGET).filter(|condition| condition.status == "True")?;
     let by_node = condition.reason.as_deref() == Some("TerminationByKubelet");
     condition.last_transition_time.as_ref().filter(|_| !by_node).map(|time| time.0)
 }
@@ -27,22 +27,22 @@ pub(super) fn reset(view: &View, key: &WorkKey, now: &Now) -> Plan {
     let Some((object, pod)) = objects::get::<Pod>(view, key) else {
         return plan;
     };
-    let Some(since) = since(&object) else {
+    let Some(since) = disrupted_since(&object) else {
         return plan;
     };
-    let left = AFTER.saturating_sub(now.since(since));
+    let left = STALE_DISRUPTION_TIMEOUT.saturating_sub(now.since(since));
     if !left.is_zero() {
         plan.requeue(left);
         return plan;
     }
     let mut all = pod.status.as_ref().and_then(|status| status.conditions.clone());
-    let over = PodCondition {
-        type_: pods::DISRUPTED.to_owned(),
+    let cleared = PodCondition {
+        type_: pods::DISRUPTION_TARGET.to_owned(),
         status: "False".to_owned(),
         last_transition_time: Some(Time(now.time)),
         ..PodCondition::default()
     };
-    conditions::set(&mut all, over);
+    conditions::set(&mut all, cleared);
     plan.push(Action::patch_status(&object, json!({ "status": { "conditions": all } })));
     plan
 }

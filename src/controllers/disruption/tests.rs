@@ -1,15 +1,15 @@
 #![allow(clippy::unwrap_used)]
 
-use super::Disruptions;
+use super::DisruptionController;
 use crate::objects::PODS;
-use crate::replicas::Replicas;
+use crate::replicas::ReplicasController;
 use crate::testing::Cluster;
 use crate::{Controller, Key};
 use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 
 /// A Deployment of four pods in two ReplicaSets, and a budget over them.
-struct World {
+struct Fixture {
     cluster: Cluster,
     key: Key,
 }
@@ -18,7 +18,7 @@ fn owner(kind: &str, name: &str, uid: &Value) -> Value {
     json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}])
 }
 
-impl World {
+impl Fixture {
     fn new(spec: Value) -> Self {
         let mut cluster = Cluster::default();
         let selector = json!({"matchLabels": {"app": "web"}});
@@ -37,17 +37,17 @@ impl World {
                 "spec": {"replicas": replicas, "selector": selector, "template": template},
             }));
         }
-        cluster.settle(&[&Replicas::replica_sets()]);
+        cluster.settle(&[&ReplicasController::replica_sets()]);
         let mut budget = json!({
             "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
             "metadata": {"name": "web", "namespace": "x", "generation": 1}, "spec": {"selector": selector},
         });
         spec.as_object().unwrap().iter().for_each(|(field, value)| budget["spec"][field] = value.clone());
         let key = cluster.put(budget).key.clone();
-        let mut world = Self { cluster, key };
-        world.pods().iter().for_each(|pod| world.cluster.run_pod(pod, true));
-        world.cluster.settle(&[&Disruptions::default()]);
-        world
+        let mut fixture = Self { cluster, key };
+        fixture.pods().iter().for_each(|pod| fixture.cluster.run_pod(pod, true));
+        fixture.cluster.settle(&[&DisruptionController::default()]);
+        fixture
     }
 
     fn pods(&self) -> Vec<Key> {
@@ -67,7 +67,7 @@ impl World {
 }
 
 #[test]
-fn a_budget_counts_against_what_the_owners_want() {
+fn budget_uses_the_owners_desired_replicas() {
     for (spec, counts) in [
         (json!({"maxUnavailable": 1}), [4, 3, 4, 1]),
         (json!({"maxUnavailable": "30%"}), [4, 2, 4, 2]),
@@ -76,101 +76,104 @@ fn a_budget_counts_against_what_the_owners_want() {
         (json!({"minAvailable": 9}), [4, 9, 4, 0]),
         (json!({"maxUnavailable": "100%"}), [4, 0, 4, 4]),
     ] {
-        let world = World::new(spec.clone());
-        assert_eq!(world.counts(), counts, "{spec}");
+        let fixture = Fixture::new(spec.clone());
+        assert_eq!(fixture.counts(), counts, "{spec}");
         let (value, reason) = if counts[3] > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
-        let condition = world.condition();
+        let condition = fixture.condition();
         assert_eq!((condition.text("status"), condition.text("reason")), (value, reason));
     }
 }
 
 #[test]
-fn pods_that_serve_nobody_and_those_about_to_go_are_not_counted() {
-    let mut world = World::new(json!({"maxUnavailable": 2}));
-    let pods = world.pods();
-    let view = world.cluster.view();
+fn unready_and_evicted_pods_are_not_healthy() {
+    let mut fixture = Fixture::new(json!({"maxUnavailable": 2}));
+    let pods = fixture.pods();
+    let view = fixture.cluster.view();
     let before = view.revision();
-    world.cluster.run_pod(&pods[0], false);
-    let view = world.cluster.view();
+    fixture.cluster.run_pod(&pods[0], false);
+    let view = fixture.cluster.view();
     let change = view.changes_after(&PODS, before).unwrap().next().unwrap();
-    assert_eq!(Disruptions::default().wants(change, &view), std::slice::from_ref(&world.key));
+    assert_eq!(DisruptionController::default().affected_keys(change, &view), std::slice::from_ref(&fixture.key));
     // As the eviction subresource leaves it.
-    let time = raftsman_api::time::seconds(world.cluster.time);
+    let time = raftsman_api::time::format_seconds(fixture.cluster.time);
     let name = pods[1].name().to_owned();
-    world.cluster.edit(&world.key.clone(), |budget| {
+    fixture.cluster.edit(&fixture.key.clone(), |budget| {
         set(budget, "status.disruptedPods", json!({name: time, "gone": time}));
     });
-    let plan = world.cluster.step(&Disruptions::default(), &world.key.clone());
-    assert_eq!((world.counts(), plan.requeue_after.unwrap().as_secs()), ([4, 2, 2, 0], 120));
-    assert_eq!(world.cluster.json(&world.key).map("status.disruptedPods").unwrap().len(), 1);
+    let plan = fixture.cluster.step(&DisruptionController::default(), &fixture.key.clone());
+    assert_eq!((fixture.counts(), plan.requeue_after.unwrap().as_secs()), ([4, 2, 2, 0], 120));
+    assert_eq!(fixture.cluster.json(&fixture.key).map("status.disruptedPods").unwrap().len(), 1);
     // It was not evicted after all.
-    world.cluster.pass(120);
-    world.cluster.settle(&[&Disruptions::default()]);
-    assert_eq!((world.counts(), world.cluster.json(&world.key).has("status.disruptedPods")), ([4, 2, 3, 1], false));
+    fixture.cluster.advance(120);
+    fixture.cluster.settle(&[&DisruptionController::default()]);
+    assert_eq!(
+        (fixture.counts(), fixture.cluster.json(&fixture.key).has("status.disruptedPods")),
+        ([4, 2, 3, 1], false)
+    );
 }
 
 #[test]
-fn what_has_no_scale_allows_nothing_but_by_a_number() {
+fn owner_without_scale_needs_an_integer_min_available() {
     for (spec, allowed) in [(json!({"maxUnavailable": 1}), 0), (json!({"minAvailable": 1}), 4)] {
-        let mut world = World::new(spec);
-        let daemon = world.cluster.put(json!({
+        let mut fixture = Fixture::new(spec);
+        let daemon = fixture.cluster.put(json!({
             "apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "web", "namespace": "x"},
             "spec": {"selector": {"matchLabels": {"app": "web"}}, "template": {"spec": {"containers": []}}},
         }));
         let uid = json!(&*daemon.meta.uid);
-        world.cluster.put(json!({
+        fixture.cluster.put(json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {
                 "name": "web-d", "namespace": "x", "labels": {"app": "web"}, "ownerReferences": owner("DaemonSet", "web", &uid),
             },
             "spec": {"containers": []}, "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
         }));
-        world.cluster.settle(&[&Disruptions::default()]);
-        assert_eq!(world.counts()[3], allowed);
+        fixture.cluster.settle(&[&DisruptionController::default()]);
+        assert_eq!(fixture.counts()[3], allowed);
         let message = "daemonsets.apps does not implement the scale subresource";
-        assert_eq!(world.condition().text("message") == message, allowed == 0);
+        assert_eq!(fixture.condition().text("message") == message, allowed == 0);
     }
 }
 
 #[test]
-fn a_disruption_that_did_not_happen_is_taken_back() {
-    let mut world = World::new(json!({"maxUnavailable": 1}));
-    let pod = world.pods()[0].clone();
-    let time = raftsman_api::time::seconds(world.cluster.time);
-    world.cluster.edit(&pod, |pod| {
+fn stale_disruption_condition_is_reset() {
+    let mut fixture = Fixture::new(json!({"maxUnavailable": 1}));
+    let pod = fixture.pods()[0].clone();
+    let time = raftsman_api::time::format_seconds(fixture.cluster.time);
+    fixture.cluster.edit(&pod, |pod| {
         let ready = json!({"type": "Ready", "status": "True"});
         let target = json!({"type": "DisruptionTarget", "status": "True", "reason": "x", "lastTransitionTime": time});
         set(pod, "status.conditions", json!([ready, target]));
     });
-    assert!(Disruptions::default().all(&world.cluster.view()).contains(&pod));
-    assert_eq!(world.cluster.step(&Disruptions::default(), &pod).requeue_after.unwrap().as_secs(), 120);
-    world.cluster.pass(120);
-    world.cluster.settle(&[&Disruptions::default()]);
-    assert_eq!(world.cluster.json(&pod).list("status.conditions")[1].text("status"), "False");
+    assert!(DisruptionController::default().all_keys(&fixture.cluster.view()).contains(&pod));
+    assert_eq!(fixture.cluster.step(&DisruptionController::default(), &pod).requeue_after.unwrap().as_secs(), 120);
+    fixture.cluster.advance(120);
+    fixture.cluster.settle(&[&DisruptionController::default()]);
+    assert_eq!(fixture.cluster.json(&pod).list("status.conditions")[1].text("status"), "False");
 }
 
 #[test]
 fn a_replica_set_of_an_operator_is_counted_by_its_own_scale() {
-    let mut world = World::new(json!({"maxUnavailable": 1}));
-    let operator = world.cluster.put(json!({
+    let mut fixture = Fixture::new(json!({"maxUnavailable": 1}));
+    let operator = fixture.cluster.put(json!({
         "apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": "web", "namespace": "x"},
     }));
     for name in ["web-a", "web-b"] {
         let owners = owner("App", "web", &json!(&*operator.meta.uid));
         let key = Key::new(&crate::objects::REPLICA_SETS, "x", name);
-        world.cluster.edit(&key, |replica_set| set(replica_set, "metadata.ownerReferences", owners));
+        fixture.cluster.edit(&key, |replica_set| set(replica_set, "metadata.ownerReferences", owners));
     }
-    world.cluster.settle(&[&Disruptions::default()]);
-    assert_eq!(world.counts(), [4, 3, 4, 1]);
+    fixture.cluster.settle(&[&DisruptionController::default()]);
+    assert_eq!(fixture.counts(), [4, 3, 4, 1]);
 }
 
 #[test]
 fn an_owner_in_another_namespace_gives_a_budget_no_scale() {
-    let mut world = World::new(json!({"maxUnavailable": 1}));
-    let foreign = world.cluster.put(json!({
+    let mut fixture = Fixture::new(json!({"maxUnavailable": 1}));
+    let foreign = fixture.cluster.put(json!({
         "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "r", "namespace": "y"}, "spec": {"replicas": 50},
     }));
-    let (pod, owners) = (world.pods()[0].clone(), owner("ReplicaSet", "r", &json!(&*foreign.meta.uid)));
-    world.cluster.edit(&pod, |pod| set(pod, "metadata.ownerReferences", owners));
-    world.cluster.settle(&[&Disruptions::default()]);
-    assert_eq!((world.counts()[0], world.condition().text("reason")), (4, "SyncFailed"));
+    let (pod, owners) = (fixture.pods()[0].clone(), owner("ReplicaSet", "r", &json!(&*foreign.meta.uid)));
+    fixture.cluster.edit(&pod, |pod| set(pod, "metadata.ownerReferences", owners));
+    fixture.cluster.settle(&[&DisruptionController::default()]);
+    assert_eq!((fixture.counts()[0], fixture.condition().text("reason")), (4, "SyncFailed"));
 }

@@ -1,22 +1,21 @@
-//! An Endpoints object has so many addresses at most: all of them are in the slices.
+//! Truncates Endpoints objects to their capacity. EndpointSlices hold all addresses.
 
 use k8s_openapi::api::core::v1::EndpointSubset;
 
-/// Addresses of one object.
-pub(super) const CAPACITY: usize = 1000;
-/// The annotation of an object that lacks some, and its value.
+pub(super) const MAX_ADDRESSES: usize = 1000;
+/// The annotation key and value of a truncated object.
 pub(super) const OVER_CAPACITY: (&str, &str) = ("endpoints.kubernetes.io/over-capacity", "truncated");
 
-/// Leaves as many addresses as may be, those that are ready first, of every subset its share. True if some are left out.
+/// Truncates the subsets proportionally, preferring ready addresses. Returns true if any were dropped.
 pub(super) fn truncate(subsets: &mut Vec<EndpointSubset>) -> bool {
     let ready: usize = subsets.iter().map(|subset| subset.addresses.iter().flatten().count()).sum();
     let not_ready: usize = subsets.iter().map(|subset| subset.not_ready_addresses.iter().flatten().count()).sum();
-    if ready + not_ready <= CAPACITY {
+    if ready + not_ready <= MAX_ADDRESSES {
         return false;
     }
-    let only_ready = ready > CAPACITY;
-    let (total, room) = if only_ready { (ready, CAPACITY) } else { (not_ready, CAPACITY - ready) };
-    let mut left = room;
+    let only_ready = ready > MAX_ADDRESSES;
+    let (total, capacity) = if only_ready { (ready, MAX_ADDRESSES) } else { (not_ready, MAX_ADDRESSES - ready) };
+    let mut remaining = capacity;
     for subset in subsets.iter_mut() {
         let addresses = if only_ready {
             subset.not_ready_addresses = None;
@@ -25,8 +24,8 @@ pub(super) fn truncate(subsets: &mut Vec<EndpointSubset>) -> bool {
             &mut subset.not_ready_addresses
         };
         let count = addresses.iter().flatten().count();
-        let share = (count * room).div_ceil(total).min(left);
-        left -= share;
+        let share = (count * capacity).div_ceil(total).min(remaining);
+        remaining -= share;
         addresses.iter_mut().for_each(|addresses| addresses.truncate(share));
         *addresses = addresses.take().filter(|addresses| !addresses.is_empty());
     }
@@ -44,7 +43,7 @@ mod tests {
         EndpointSubset { addresses: some(ready), not_ready_addresses: some(not_ready), ports: None }
     }
 
-    fn left(mut subsets: Vec<EndpointSubset>) -> (bool, Vec<(usize, usize)>) {
+    fn truncated_counts(mut subsets: Vec<EndpointSubset>) -> (bool, Vec<(usize, usize)>) {
         let truncated = truncate(&mut subsets);
         let count = |addresses: &Option<Vec<EndpointAddress>>| addresses.iter().flatten().count();
         let counts = |subset: &EndpointSubset| (count(&subset.addresses), count(&subset.not_ready_addresses));
@@ -52,11 +51,14 @@ mod tests {
     }
 
     #[test]
-    fn those_that_are_ready_come_first_and_every_subset_has_its_share() {
-        assert_eq!(left(vec![subset(900, 100)]), (false, vec![(900, 100)]));
-        assert_eq!(left(vec![subset(900, 101)]), (true, vec![(900, 100)]));
-        assert_eq!(left(vec![subset(300, 900), subset(300, 300)]), (true, vec![(300, 300), (300, 100)]));
-        assert_eq!(left(vec![subset(1500, 9), subset(500, 0), subset(0, 7)]), (true, vec![(750, 0), (250, 0)]));
-        assert_eq!(left(vec![subset(1, 0); 2000]).1.len(), 1000);
+    fn truncation_is_proportional_and_prefers_ready_addresses() {
+        assert_eq!(truncated_counts(vec![subset(900, 100)]), (false, vec![(900, 100)]));
+        assert_eq!(truncated_counts(vec![subset(900, 101)]), (true, vec![(900, 100)]));
+        assert_eq!(truncated_counts(vec![subset(300, 900), subset(300, 300)]), (true, vec![(300, 300), (300, 100)]));
+        assert_eq!(
+            truncated_counts(vec![subset(1500, 9), subset(500, 0), subset(0, 7)]),
+            (true, vec![(750, 0), (250, 0)])
+        );
+        assert_eq!(truncated_counts(vec![subset(1, 0); 2000]).1.len(), 1000);
     }
 }

@@ -1,27 +1,27 @@
-//! One pod as a member of a Service.
+//! A pod as an endpoint of a Service.
 
 use crate::pods;
 use k8s_openapi::api::core::v1::{Container, ObjectReference, Pod, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// What endpoints need of a pod that has an address and has not ended.
+/// The endpoint-relevant fields of a pod that has an IP and has not terminated.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Member {
     pub ips: Vec<String>,
     pub node: Option<String>,
     pub reference: ObjectReference,
-    /// Ready by its condition, also while it ends.
+    /// The pod is ready, even if it is terminating.
     pub serving: bool,
     pub terminating: bool,
-    /// `spec.hostname` with the `spec.subdomain` under which it holds.
+    /// `spec.hostname` and `spec.subdomain`.
     hostname: Option<(String, String)>,
     /// (name, protocol, number) of container ports.
     ports: Vec<(String, String, i32)>,
 }
 
 impl Member {
-    /// `None` while it has no address, or when it has ended.
-    pub fn of(pod: &Pod) -> Option<Self> {
+    /// `None` if the pod has no IP or has terminated.
+    pub fn from_pod(pod: &Pod) -> Option<Self> {
         let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
         let mut ips: Vec<String> = status.pod_ips.iter().flatten().map(|ip| ip.ip.clone()).collect();
         if ips.is_empty() {
@@ -52,7 +52,7 @@ impl Member {
         })
     }
 
-    /// Its host name under a Service, if it has one of its own there.
+    /// The pod's hostname, if its subdomain is this Service.
     pub fn hostname(&self, service: &Service) -> Option<String> {
         let (hostname, subdomain) = self.hostname.as_ref()?;
         (service.metadata.name.as_ref() == Some(subdomain)).then(|| hostname.clone())

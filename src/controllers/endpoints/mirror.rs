@@ -1,7 +1,7 @@
-//! Endpoints that somebody writes by hand for a Service without a selector: nodes read EndpointSlices only, so they are
-//! mirrored into some.
+//! EndpointSlice mirroring controller: mirrors the manually managed Endpoints of Services without a selector, because
+//! nodes read only EndpointSlices.
 
-use super::kept::{self, Group, MANAGED_BY, Port, SERVICE_NAME};
+use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME};
 use super::member::family;
 use crate::objects::{self, ENDPOINT_SLICES, ENDPOINTS, SERVICES};
 use crate::{Controller, Key, Now, Plan, WorkKey};
@@ -13,15 +13,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 const CONTROLLER: &str = "endpointslicemirroring-controller.k8s.io";
-const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// Endpoints that are no endpoints: an old kind of lock.
-const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
+const SKIP_MIRROR_LABEL: &str = "endpointslice.kubernetes.io/skip-mirror";
+/// Marks an Endpoints object that is used as a leader election lock.
+const LEADER_ANNOTATION: &str = "control-plane.alpha.kubernetes.io/leader";
 const NOT_COPIED: [&str; 2] =
     ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
-/// Addresses of one set of ports at most (upstream `MaxEndpointsPerSubset`).
-const MOST: usize = 1000;
+/// Upstream's `MaxEndpointsPerSubset`.
+const MAX_ENDPOINTS_PER_SUBSET: usize = 1000;
 
-/// Mirrors Endpoints into EndpointSlices.
 pub struct EndpointSliceMirroring;
 
 impl Controller for EndpointSliceMirroring {
@@ -29,7 +28,7 @@ impl Controller for EndpointSliceMirroring {
         "endpointslicemirroring-controller"
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *SERVICES || key.resource == *ENDPOINTS {
             return vec![Key::new(&ENDPOINTS, key.namespace(), key.name())];
@@ -40,7 +39,7 @@ impl Controller for EndpointSliceMirroring {
         change.previous.iter().chain([&change.object]).filter_map(|slice| source_of(slice)).collect()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let mut keys = objects::keys(view, &ENDPOINTS);
         keys.extend(view.list(&ENDPOINT_SLICES, None).filter_map(|slice| source_of(slice)));
         keys.sort_unstable();
@@ -50,49 +49,49 @@ impl Controller for EndpointSliceMirroring {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        let mut held = kept::by_group(kept::held(view, key, CONTROLLER));
+        let mut existing = managed_slices::by_group(managed_slices::list(view, key, CONTROLLER));
         if let Some((object, endpoints)) = source(view, key) {
             let (groups, skipped) = groups(endpoints.subsets.as_deref().unwrap_or_default());
             if skipped > 0 {
                 let message = format!(
-                    "A max of {MOST} addresses can be mirrored to EndpointSlices per Endpoints subset. {skipped} addresses were skipped"
+                    "A max of {MAX_ENDPOINTS_PER_SUBSET} addresses can be mirrored to EndpointSlices per Endpoints subset. {skipped} addresses were skipped"
                 );
-                let about = ("v1", "Endpoints");
-                plan.push(objects::event(&object, about, false, "TooManyAddressesToMirror", message));
+                let type_meta = ("v1", "Endpoints");
+                plan.push(objects::event(&object, type_meta, false, "TooManyAddressesToMirror", message));
             }
             for (salt, (group, addresses)) in groups.into_iter().enumerate() {
-                let same = held.get_mut(&group).and_then(Vec::pop);
-                let wanted = slice(&endpoints, group, addresses);
-                let change = match same {
-                    Some(slice) => kept::update(&slice, &wanted),
-                    None => kept::create(view, now, ("Endpoints", &object), wanted, salt as u64),
+                let current = existing.get_mut(&group).and_then(Vec::pop);
+                let desired = slice(&endpoints, group, addresses);
+                let change = match current {
+                    Some(slice) => managed_slices::update(&slice, &desired),
+                    None => managed_slices::create(view, now, ("Endpoints", &object), desired, salt as u64),
                 };
                 change.into_iter().for_each(|change| plan.push(change));
             }
         }
-        held.values().flatten().for_each(|(slice, _)| plan.push(kept::delete(slice)));
+        existing.values().flatten().for_each(|(slice, _)| plan.push(managed_slices::delete(slice)));
         plan
     }
 }
 
 /// The Endpoints that a slice mirrors.
 fn source_of(slice: &Object) -> Option<WorkKey> {
-    kept::source_of(slice, CONTROLLER, &ENDPOINTS)
+    managed_slices::source_of(slice, CONTROLLER, &ENDPOINTS)
 }
 
 /// The Endpoints at a key, if they are to be mirrored.
 fn source(view: &View, key: &WorkKey) -> Option<(Arc<Object>, Arc<v1::Endpoints>)> {
     let (object, endpoints) = objects::get::<v1::Endpoints>(view, key)?;
     let (_, service) = objects::get::<Service>(view, &Key::new(&SERVICES, key.namespace(), key.name()))?;
-    let selects = service.spec.as_ref()?.selector.as_ref().is_some_and(|selector| !selector.is_empty());
-    let lock = endpoints.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(LEADER));
-    let skip = object.meta.label(SKIP) == Some("true");
-    (!selects && !lock && !skip && !object.meta.deleting).then_some((object, endpoints))
+    let has_selector = service.spec.as_ref()?.selector.as_ref().is_some_and(|selector| !selector.is_empty());
+    let is_lock = endpoints.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(LEADER_ANNOTATION));
+    let skip = object.meta.label(SKIP_MIRROR_LABEL) == Some("true");
+    (!has_selector && !is_lock && !skip && !object.meta.deleting).then_some((object, endpoints))
 }
 
-/// The endpoints by slice, by address, and how many were too many.
-fn groups(subsets: &[EndpointSubset]) -> (BTreeMap<Group, BTreeMap<IpAddr, Endpoint>>, usize) {
-    let mut groups: BTreeMap<Group, BTreeMap<IpAddr, Endpoint>> = BTreeMap::new();
+/// Groups endpoints by slice and address, and counts those skipped for exceeding the limit.
+fn groups(subsets: &[EndpointSubset]) -> (BTreeMap<GroupKey, BTreeMap<IpAddr, Endpoint>>, usize) {
+    let mut groups: BTreeMap<GroupKey, BTreeMap<IpAddr, Endpoint>> = BTreeMap::new();
     let mut skipped = 0;
     for subset in subsets {
         let ports: Vec<Port> = subset.ports.iter().flatten().map(port).collect();
@@ -107,7 +106,7 @@ fn groups(subsets: &[EndpointSubset]) -> (BTreeMap<Group, BTreeMap<IpAddr, Endpo
         for (family, addresses) in families {
             let endpoints = groups.entry((family.to_owned(), ports.clone())).or_default();
             for (ip, address, ready) in addresses {
-                if endpoints.len() >= MOST && !endpoints.contains_key(&ip) {
+                if endpoints.len() >= MAX_ENDPOINTS_PER_SUBSET && !endpoints.contains_key(&ip) {
                     skipped += 1;
                     continue;
                 }
@@ -138,8 +137,8 @@ fn endpoint(ip: IpAddr, address: &EndpointAddress, ready: bool) -> Endpoint {
     }
 }
 
-/// The slice as it should be, without a name.
-fn slice(source: &v1::Endpoints, (family, ports): Group, endpoints: BTreeMap<IpAddr, Endpoint>) -> EndpointSlice {
+/// The desired slice, without a name.
+fn slice(source: &v1::Endpoints, (family, ports): GroupKey, endpoints: BTreeMap<IpAddr, Endpoint>) -> EndpointSlice {
     let mut slice = EndpointSlice { address_type: family, ..EndpointSlice::default() };
     let mut labels = source.metadata.labels.clone().unwrap_or_default();
     labels.insert(SERVICE_NAME.to_owned(), source.metadata.name.clone().unwrap_or_default());
@@ -158,7 +157,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::endpoints::of_services;
+    use crate::endpoints::controllers;
     use crate::testing::Cluster;
     use raftsman_api::value::At;
     use serde_json::{Value, json};
@@ -183,7 +182,7 @@ mod tests {
     }
 
     fn settle(cluster: &mut Cluster) -> Vec<Value> {
-        let (endpoints, slices) = of_services();
+        let (endpoints, slices) = controllers();
         cluster.settle(&[&EndpointSliceMirroring, &slices, &endpoints]);
         let mut slices: Vec<Value> =
             cluster.view().list(&ENDPOINT_SLICES, None).map(|slice| cluster.json(&slice.key)).collect();
@@ -191,21 +190,23 @@ mod tests {
         slices
     }
 
-    fn shown(slice: &Value) -> Vec<(&str, bool)> {
+    fn readiness(slice: &Value) -> Vec<(&str, bool)> {
         let endpoints = slice.list("endpoints").iter();
-        endpoints.map(|one| (one["addresses"][0].as_str().unwrap(), one.flag("conditions.ready"))).collect()
+        endpoints
+            .map(|endpoint| (endpoint["addresses"][0].as_str().unwrap(), endpoint.flag("conditions.ready")))
+            .collect()
     }
 
     #[test]
-    fn hand_written_endpoints_become_slices_and_go_with_their_source() {
+    fn manual_endpoints_are_mirrored_until_the_service_is_deleted() {
         let mut cluster = Cluster::default();
         cluster.put(endpoints(&["192.0.2.2", "192.0.2.1"]));
         assert!(settle(&mut cluster).is_empty(), "no service yet");
         cluster.put(service(Value::Null));
         let slices = settle(&mut cluster);
         assert_eq!(slices.len(), 2);
-        assert_eq!(shown(&slices[0]), [("192.0.2.1", true), ("192.0.2.2", true), ("192.0.2.99", false)]);
-        assert_eq!(shown(&slices[1]), [("2001:db8::1", false)]);
+        assert_eq!(readiness(&slices[0]), [("192.0.2.1", true), ("192.0.2.2", true), ("192.0.2.99", false)]);
+        assert_eq!(readiness(&slices[1]), [("2001:db8::1", false)]);
         assert_eq!(slices[0]["ports"], json!([{"name": "sql", "port": 5432, "protocol": "TCP"}]));
         assert_eq!(
             slices[0]["metadata"]["labels"],
@@ -216,18 +217,18 @@ mod tests {
         let name = slices[0]["metadata"]["name"].clone();
         cluster.put(endpoints(&["192.0.2.3"]));
         let slices = settle(&mut cluster);
-        assert_eq!(shown(&slices[0]), [("192.0.2.3", true), ("192.0.2.99", false)]);
+        assert_eq!(readiness(&slices[0]), [("192.0.2.3", true), ("192.0.2.99", false)]);
         assert_eq!(slices[0]["metadata"]["name"], name, "the slice is changed, not replaced");
         cluster.remove(&Key::new(&SERVICES, "x", "db"));
         assert!(settle(&mut cluster).is_empty());
     }
 
     #[test]
-    fn what_is_selected_locked_or_marked_is_not_mirrored() {
+    fn selected_lock_and_skip_mirror_endpoints_are_not_mirrored() {
         for (selector, change) in [
             (json!({"app": "db"}), json!({})),
-            (Value::Null, json!({"labels": {SKIP: "true"}})),
-            (Value::Null, json!({"annotations": {LEADER: "{}"}})),
+            (Value::Null, json!({"labels": {SKIP_MIRROR_LABEL: "true"}})),
+            (Value::Null, json!({"annotations": {LEADER_ANNOTATION: "{}"}})),
         ] {
             let mut cluster = Cluster::default();
             cluster.put(service(selector.clone()));
@@ -243,13 +244,13 @@ mod tests {
     }
 
     #[test]
-    fn more_than_a_slice_holds_is_told_of() {
+    fn excess_addresses_are_skipped_with_an_event() {
         let mut cluster = Cluster::default();
         cluster.put(service(Value::Null));
         let ips: Vec<String> = (0..1003).map(|n| format!("10.9.{}.{}", n / 250, n % 250 + 1)).collect();
         let source = cluster.put(endpoints(&ips.iter().map(String::as_str).collect::<Vec<_>>())).key.clone();
         let plan = cluster.step(&EndpointSliceMirroring, &source).to_string();
         assert!(plan.contains("TooManyAddressesToMirror") && plan.contains("4 addresses were skipped"), "{plan}");
-        assert_eq!(settle(&mut cluster)[0].list("endpoints").len(), MOST);
+        assert_eq!(settle(&mut cluster)[0].list("endpoints").len(), MAX_ENDPOINTS_PER_SUBSET);
     }
 }

@@ -1,9 +1,9 @@
-//! Who serves a Service: `v1 Endpoints` and `discovery.k8s.io/v1 EndpointSlice`, from the pods that it selects
-//! or from Endpoints that somebody else writes.
+//! Endpoints and EndpointSlice controllers: derive a Service's endpoints from the pods that it selects, or mirror them
+//! from manually managed Endpoints.
 
 mod capacity;
-mod core;
-mod kept;
+mod endpoints_controller;
+mod managed_slices;
 mod member;
 mod mirror;
 mod slices;
@@ -11,12 +11,12 @@ mod slices;
 mod tests;
 mod topology;
 
-pub use core::Endpoints;
+pub use endpoints_controller::EndpointsController;
 pub use mirror::EndpointSliceMirroring;
-pub use slices::EndpointSlices;
+pub use slices::EndpointSliceController;
 
 use crate::objects::{self, NODES, PODS, SERVICES};
-use crate::selected::Selected;
+use crate::selector_index::SelectorIndex;
 use crate::{Key, WorkKey};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use raftsman_api::selector::Selector;
@@ -26,23 +26,24 @@ use std::sync::Arc;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// The controllers of both kinds. What is known of Services' pods is kept once for both.
-pub fn of_services() -> (Endpoints, EndpointSlices) {
-    let selects = |service: &Object| selected_labels(&*objects::decode::<Service>(service)?).map(Selector::from_map);
-    let members = Arc::new(Selected::new(&SERVICES, selects));
-    (Endpoints { members: members.clone() }, EndpointSlices { members })
+/// The Endpoints and EndpointSlice controllers, sharing one index of the Services' pods.
+pub fn controllers() -> (EndpointsController, EndpointSliceController) {
+    let selector_of =
+        |service: &Object| selected_labels(&*objects::decode::<Service>(service)?).map(Selector::from_map);
+    let index = Arc::new(SelectorIndex::new(&SERVICES, selector_of));
+    (EndpointsController { index: index.clone() }, EndpointSliceController { index })
 }
 
-/// Services whose endpoints a change of a pod concerns.
-fn services_of(change: &Change, view: &View, members: &Selected) -> Vec<WorkKey> {
-    if change.key().resource != *PODS || !matters(change) {
+/// The Services whose endpoints a pod's change affects.
+fn affected_services(change: &Change, view: &View, index: &SelectorIndex) -> Vec<WorkKey> {
+    if change.key().resource != *PODS || !affects_endpoints(change) {
         return Vec::new();
     }
-    members.by(view, change.previous.iter().chain([&change.object]))
+    index.selecting(view, change.previous.iter().chain([&change.object]))
 }
 
-/// Whether a change of a pod can change endpoints: most writes of status do not.
-fn matters(change: &Change) -> bool {
+/// Whether a pod's change can affect endpoints; most status updates do not.
+fn affects_endpoints(change: &Change) -> bool {
     let Some(previous) = change.previous.as_ref().filter(|_| !change.deleted) else {
         return true;
     };
@@ -51,32 +52,29 @@ fn matters(change: &Change) -> bool {
     };
     previous.meta.labels != change.object.meta.labels
         || previous.meta.deleting != change.object.meta.deleting
-        || member::Member::of(&old) != member::Member::of(&new)
+        || member::Member::from_pod(&old) != member::Member::from_pod(&new)
         || old.spec.as_ref().map(|spec| &spec.containers) != new.spec.as_ref().map(|spec| &spec.containers)
 }
 
-/// The labels that a Service selects by; `None` if others look after its endpoints.
+/// A Service's selector; `None` if its endpoints are not derived from pods.
 fn selected_labels(service: &Service) -> Option<&BTreeMap<String, String>> {
     let spec = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("ExternalName"))?;
     spec.selector.as_ref().filter(|selector| !selector.is_empty())
 }
 
-/// A Service without an address of its own.
 fn is_headless(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.cluster_ip.as_deref() == Some("None"))
 }
 
-/// It wants pods that are not ready too.
 fn publishes_not_ready(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.publish_not_ready_addresses == Some(true))
 }
 
-/// Pods as members of a Service.
-fn serving(pods: &[Arc<Object>]) -> impl Iterator<Item = member::Member> {
-    pods.iter().filter_map(|pod| member::Member::of(&*objects::decode::<Pod>(pod)?))
+/// The pods that qualify as endpoints.
+fn members(pods: &[Arc<Object>]) -> impl Iterator<Item = member::Member> {
+    pods.iter().filter_map(|pod| member::Member::from_pod(&*objects::decode::<Pod>(pod)?))
 }
 
-/// A node's zone.
 fn zone(view: &View, node: &str) -> Option<String> {
     let node: &Object = view.get(&Key::new(&NODES, "", node))?;
     node.meta.label(ZONE).map(str::to_owned)

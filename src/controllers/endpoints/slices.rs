@@ -1,10 +1,10 @@
-//! `discovery.k8s.io/v1 EndpointSlice`: at most a hundred endpoints each, and as few of them rewritten as a change allows.
+//! EndpointSlice controller: at most 100 endpoints per slice, rewriting as few slices per change as possible.
 
-use super::kept::{self, Group, MANAGED_BY, Port, SERVICE_NAME, Slice};
+use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME, Slice};
 use super::member::{Member, family};
-use super::{ZONE, is_headless, publishes_not_ready, selected_labels, services_of, serving, topology, zone};
+use super::{ZONE, affected_services, is_headless, members, publishes_not_ready, selected_labels, topology, zone};
 use crate::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
-use crate::selected::Selected;
+use crate::selector_index::SelectorIndex;
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
@@ -16,20 +16,18 @@ use std::sync::Arc;
 
 const CONTROLLER: &str = "endpointslice-controller.k8s.io";
 const HEADLESS: &str = "service.kubernetes.io/headless";
-/// Endpoints in one slice at most.
-const MOST: usize = 100;
+const MAX_ENDPOINTS_PER_SLICE: usize = 100;
 
-/// The controller of EndpointSlices.
-pub struct EndpointSlices {
-    pub(super) members: Arc<Selected>,
+pub struct EndpointSliceController {
+    pub(super) index: Arc<SelectorIndex>,
 }
 
-impl Controller for EndpointSlices {
+impl Controller for EndpointSliceController {
     fn name(&self) -> &'static str {
         "endpointslice-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *SERVICES {
             return vec![key.clone()];
@@ -41,9 +39,9 @@ impl Controller for EndpointSlices {
         if key.resource == *NODES {
             let mut keys = Vec::new();
             if changes_endpoints(change) {
-                keys = self.members.by(view, view.by_index(POD_NODE, key.name()));
+                keys = self.index.selecting(view, view.by_index(POD_NODE, key.name()));
             }
-            if !topology::matters(change) {
+            if !topology::affects_shares(change) {
                 return keys;
             }
             let auto = |service: &&Arc<Object>| {
@@ -52,10 +50,10 @@ impl Controller for EndpointSlices {
             keys.extend(view.list(&SERVICES, None).filter(auto).map(|service| service.key.clone()));
             return keys;
         }
-        services_of(change, view, &self.members)
+        affected_services(change, view, &self.index)
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let mut keys = objects::keys(view, &SERVICES);
         keys.extend(view.list(&ENDPOINT_SLICES, None).filter_map(|slice| service_of(slice)));
         keys.sort_unstable();
@@ -65,45 +63,45 @@ impl Controller for EndpointSlices {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        let held = kept::held(view, key, CONTROLLER);
+        let existing = managed_slices::list(view, key, CONTROLLER);
         let found = objects::get::<Service>(view, key);
         let Some((object, service)) = found.filter(|(object, _)| !object.meta.deleting) else {
             if view.get(key).is_none_or(|object| object.meta.deleting) {
-                held.iter().for_each(|(slice, _)| plan.push(kept::delete(slice)));
+                existing.iter().for_each(|(slice, _)| plan.push(managed_slices::delete(slice)));
             }
             return plan;
         };
         if selected_labels(&service).is_none() {
             return plan;
         }
-        let pods = self.members.pods(view, key);
+        let pods = self.index.pods(view, key);
         let labels = labels(&service);
-        let members = serving(&pods).filter(|member| publishes_not_ready(&service) || !node_is_deleted(view, member));
+        let members = members(&pods).filter(|member| publishes_not_ready(&service) || !node_is_deleted(view, member));
         let mut groups = groups(view, &service, members);
-        let news = match topology::is_auto(&service) {
-            true => topology::share_out(view, &mut groups, &held),
+        let events = match topology::is_auto(&service) {
+            true => topology::add_hints(view, &mut groups, &existing),
             false => Vec::new(),
         };
-        let mut left = kept::by_group(held);
+        let mut unused = managed_slices::by_group(existing);
         let mut salt = 0;
         for (group, endpoints) in groups {
-            let held = left.remove(&group).unwrap_or_default();
+            let existing = unused.remove(&group).unwrap_or_default();
             let (family, ports) = group;
             let ports: Vec<EndpointPort> = ports.into_iter().map(EndpointPort::from).collect();
-            reconcile(&mut plan, held, endpoints, &labels, |rest| {
+            reconcile(&mut plan, existing, endpoints, &labels, |rest| {
                 salt += 1;
                 let mut slice = EndpointSlice { address_type: family.clone(), ..EndpointSlice::default() };
                 slice.metadata.labels = Some(labels.clone());
                 (slice.endpoints, slice.ports) = (Some(rest), Some(ports.clone()));
-                kept::create(view, now, ("Service", &object), slice, salt)
+                managed_slices::create(view, now, ("Service", &object), slice, salt)
             });
         }
-        left.values().flatten().for_each(|(slice, _)| plan.push(kept::delete(slice)));
-        // Said once, with the change that it explains.
+        unused.values().flatten().for_each(|(slice, _)| plan.push(managed_slices::delete(slice)));
+        // Record Events only together with the change that they explain.
         if !plan.chains.is_empty() {
-            for (good, message) in news {
-                let reason = if good { "TopologyAwareHintsEnabled" } else { "TopologyAwareHintsDisabled" };
-                plan.push(objects::event(&object, ("v1", "Service"), good, reason, message));
+            for (enabled, message) in events {
+                let reason = if enabled { "TopologyAwareHintsEnabled" } else { "TopologyAwareHintsDisabled" };
+                plan.push(objects::event(&object, ("v1", "Service"), enabled, reason, message));
             }
         }
         plan
@@ -121,7 +119,7 @@ fn node_is_deleted(view: &View, member: &Member) -> bool {
 }
 
 fn service_of(slice: &Object) -> Option<WorkKey> {
-    kept::source_of(slice, CONTROLLER, &SERVICES)
+    managed_slices::source_of(slice, CONTROLLER, &SERVICES)
 }
 
 fn labels(service: &Service) -> BTreeMap<String, String> {
@@ -135,8 +133,8 @@ fn labels(service: &Service) -> BTreeMap<String, String> {
     labels
 }
 
-/// A Service's endpoints by group; a family without pods has one group without any.
-fn groups(view: &View, service: &Service, members: impl Iterator<Item = Member>) -> BTreeMap<Group, Vec<Endpoint>> {
+/// A Service's endpoints by group. An IP family without pods gets one empty group.
+fn groups(view: &View, service: &Service, members: impl Iterator<Item = Member>) -> BTreeMap<GroupKey, Vec<Endpoint>> {
     let Some(spec) = &service.spec else {
         return BTreeMap::new();
     };
@@ -144,7 +142,7 @@ fn groups(view: &View, service: &Service, members: impl Iterator<Item = Member>)
         Some(families) if !families.is_empty() => families.clone(),
         _ => vec![family(spec.cluster_ip.as_deref().unwrap_or("")).to_owned()],
     };
-    let mut groups: BTreeMap<Group, Vec<Endpoint>> = BTreeMap::new();
+    let mut groups: BTreeMap<GroupKey, Vec<Endpoint>> = BTreeMap::new();
     let mut served: BTreeSet<&str> = BTreeSet::new();
     for member in members {
         let ports = spec.ports.iter().flatten().filter_map(|port| {
@@ -189,14 +187,13 @@ fn endpoint(view: &View, service: &Service, member: &Member, addresses: Vec<Stri
     }
 }
 
-/// The clients that an endpoint is meant for, if the Service wants them to be near (`trafficDistribution`). The annotation goes
-/// over it.
+/// An endpoint's hints for `trafficDistribution`. The topology annotation takes precedence.
 fn hints(service: &Service, node: Option<&str>, zone: Option<&str>) -> Option<EndpointHints> {
     if topology::is_auto(service) {
         return None;
     }
-    let wanted = service.spec.as_ref()?.traffic_distribution.as_deref()?;
-    let nodes = match wanted {
+    let distribution = service.spec.as_ref()?.traffic_distribution.as_deref()?;
+    let nodes = match distribution {
         "PreferClose" | "PreferSameZone" => None,
         "PreferSameNode" => node.map(|name| vec![ForNode { name: name.to_owned() }]),
         _ => return None,
@@ -205,78 +202,78 @@ fn hints(service: &Service, node: Option<&str>, zone: Option<&str>) -> Option<En
     (nodes.is_some() || zones.is_some()).then_some(EndpointHints { for_nodes: nodes, for_zones: zones })
 }
 
-/// What makes an endpoint the same one: its pod and its address.
+/// An endpoint's identity: its pod's UID and its address.
 pub(super) fn identity(endpoint: &Endpoint) -> (Option<&str>, Option<&str>) {
     let uid = endpoint.target_ref.as_ref().and_then(|reference| reference.uid.as_deref());
     (uid, endpoint.addresses.first().map(String::as_str))
 }
 
-/// A slice with the endpoints that it is to hold.
-struct Held {
+/// An existing slice and its desired endpoints.
+struct SliceUpdate {
     slice: Slice,
     endpoints: Vec<Endpoint>,
     changed: bool,
 }
 
-/// Brings the slices of one group up to date: endpoints stay where they are, new ones fill slices that change anyway,
-/// then those with room, then new slices.
+/// Updates the slices of one group. Existing endpoints stay in place; new ones fill slices that change anyway, then
+/// those with free capacity, then new slices.
 fn reconcile(
     plan: &mut Plan,
-    held: Vec<Slice>,
-    wanted: Vec<Endpoint>,
+    existing: Vec<Slice>,
+    desired: Vec<Endpoint>,
     labels: &BTreeMap<String, String>,
     mut create: impl FnMut(Vec<Endpoint>) -> Option<Action>,
 ) {
-    // Where each wanted endpoint is held now: slice, and place in it.
-    let places: HashMap<_, _> = held
+    // The current slice and position of each endpoint.
+    let positions: HashMap<_, _> = existing
         .iter()
         .enumerate()
-        .flat_map(|(at, (_, slice))| {
+        .flat_map(|(slice_index, (_, slice))| {
             let endpoints = slice.endpoints.iter().flatten().enumerate();
-            endpoints.map(move |(place, endpoint)| (identity(endpoint), (at, place)))
+            endpoints.map(move |(position, endpoint)| (identity(endpoint), (slice_index, position)))
         })
         .collect();
-    let mut kept: Vec<BTreeMap<usize, Endpoint>> = vec![BTreeMap::new(); held.len()];
+    let mut kept: Vec<BTreeMap<usize, Endpoint>> = vec![BTreeMap::new(); existing.len()];
     let mut new = Vec::new();
-    for endpoint in wanted {
-        match places.get(&identity(&endpoint)) {
-            Some((at, place)) => drop(kept[*at].insert(*place, endpoint)),
+    for endpoint in desired {
+        match positions.get(&identity(&endpoint)) {
+            Some((slice_index, position)) => drop(kept[*slice_index].insert(*position, endpoint)),
             None => new.push(endpoint),
         }
     }
-    drop(places);
-    let mut wanted = new;
-    let mut slices: Vec<Held> = Vec::new();
-    for (slice, kept) in held.into_iter().zip(kept) {
+    drop(positions);
+    let mut desired = new;
+    let mut slices: Vec<SliceUpdate> = Vec::new();
+    for (slice, kept) in existing.into_iter().zip(kept) {
         let endpoints: Vec<Endpoint> = kept.into_values().collect();
         let changed = endpoints != slice.1.endpoints.as_deref().unwrap_or_default();
-        slices.push(Held { slice, endpoints, changed });
+        slices.push(SliceUpdate { slice, endpoints, changed });
     }
     for changing in [true, false] {
-        for held in slices.iter_mut().filter(|held| held.changed == changing) {
-            let room = MOST.saturating_sub(held.endpoints.len()).min(wanted.len());
-            held.endpoints.extend(wanted.drain(..room));
-            held.changed |= room > 0;
+        for existing in slices.iter_mut().filter(|existing| existing.changed == changing) {
+            let added = MAX_ENDPOINTS_PER_SLICE.saturating_sub(existing.endpoints.len()).min(desired.len());
+            existing.endpoints.extend(desired.drain(..added));
+            existing.changed |= added > 0;
         }
     }
-    // An empty slice says that there is nobody; one is enough.
-    let mut empty_kept = slices.iter().any(|held| !held.endpoints.is_empty()) || !wanted.is_empty();
-    let none = slices.is_empty() && wanted.is_empty();
-    for Held { slice, endpoints, .. } in slices {
+    // Keep one empty placeholder slice if there are no endpoints.
+    let mut empty_kept = slices.iter().any(|existing| !existing.endpoints.is_empty()) || !desired.is_empty();
+    let needs_placeholder = slices.is_empty() && desired.is_empty();
+    for SliceUpdate { slice, endpoints, .. } in slices {
         if endpoints.is_empty() && std::mem::replace(&mut empty_kept, true) {
-            plan.push(kept::delete(&slice.0));
+            plan.push(managed_slices::delete(&slice.0));
             continue;
         }
-        let mut wanted = (*slice.1).clone();
-        (wanted.metadata.labels, wanted.endpoints) = (Some(labels.clone()), Some(endpoints));
-        kept::update(&slice, &wanted).into_iter().for_each(|change| plan.push(change));
+        let mut desired = (*slice.1).clone();
+        (desired.metadata.labels, desired.endpoints) = (Some(labels.clone()), Some(endpoints));
+        managed_slices::update(&slice, &desired).into_iter().for_each(|change| plan.push(change));
     }
-    if none {
+    if needs_placeholder {
         create(Vec::new()).into_iter().for_each(|action| plan.push(action));
     }
-    while !wanted.is_empty() {
-        let rest = wanted.split_off(wanted.len().min(MOST));
-        let full = std::mem::replace(&mut wanted, rest);
+    while !desired.is_empty() {
+        let rest = desired.split_off(desired.len().min(MAX_ENDPOINTS_PER_SLICE));
+        let full = std::mem::replace(&mut desired, rest);
         create(full).into_iter().for_each(|action| plan.push(action));
     }
 }

@@ -34,7 +34,7 @@ fn pod(number: usize, ready: bool) -> Value {
 }
 
 fn settle(cluster: &mut Cluster) {
-    let (endpoints, slices) = of_services();
+    let (endpoints, slices) = controllers();
     cluster.settle(&[&endpoints, &slices]);
 }
 
@@ -67,12 +67,12 @@ fn ready_pods_serve_and_others_are_listed() {
     cluster.put(service(|_| {}));
     cluster.put(pod(1, true));
     cluster.put(pod(2, false));
-    let mut ending = pod(3, true);
-    set(&mut ending, "metadata.deletionTimestamp", "2026-01-01T00:00:00Z");
-    cluster.put(ending);
-    let mut ended = pod(4, true);
-    set(&mut ended, "status.phase", "Succeeded");
-    cluster.put(ended);
+    let mut terminating = pod(3, true);
+    set(&mut terminating, "metadata.deletionTimestamp", "2026-01-01T00:00:00Z");
+    cluster.put(terminating);
+    let mut terminated = pod(4, true);
+    set(&mut terminated, "status.phase", "Succeeded");
+    cluster.put(terminated);
     let mut other = pod(5, true);
     set(&mut other, "metadata.labels.app", "other");
     cluster.put(other);
@@ -82,14 +82,14 @@ fn ready_pods_serve_and_others_are_listed() {
         conditions(&cluster),
         [(address(1), true, true, false), (address(2), false, false, false), (address(3), false, true, true)]
     );
-    let kept = endpoints(&cluster);
-    let subset = &kept.list("subsets")[0];
+    let object = endpoints(&cluster);
+    let subset = &object.list("subsets")[0];
     assert_eq!(subset["addresses"].as_array().unwrap().len(), 1);
     assert_eq!(subset["addresses"][0]["ip"], address(1));
     assert_eq!(subset["addresses"][0]["nodeName"], "n1");
     assert_eq!(subset["notReadyAddresses"][0]["ip"], address(2));
     assert_eq!(subset["ports"], json!([{"name": "http", "port": 8080, "protocol": "TCP"}]));
-    assert_eq!(kept["metadata"]["labels"]["team"], "a");
+    assert_eq!(object["metadata"]["labels"]["team"], "a");
     let slice = &slices(&cluster)[0];
     assert_eq!(slice["addressType"], "IPv4");
     assert_eq!(slice["ports"], json!([{"name": "http", "port": 8080, "protocol": "TCP"}]));
@@ -104,7 +104,7 @@ fn ready_pods_serve_and_others_are_listed() {
 }
 
 #[test]
-fn a_service_may_want_pods_that_are_not_ready() {
+fn publish_not_ready_addresses_includes_unready_pods() {
     let mut cluster = Cluster::default();
     cluster.put(service(|service| {
         set(service, "spec.publishNotReadyAddresses", true);
@@ -116,14 +116,14 @@ fn a_service_may_want_pods_that_are_not_ready() {
     cluster.put(named);
     settle(&mut cluster);
     assert_eq!(conditions(&cluster), [("10.244.0.1".to_owned(), true, false, false)]);
-    let kept = endpoints(&cluster);
-    assert_eq!(kept.list("subsets")[0]["addresses"][0]["hostname"], "db-0");
-    assert_eq!(kept["metadata"]["labels"]["service.kubernetes.io/headless"], "");
+    let object = endpoints(&cluster);
+    assert_eq!(object.list("subsets")[0]["addresses"][0]["hostname"], "db-0");
+    assert_eq!(object["metadata"]["labels"]["service.kubernetes.io/headless"], "");
     assert_eq!(slices(&cluster)[0]["endpoints"][0]["hostname"], "db-0");
 }
 
 #[test]
-fn slices_are_full_before_there_is_another_and_stay_as_they_are() {
+fn slices_are_filled_first_and_updated_minimally() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "a", "2"));
     let key = cluster.put(service(|_| {})).key.clone();
@@ -135,45 +135,45 @@ fn slices_are_full_before_there_is_another_and_stay_as_they_are() {
     sizes.sort_unstable();
     assert_eq!(sizes, [30, 100, 100]);
     cluster.put(pod(7, false));
-    let plan = cluster.step(&of_services().1, &key);
+    let plan = cluster.step(&controllers().1, &key);
     assert_eq!(plan.actions().count(), 1, "one endpoint changes one slice: {plan}");
     cluster.put(pod(240, true));
-    let plan = cluster.step(&of_services().1, &key);
-    assert_eq!(plan.actions().count(), 1, "a new one goes where there is room: {plan}");
+    let plan = cluster.step(&controllers().1, &key);
+    assert_eq!(plan.actions().count(), 1, "a new endpoint goes into a slice with capacity: {plan}");
     for number in 1..=240 {
         cluster.remove(&Key::new(&PODS, "x", &format!("p{number:03}")));
     }
     settle(&mut cluster);
-    assert_eq!(slices(&cluster).len(), 1, "one empty slice says that there is nobody");
+    assert_eq!(slices(&cluster).len(), 1, "one placeholder slice remains");
 }
 
 #[test]
-fn endpoints_that_are_too_many_are_cut_and_say_so() {
+fn excess_endpoints_are_truncated_and_annotated() {
     let mut cluster = Cluster::default();
     cluster.put(service(|_| {}));
     for number in 1..=1001 {
         cluster.put(pod(number, number != 5));
     }
     settle(&mut cluster);
-    let seen = |cluster: &Cluster| {
-        let kept = endpoints(cluster);
-        let subset = &kept.list("subsets")[0];
-        let note = kept["metadata"]["annotations"]["endpoints.kubernetes.io/over-capacity"].clone();
-        (subset.list("addresses").len(), subset.list("notReadyAddresses").len(), note)
+    let counts = |cluster: &Cluster| {
+        let object = endpoints(cluster);
+        let subset = &object.list("subsets")[0];
+        let annotation = object["metadata"]["annotations"]["endpoints.kubernetes.io/over-capacity"].clone();
+        (subset.list("addresses").len(), subset.list("notReadyAddresses").len(), annotation)
     };
-    assert_eq!(seen(&cluster), (1000, 0, json!("truncated")));
-    cluster.edit(&Key::new(&ENDPOINTS, "x", "web"), |kept| set(kept, "metadata.annotations.own", "stays"));
+    assert_eq!(counts(&cluster), (1000, 0, json!("truncated")));
+    cluster.edit(&Key::new(&ENDPOINTS, "x", "web"), |object| set(object, "metadata.annotations.own", "stays"));
     cluster.remove(&Key::new(&PODS, "x", "p007"));
     settle(&mut cluster);
-    assert_eq!(seen(&cluster), (999, 1, Value::Null));
+    assert_eq!(counts(&cluster), (999, 1, Value::Null));
     assert_eq!(endpoints(&cluster)["metadata"]["annotations"]["own"], "stays");
     cluster.put(pod(7, true));
     settle(&mut cluster);
-    assert_eq!(seen(&cluster), (1000, 0, json!("truncated")));
+    assert_eq!(counts(&cluster), (1000, 0, json!("truncated")));
 }
 
 #[test]
-fn a_service_that_goes_takes_its_endpoints_along_and_strangers_stay() {
+fn deleting_a_service_deletes_only_managed_endpoints() {
     let mut cluster = Cluster::default();
     let key = cluster.put(service(|_| {})).key.clone();
     cluster.put(pod(1, true));
@@ -191,24 +191,24 @@ fn a_service_that_goes_takes_its_endpoints_along_and_strangers_stay() {
 }
 
 #[test]
-fn only_changes_that_matter_wake_services() {
+fn only_relevant_pod_changes_queue_the_service() {
     let mut cluster = Cluster::default();
     let key = cluster.put(service(|_| {})).key.clone();
     let pod_key = cluster.put(pod(1, false)).key.clone();
-    let controller = of_services().1;
-    let wakes = |cluster: &Cluster| {
+    let controller = controllers().1;
+    let affected = |cluster: &Cluster| {
         let view = cluster.view();
         let last = view.changes_after(&PODS, 0).unwrap().last().unwrap().clone();
-        controller.wants(&last, &view)
+        controller.affected_keys(&last, &view)
     };
     use crate::Controller;
-    assert_eq!(wakes(&cluster), std::slice::from_ref(&key));
+    assert_eq!(affected(&cluster), std::slice::from_ref(&key));
     cluster.edit(&pod_key, |pod| set(pod, "status.startTime", "2026-01-01T00:00:00Z"));
-    assert!(wakes(&cluster).is_empty());
+    assert!(affected(&cluster).is_empty());
     cluster.put(pod(1, true));
-    assert_eq!(wakes(&cluster), std::slice::from_ref(&key));
+    assert_eq!(affected(&cluster), std::slice::from_ref(&key));
     cluster.edit(&pod_key, |pod| set(pod, "metadata.labels.app", "other"));
-    assert_eq!(wakes(&cluster), [key], "it was selected before");
+    assert_eq!(affected(&cluster), [key], "it was selected before");
 }
 
 #[test]
@@ -219,40 +219,40 @@ fn pods_of_a_deleted_node_leave_the_slices_until_it_registers_again() {
     let service_key = cluster.put(service(|_| {})).key.clone();
     cluster.put(pod(1, true));
     settle(&mut cluster);
-    let wakes_service = |cluster: &Cluster| {
+    let affects_service = |cluster: &Cluster| {
         let view = cluster.view();
         let last = view.changes_after(&NODES, 0).unwrap().last().unwrap().clone();
-        of_services().1.wants(&last, &view) == std::slice::from_ref(&service_key)
+        controllers().1.affected_keys(&last, &view) == std::slice::from_ref(&service_key)
     };
     cluster.edit(&node_key, |node| set(node, "metadata.labels.rack", "7"));
-    assert!(!wakes_service(&cluster));
+    assert!(!affects_service(&cluster));
 
     cluster.remove(&node_key);
-    assert!(wakes_service(&cluster));
+    assert!(affects_service(&cluster));
     settle(&mut cluster);
     assert_eq!(conditions(&cluster), []);
 
     cluster.put(node("n1", "a", "2"));
-    assert!(wakes_service(&cluster));
+    assert!(affects_service(&cluster));
     settle(&mut cluster);
     assert_eq!(conditions(&cluster).len(), 1);
 
     cluster.put(node("n1", "b", "2"));
-    assert!(wakes_service(&cluster));
+    assert!(affects_service(&cluster));
 }
 
-/// For whom each endpoint is, by its address: zones, then nodes.
+/// Each endpoint's address with its zone and node hints.
 fn hints(cluster: &Cluster) -> Vec<String> {
     let names = |endpoint: &Value, field: &str| {
-        let names = endpoint.list(field).iter().map(|one| one.text("name").to_owned());
+        let names = endpoint.list(field).iter().map(|item| item.text("name").to_owned());
         names.collect::<Vec<_>>().join(",")
     };
     let mut all: Vec<String> = slices(cluster)
         .iter()
         .flat_map(|slice| slice.list("endpoints").to_vec())
-        .map(|one| {
-            let (zones, nodes) = (names(&one, "hints.forZones"), names(&one, "hints.forNodes"));
-            format!("{} {zones}/{nodes}", one["addresses"][0].as_str().unwrap())
+        .map(|item| {
+            let (zones, nodes) = (names(&item, "hints.forZones"), names(&item, "hints.forNodes"));
+            format!("{} {zones}/{nodes}", item["addresses"][0].as_str().unwrap())
         })
         .collect();
     all.sort();
@@ -267,12 +267,12 @@ fn node(name: &str, zone: &str, cpu: &str) -> Value {
 }
 
 #[test]
-fn hints_say_whom_each_endpoint_is_for() {
+fn hints_follow_traffic_distribution_and_topology_mode() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "a", "2"));
     cluster.put(node("n2", "b", "2"));
     (1..=4).for_each(|number| drop(cluster.put(pod(number, true))));
-    let ask = |cluster: &mut Cluster, distribution: Value, mode: Value| {
+    let hints_for = |cluster: &mut Cluster, distribution: Value, mode: Value| {
         cluster.put(service(|service| {
             set(service, "spec.trafficDistribution", distribution);
             service["metadata"]["annotations"] = json!({"service.kubernetes.io/topology-mode": mode});
@@ -280,16 +280,16 @@ fn hints_say_whom_each_endpoint_is_for() {
         settle(cluster);
         hints(cluster).iter().map(|hint| hint.split(' ').nth(1).unwrap().to_owned()).collect::<Vec<_>>().join(" ")
     };
-    for near in ["PreferClose", "PreferSameZone"] {
-        assert_eq!(ask(&mut cluster, json!(near), json!("")), "a/ a/ a/ a/", "{near}");
+    for distribution in ["PreferClose", "PreferSameZone"] {
+        assert_eq!(hints_for(&mut cluster, json!(distribution), json!("")), "a/ a/ a/ a/", "{distribution}");
     }
-    assert_eq!(ask(&mut cluster, json!("PreferSameNode"), json!("Disabled")), "a/n1 a/n1 a/n1 a/n1");
-    assert_eq!(ask(&mut cluster, Value::Null, json!("")), "/ / / /");
-    // Half of the processors are in the other zone.
+    assert_eq!(hints_for(&mut cluster, json!("PreferSameNode"), json!("Disabled")), "a/n1 a/n1 a/n1 a/n1");
+    assert_eq!(hints_for(&mut cluster, Value::Null, json!("")), "/ / / /");
+    // Half of the CPUs are in the other zone.
     assert_eq!(
-        ask(&mut cluster, json!("PreferClose"), json!("Auto")),
+        hints_for(&mut cluster, json!("PreferClose"), json!("Auto")),
         "b/ b/ a/ a/",
-        "the annotation goes over the field"
+        "the annotation overrides the field"
     );
     cluster.put(node("n2", "b", "6"));
     settle(&mut cluster);

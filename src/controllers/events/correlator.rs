@@ -1,61 +1,58 @@
-//! Which Events are told, and which as one, by the rules of client-go's `EventCorrelator`: many alike become one, and a source
-//! that goes on and on about an object is heard only now and then.
+//! Aggregation and spam filtering of Events, following client-go's `EventCorrelator`.
 
-use super::Source;
-use crate::{Note, objects};
+use super::EventSource;
+use crate::{EventSpec, objects};
 use lru::LruCache;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// Events that differ in their message only are told one by one up to this many; further ones are told together.
-const ALIKE: usize = 10;
-/// Those that come within this time after each other belong together.
-const ALIKE_WITHIN: Duration = Duration::from_secs(600);
-/// What the message of those that are told together begins with.
-const COMBINED: &str = "(combined from similar events): ";
-/// A source may tell so many Events of an object at once …
-const BURST: f64 = 25.0;
-/// … and one more after each of these.
-const ONE_MORE_AFTER: Duration = Duration::from_secs(300);
-/// Sources and objects that are remembered; those heard of least lately are forgotten first.
-const REMEMBERED: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4095);
+/// Events that differ only in their message are aggregated from this many on.
+const AGGREGATE_MAX_EVENTS: usize = 10;
+/// Aggregation resets after a gap of this length.
+const AGGREGATE_INTERVAL: Duration = Duration::from_secs(600);
+const COMBINED_PREFIX: &str = "(combined from similar events): ";
+/// The number of Events that a source may record about one object in a burst.
+const SPAM_BURST: f64 = 25.0;
+/// One more Event is allowed after each interval.
+const SPAM_REFILL_INTERVAL: Duration = Duration::from_secs(300);
+/// Capacity of each LRU cache.
+const MAX_CACHE_ENTRIES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(4095);
 
-/// What was told of late.
-pub struct Correlator {
-    alike: LruCache<u64, Alike>,
-    allowances: LruCache<u64, Allowance>,
+pub struct EventCorrelator {
+    similar: LruCache<u64, SimilarEvents>,
+    buckets: LruCache<u64, TokenBucket>,
 }
 
-impl Default for Correlator {
+impl Default for EventCorrelator {
     fn default() -> Self {
-        Self { alike: LruCache::new(REMEMBERED), allowances: LruCache::new(REMEMBERED) }
+        Self { similar: LruCache::new(MAX_CACHE_ENTRIES), buckets: LruCache::new(MAX_CACHE_ENTRIES) }
     }
 }
 
 /// Events that differ in their message only.
 #[derive(Default)]
-struct Alike {
+struct SimilarEvents {
     messages: Vec<u64>,
     last: Duration,
 }
 
-/// What a source may still tell of an object.
-struct Allowance {
-    left: f64,
-    at: Duration,
+/// The spam filter's state for one source and object.
+struct TokenBucket {
+    tokens: f64,
+    updated_at: Duration,
 }
 
-/// How an Event is told.
+/// An Event's identity and message after aggregation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Telling {
-    /// The same for all Events that are counted as one.
-    pub(super) same: u64,
+pub struct CorrelatedEvent {
+    /// Equal for all Events that are counted on one object.
+    pub(super) dedup_key: u64,
     pub(super) message: String,
 }
 
-/// Of whom, and who says it.
-fn about(note: &Note, source: Source<'_>) -> u64 {
-    let regarding = &note.regarding;
+/// Identifies the source and the involved object.
+fn spam_key(event: &EventSpec, source: EventSource<'_>) -> u64 {
+    let regarding = &event.regarding;
     objects::hash(&[
         source.component,
         source.host.unwrap_or_default(),
@@ -67,46 +64,53 @@ fn about(note: &Note, source: Source<'_>) -> u64 {
     ])
 }
 
-impl Telling {
-    /// By itself: what makes two Events the same is then the object's uid, the source, type, reason and message.
-    pub fn alone(note: &Note, Source { component, host }: Source<'_>) -> Self {
+impl CorrelatedEvent {
+    /// An Event on its own, identified by the object's UID, the source, type, reason and message.
+    pub fn unaggregated(event: &EventSpec, EventSource { component, host }: EventSource<'_>) -> Self {
         let host = host.unwrap_or_default();
-        let parts = [&*note.regarding.uid, component, host, note.kind.as_str(), &*note.reason, &*note.message];
-        Self { same: objects::hash(&parts), message: note.message.clone() }
+        let parts = [&*event.regarding.uid, component, host, event.kind.as_str(), &*event.reason, &*event.message];
+        Self { dedup_key: objects::hash(&parts), message: event.message.clone() }
     }
 }
 
-impl Correlator {
-    /// How an Event is to be told at this time on a clock that never jumps; `None`: not at all.
-    pub fn admit(&mut self, note: &Note, source: Source<'_>, now: Duration) -> Option<Telling> {
-        let about = about(note, source);
-        let telling = self.group(about, note, source, now);
-        let allowance = self.allowances.get_or_insert_mut(about, || Allowance { left: BURST, at: now });
-        let earned = now.saturating_sub(allowance.at).as_secs_f64() / ONE_MORE_AFTER.as_secs_f64();
-        *allowance = Allowance { left: (allowance.left + earned).min(BURST), at: now.max(allowance.at) };
-        if allowance.left < 1.0 {
+impl EventCorrelator {
+    /// Correlates an Event at the monotonic time `now`; `None` if the spam filter drops it.
+    pub fn admit(&mut self, event: &EventSpec, source: EventSource<'_>, now: Duration) -> Option<CorrelatedEvent> {
+        let spam_key = spam_key(event, source);
+        let correlated = self.aggregate(spam_key, event, source, now);
+        let bucket = self.buckets.get_or_insert_mut(spam_key, || TokenBucket { tokens: SPAM_BURST, updated_at: now });
+        let refill = now.saturating_sub(bucket.updated_at).as_secs_f64() / SPAM_REFILL_INTERVAL.as_secs_f64();
+        *bucket =
+            TokenBucket { tokens: (bucket.tokens + refill).min(SPAM_BURST), updated_at: now.max(bucket.updated_at) };
+        if bucket.tokens < 1.0 {
             return None;
         }
-        allowance.left -= 1.0;
-        Some(telling)
+        bucket.tokens -= 1.0;
+        Some(correlated)
     }
 
-    fn group(&mut self, about: u64, note: &Note, source: Source<'_>, now: Duration) -> Telling {
-        let group = objects::hash(&[&about.to_string(), note.kind.as_str(), &note.reason]);
-        let alike = self.alike.get_or_insert_mut(group, Alike::default);
-        if now.saturating_sub(alike.last) > ALIKE_WITHIN {
-            alike.messages.clear();
+    fn aggregate(
+        &mut self,
+        spam_key: u64,
+        event: &EventSpec,
+        source: EventSource<'_>,
+        now: Duration,
+    ) -> CorrelatedEvent {
+        let group = objects::hash(&[&spam_key.to_string(), event.kind.as_str(), &event.reason]);
+        let similar = self.similar.get_or_insert_mut(group, SimilarEvents::default);
+        if now.saturating_sub(similar.last) > AGGREGATE_INTERVAL {
+            similar.messages.clear();
         }
-        alike.last = now;
-        let message = objects::hash(&[&note.message]);
-        if alike.messages.contains(&message) {
-            return Telling::alone(note, source);
+        similar.last = now;
+        let message = objects::hash(&[&event.message]);
+        if similar.messages.contains(&message) {
+            return CorrelatedEvent::unaggregated(event, source);
         }
-        if alike.messages.len() + 1 >= ALIKE {
-            return Telling { same: group, message: format!("{COMBINED}{}", note.message) };
+        if similar.messages.len() + 1 >= AGGREGATE_MAX_EVENTS {
+            return CorrelatedEvent { dedup_key: group, message: format!("{COMBINED_PREFIX}{}", event.message) };
         }
-        alike.messages.push(message);
-        Telling::alone(note, source)
+        similar.messages.push(message);
+        CorrelatedEvent::unaggregated(event, source)
     }
 }
 
@@ -118,40 +122,41 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn note(name: &str, message: impl ToString) -> Note {
+    fn event(name: &str, message: impl ToString) -> EventSpec {
         let regarding = ObjectRef { key: Key::new(&PODS, "x", name), api_version: "v1", kind: "Pod", uid: name.into() };
-        Note { regarding, kind: EventType::Warning, reason: "Because".into(), message: message.to_string() }
+        EventSpec { regarding, kind: EventType::Warning, reason: "Because".into(), message: message.to_string() }
     }
 
-    fn tests() -> Source<'static> {
-        Source::of("tests")
+    fn tests() -> EventSource<'static> {
+        EventSource::controller("tests")
     }
 
     #[test]
-    fn those_that_differ_in_their_message_only_become_one() {
-        let mut events = Correlator::default();
-        let mut tell = |message: u32, at| events.admit(&note("a", message), tests(), at);
+    fn similar_events_are_aggregated() {
+        let mut events = EventCorrelator::default();
+        let mut admit = |message: u32, at| events.admit(&event("a", message), tests(), at);
         for message in 0..9 {
-            assert_eq!(tell(message, SECOND), Some(Telling::alone(&note("a", message), tests())));
+            assert_eq!(admit(message, SECOND), Some(CorrelatedEvent::unaggregated(&event("a", message), tests())));
         }
-        let (tenth, eleventh) = (tell(9, SECOND), tell(10, SECOND * 2));
-        let text = |telling: &Option<Telling>| telling.as_ref().map(|telling| telling.message.clone());
+        let (tenth, eleventh) = (admit(9, SECOND), admit(10, SECOND * 2));
+        let text =
+            |correlated: &Option<CorrelatedEvent>| correlated.as_ref().map(|correlated| correlated.message.clone());
         assert_eq!(text(&tenth).as_deref(), Some("(combined from similar events): 9"));
-        assert_eq!(tenth.map(|telling| telling.same), eleventh.map(|telling| telling.same));
-        assert_eq!(text(&tell(3, SECOND * 3)).as_deref(), Some("3"), "known ones are counted where they are");
-        assert_eq!(text(&tell(11, SECOND * 700)).as_deref(), Some("11"), "that was long ago");
+        assert_eq!(tenth.map(|correlated| correlated.dedup_key), eleventh.map(|correlated| correlated.dedup_key));
+        assert_eq!(text(&admit(3, SECOND * 3)).as_deref(), Some("3"), "a known message is counted on its own Event");
+        assert_eq!(text(&admit(11, SECOND * 700)).as_deref(), Some("11"), "the aggregation interval has passed");
     }
 
     #[test]
-    fn one_source_says_no_more_of_an_object_than_it_may() {
-        let mut events = Correlator::default();
-        let mut told =
-            |name, source, at| (0..30).filter(|_| events.admit(&note(name, ""), source, at).is_some()).count();
-        assert_eq!(told("a", tests(), SECOND), 25);
-        assert_eq!(told("b", tests(), SECOND), 25, "of another object");
-        assert_eq!(told("a", Source { host: Some("n1"), ..tests() }, SECOND), 25, "from another host");
-        assert_eq!(told("a", tests(), SECOND * 300), 0);
-        assert_eq!(told("a", tests(), SECOND * 302), 1);
-        assert_eq!(told("a", tests(), SECOND * 1000), 2);
+    fn spam_filter_limits_each_source_and_object() {
+        let mut events = EventCorrelator::default();
+        let mut admitted =
+            |name, source, at| (0..30).filter(|_| events.admit(&event(name, ""), source, at).is_some()).count();
+        assert_eq!(admitted("a", tests(), SECOND), 25);
+        assert_eq!(admitted("b", tests(), SECOND), 25, "of another object");
+        assert_eq!(admitted("a", EventSource { host: Some("n1"), ..tests() }, SECOND), 25, "from another host");
+        assert_eq!(admitted("a", tests(), SECOND * 300), 0);
+        assert_eq!(admitted("a", tests(), SECOND * 302), 1);
+        assert_eq!(admitted("a", tests(), SECOND * 1000), 2);
     }
 }

@@ -1,12 +1,12 @@
-//! How a job ends. First what it comes to is decided and written down (`SuccessCriteriaMet`, `FailureTarget`); when its
-//! last pod is gone it is `Complete` or `Failed` (KEP-4368).
+//! Job conditions. The outcome is persisted first (`SuccessCriteriaMet`, `FailureTarget`); `Complete` or `Failed`
+//! follows when the last pod is gone (KEP-4368).
 
-use super::{Tally, Work, failure, seconds, success};
+use super::{PodSummary, SyncContext, failure_policy, seconds, success_policy};
 use crate::Now;
 use k8s_openapi::api::batch::v1::{JobCondition, JobStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-fn make(kind: &str, value: &str, reason: &str, message: &str, now: &Now) -> JobCondition {
+fn new_condition(kind: &str, value: &str, reason: &str, message: &str, now: &Now) -> JobCondition {
     JobCondition {
         type_: kind.to_owned(),
         status: value.to_owned(),
@@ -17,36 +17,34 @@ fn make(kind: &str, value: &str, reason: &str, message: &str, now: &Now) -> JobC
     }
 }
 
-fn held<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
+fn get<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
     crate::conditions::get(&status.conditions, kind)
 }
 
 fn is_true<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
-    held(status, kind).filter(|condition| condition.status == "True")
+    get(status, kind).filter(|condition| condition.status == "True")
 }
 
-/// It is over.
-pub(crate) fn finished(status: &JobStatus) -> bool {
-    over(status).is_some()
+pub(crate) fn is_finished(status: &JobStatus) -> bool {
+    terminal(status).is_some()
 }
 
-/// The condition that says that it is over.
-pub(crate) fn over(status: &JobStatus) -> Option<&JobCondition> {
+pub(crate) fn terminal(status: &JobStatus) -> Option<&JobCondition> {
     is_true(status, "Complete").or_else(|| is_true(status, "Failed"))
 }
 
-/// What was decided.
+/// The persisted outcome: `SuccessCriteriaMet` or `FailureTarget`.
 pub(super) fn target(status: &JobStatus) -> Option<&JobCondition> {
     is_true(status, "SuccessCriteriaMet").or_else(|| is_true(status, "FailureTarget"))
 }
 
-/// Adds a condition or puts it in the place of the one of its type.
+/// Adds a condition, or replaces the one of the same type.
 pub(super) fn add(status: &mut JobStatus, condition: JobCondition) {
     crate::conditions::set(&mut status.conditions, condition);
 }
 
-/// The last condition, for what was decided.
-pub(super) fn last(target: &JobCondition, now: &Now) -> JobCondition {
+/// The `Complete` or `Failed` condition for an outcome.
+pub(super) fn terminal_for(target: &JobCondition, now: &Now) -> JobCondition {
     let kind = if target.type_ == "SuccessCriteriaMet" { "Complete" } else { "Failed" };
     JobCondition {
         type_: kind.to_owned(),
@@ -59,70 +57,69 @@ pub(super) fn last(target: &JobCondition, now: &Now) -> JobCondition {
 const REASONS: &[&str] =
     &["PodFailurePolicy", "BackoffLimitExceeded", "DeadlineExceeded", "MaxFailedIndexesExceeded", "FailedIndexes"];
 
-/// The reason as an Event carries it.
+/// The condition's reason as a static string for an Event.
 pub(super) fn known_reason(reason: Option<&str>) -> &'static str {
     REASONS.iter().copied().find(|known| Some(*known) == reason).unwrap_or("Failed")
 }
 
 pub(super) fn completions_reached(now: &Now) -> JobCondition {
-    make("SuccessCriteriaMet", "True", "CompletionsReached", "Reached expected number of succeeded pods", now)
+    new_condition("SuccessCriteriaMet", "True", "CompletionsReached", "Reached expected number of succeeded pods", now)
 }
 
-/// As many runs went well as were asked for, and none is under way.
-pub(super) fn is_complete(work: &Work<'_>, tally: &Tally, active: usize) -> bool {
-    let enough = match work.completions() {
-        Some(wanted) => tally.succeeded >= wanted as usize,
-        // Any success is enough; those that run are waited for.
-        None => tally.succeeded > 0,
+/// Whether enough pods have succeeded and none is active.
+pub(super) fn is_complete(ctx: &SyncContext<'_>, summary: &PodSummary, active: usize) -> bool {
+    let enough = match ctx.completions() {
+        Some(completions) => summary.succeeded >= completions as usize,
+        // Without `completions`, any success is enough once the other pods have finished.
+        None => summary.succeeded > 0,
     };
     enough && active == 0
 }
 
-/// Whether the job has come to its end by what its pods did, by its limits or by its deadline. Asks for another look when
-/// the deadline comes.
-pub(super) fn decide(work: &mut Work<'_>, tally: &Tally) -> Option<JobCondition> {
-    let now = work.now;
-    let failed = |reason: &str, message: &str| Some(make("FailureTarget", "True", reason, message, now));
-    let judged = tally.members.iter().filter(|member| member.has_failed(work));
-    for member in judged {
-        if let failure::Verdict::FailJob(why) = failure::judge(work.spec, &member.pod) {
-            return failed(REASONS[0], &why);
+/// The Job's outcome, if its pods, limits or deadline decide one. Requeues for the deadline.
+pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodSummary) -> Option<JobCondition> {
+    let now = ctx.now;
+    let failed = |reason: &str, message: &str| Some(new_condition("FailureTarget", "True", reason, message, now));
+    let failed_pods = summary.members.iter().filter(|member| member.has_failed(ctx));
+    for member in failed_pods {
+        if let failure_policy::PolicyAction::FailJob(message) = failure_policy::evaluate(ctx.spec, &member.pod) {
+            return failed(REASONS[0], &message);
         }
     }
-    let limit = usize::try_from(work.spec.backoff_limit.unwrap_or(6)).unwrap_or(0);
-    if tally.failed > limit || too_many_restarts(work, tally, limit) {
+    let limit = usize::try_from(ctx.spec.backoff_limit.unwrap_or(6)).unwrap_or(0);
+    if summary.failed > limit || too_many_restarts(ctx, summary, limit) {
         return failed(REASONS[1], "Job has reached the specified backoff limit");
     }
     if let (Some(deadline), Some(start), false) =
-        (work.spec.active_deadline_seconds, &work.status.start_time, work.is_suspended())
+        (ctx.spec.active_deadline_seconds, &ctx.status.start_time, ctx.is_suspended())
     {
         let left = seconds(deadline).saturating_sub(now.since(start.0));
         if left.is_zero() {
             return failed(REASONS[2], "Job was active longer than specified deadline");
         }
-        work.plan.requeue(left);
+        ctx.plan.requeue(left);
     }
-    if let Some(given_up) = &tally.given_up {
-        let most = work.spec.max_failed_indexes.and_then(|most| usize::try_from(most).ok());
-        if most.is_some_and(|most| given_up.len() > most) {
+    if let Some(failed_indexes) = &summary.failed_indexes {
+        let max = ctx.spec.max_failed_indexes.and_then(|max| usize::try_from(max).ok());
+        if max.is_some_and(|max| failed_indexes.len() > max) {
             return failed(REASONS[3], "Job has exceeded the specified maximal number of failed indexes");
         }
-        let all = given_up.len() + tally.done.len();
-        if !given_up.is_empty() && all >= work.completions().unwrap_or(0) as usize {
+        let all = failed_indexes.len() + summary.completed_indexes.len();
+        if !failed_indexes.is_empty() && all >= ctx.completions().unwrap_or(0) as usize {
             return failed(REASONS[4], "Job has failed indexes");
         }
     }
-    let met = success::met(work.spec, &tally.done).filter(|_| work.is_indexed())?;
-    Some(make("SuccessCriteriaMet", "True", "SuccessPolicy", &met, now))
+    let met = success_policy::matching_rule(ctx.spec, &summary.completed_indexes).filter(|_| ctx.is_indexed())?;
+    Some(new_condition("SuccessCriteriaMet", "True", "SuccessPolicy", &met, now))
 }
 
 /// With `restartPolicy: OnFailure` restarts of containers count as failures.
-fn too_many_restarts(work: &Work<'_>, tally: &Tally, limit: usize) -> bool {
-    let policy = work.spec.template.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+fn too_many_restarts(ctx: &SyncContext<'_>, summary: &PodSummary, limit: usize) -> bool {
+    let policy = ctx.spec.template.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
     if policy != Some("OnFailure") {
         return false;
     }
-    let running = tally.members.iter().filter(|member| !crate::pods::is_terminal(&member.pod));
+    let running = summary.members.iter().filter(|member| !crate::pods::is_terminal(&member.pod));
     let restarts: usize = running
         .filter_map(|member| member.pod.status.as_ref())
         .flat_map(|status| [&status.init_container_statuses, &status.container_statuses])
@@ -132,18 +129,18 @@ fn too_many_restarts(work: &Work<'_>, tally: &Tally, limit: usize) -> bool {
     if limit == 0 { restarts > 0 } else { restarts >= limit }
 }
 
-/// Says that the job is suspended or goes on. A suspended one has not started: its deadline counts from when it goes on.
-pub(super) fn suspension(work: &mut Work<'_>) {
-    let suspended = work.is_suspended();
-    let before = held(&work.status, "Suspended").map(|condition| condition.status == "True");
+/// Updates the `Suspended` condition. Suspending clears the start time, so the deadline counts from the resume.
+pub(super) fn sync_suspended(ctx: &mut SyncContext<'_>) {
+    let suspended = ctx.is_suspended();
+    let before = get(&ctx.status, "Suspended").map(|condition| condition.status == "True");
     if before.unwrap_or(false) == suspended {
         return;
     }
     let (value, reason, message) =
         if suspended { ("True", "JobSuspended", "Job suspended") } else { ("False", "JobResumed", "Job resumed") };
-    let condition = make("Suspended", value, reason, message, work.now);
-    add(&mut work.status, condition);
-    let told = work.subject.event(true, if suspended { "Suspended" } else { "Resumed" }, message.to_owned());
-    work.plan.push(told);
-    work.status.start_time = (!suspended).then_some(Time(work.now.time));
+    let condition = new_condition("Suspended", value, reason, message, ctx.now);
+    add(&mut ctx.status, condition);
+    let event = ctx.subject.event(true, if suspended { "Suspended" } else { "Resumed" }, message.to_owned());
+    ctx.plan.push(event);
+    ctx.status.start_time = (!suspended).then_some(Time(ctx.now.time));
 }

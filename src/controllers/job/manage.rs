@@ -1,148 +1,149 @@
-//! How many pods run, and which.
+//! Creates and deletes a Job's pods (upstream's `manageJob`).
 
-use super::members::Member;
-use super::{Tally, Work, backoff, count, make};
+use super::job_pods::JobPod;
+use super::{PodSummary, SyncContext, backoff, build, tracking};
 use crate::plan::BURST;
 use crate::{Action, pods};
 use k8s_openapi::api::batch::v1::JobCondition;
-use raftsman_api::indexes::Indexes;
+use raftsman_api::indexes::IndexSet;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Ends what still runs of a job that has come to its end. Who is killed for a failure stays tracked until it is counted;
-/// who is killed because others were enough is not counted at all.
-pub(super) fn end_all(work: &mut Work<'_>, tally: &Tally, decided: &JobCondition) {
-    for member in tally.members.iter().filter(|member| member.is_active()).take(BURST) {
-        let chain = if decided.type_ == "SuccessCriteriaMet" {
-            forget(work, member)
+/// Deletes the active pods of a Job whose outcome is decided. After a failure they stay tracked until counted; after a
+/// success they are not counted.
+pub(super) fn delete_active(ctx: &mut SyncContext<'_>, summary: &PodSummary, outcome: &JobCondition) {
+    for member in summary.members.iter().filter(|member| member.is_active()).take(BURST) {
+        let chain = if outcome.type_ == "SuccessCriteriaMet" {
+            delete_uncounted(ctx, member)
         } else {
-            pods::deletion(&work.subject, &member.object)
+            pods::delete_actions(&ctx.subject, &member.object)
         };
-        work.plan.chain(chain);
+        ctx.plan.chain(chain);
     }
 }
 
-/// Takes a pod away without counting it.
-fn forget(work: &Work<'_>, member: &Member) -> Vec<Action> {
+/// Removes a pod's finalizer and deletes it, so that it is not counted.
+fn delete_uncounted(ctx: &SyncContext<'_>, member: &JobPod) -> Vec<Action> {
     let untrack = member.tracked.then(|| member.untrack());
-    untrack.into_iter().chain(pods::deletion(&work.subject, &member.object)).collect()
+    untrack.into_iter().chain(pods::delete_actions(&ctx.subject, &member.object)).collect()
 }
 
-/// Brings the number of pods nearer to what is wanted; gives how many are then active.
-pub(super) fn manage(work: &mut Work<'_>, tally: &Tally, active: usize) -> usize {
-    let running: Vec<&Member> = tally.members.iter().filter(|member| member.is_active()).collect();
-    if work.is_suspended() {
+/// Creates or deletes pods to approach the desired number. Returns the new active count.
+pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodSummary, active: usize) -> usize {
+    let running: Vec<&JobPod> = summary.members.iter().filter(|member| member.is_active()).collect();
+    if ctx.is_suspended() {
         for member in running.iter().take(BURST) {
-            let chain = forget(work, member);
-            work.plan.chain(chain);
+            let chain = delete_uncounted(ctx, member);
+            ctx.plan.chain(chain);
         }
         return active;
     }
-    let parallelism = usize::try_from(work.spec.parallelism.unwrap_or(1)).unwrap_or(0);
-    let wanted = match work.completions() {
-        None if tally.succeeded > 0 => active,
+    let parallelism = usize::try_from(ctx.spec.parallelism.unwrap_or(1)).unwrap_or(0);
+    let desired = match ctx.completions() {
+        None if summary.succeeded > 0 => active,
         None => parallelism,
-        Some(completions) => (completions as usize).saturating_sub(tally.succeeded).min(parallelism),
+        Some(completions) => (completions as usize).saturating_sub(summary.succeeded).min(parallelism),
     };
-    let excess = excess(work, &running, active.saturating_sub(wanted));
+    let excess = excess(ctx, &running, active.saturating_sub(desired));
     if !excess.is_empty() {
         for member in excess.iter().take(BURST) {
-            let chain = forget(work, member);
-            work.plan.chain(chain);
+            let chain = delete_uncounted(ctx, member);
+            ctx.plan.chain(chain);
         }
         return active;
     }
-    let terminating = if work.replaces_only_failed() {
-        tally.members.iter().filter(|member| member.is_terminating()).count()
+    let terminating = if ctx.replaces_only_failed() {
+        summary.members.iter().filter(|member| member.is_terminating()).count()
     } else {
         0
     };
-    let missing = wanted.saturating_sub(active + terminating);
-    let may = pods::may_make(missing, running.iter().map(|member| &*member.pod));
-    if missing > 0 && may == 0 {
-        let told = work.subject.event(false, "FailedCreate", pods::TOO_MANY_WAIT.to_owned());
-        work.plan.push(told);
+    let missing = desired.saturating_sub(active + terminating);
+    let allowed = pods::creation_limit(missing, running.iter().map(|member| &*member.pod));
+    if missing > 0 && allowed == 0 {
+        let event = ctx.subject.event(false, "FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
+        ctx.plan.push(event);
     }
-    let missing = may;
-    active + if missing > 0 { make_missing(work, tally, missing) } else { 0 }
+    let missing = allowed;
+    active + if missing > 0 { create_missing(ctx, summary, missing) } else { 0 }
 }
 
-/// Makes so many pods, or as many as may be tried again by now; gives how many.
-fn make_missing(work: &mut Work<'_>, tally: &Tally, missing: usize) -> usize {
-    let per_index = work.spec.backoff_limit_per_index.is_some();
+/// Creates up to `missing` pods, as far as backoff allows. Returns how many.
+fn create_missing(ctx: &mut SyncContext<'_>, summary: &PodSummary, missing: usize) -> usize {
+    let per_index = ctx.spec.backoff_limit_per_index.is_some();
     if !per_index {
-        let left = backoff::job(work, tally);
+        let left = backoff::remaining_for_job(ctx, summary);
         if !left.is_zero() {
-            work.plan.requeue(left);
+            ctx.plan.requeue(left);
             return 0;
         }
     }
-    if !work.is_indexed() {
-        (0..missing).for_each(|salt| create(work, None, None, salt as u64));
+    if !ctx.is_indexed() {
+        (0..missing).for_each(|salt| create(ctx, None, None, salt as u64));
         return missing;
     }
-    let former = count::to_succeed(work, tally);
-    let mut made = 0;
-    let begun = begun(work, tally);
-    for (salt, index) in begun.missing(work.completions().unwrap_or(0)).take(missing).enumerate() {
-        let former = former.get(&index).copied();
-        if let Some(former) = former
-            && let Some(last) = former.ended_at()
+    let replaced = tracking::pending_replacements(ctx, summary);
+    let mut created = 0;
+    let occupied = occupied_indexes(ctx, summary);
+    for (salt, index) in occupied.missing(ctx.completions().unwrap_or(0)).take(missing).enumerate() {
+        let replaced = replaced.get(&index).copied();
+        if let Some(replaced) = replaced
+            && let Some(last) = replaced.finished_at()
         {
-            let failures = u32::try_from(make::failures(&former.pod).all()).unwrap_or(0).saturating_add(1);
-            let left = backoff::left(failures, last, work.now.time);
+            let failures = u32::try_from(build::failures(&replaced.pod).total()).unwrap_or(0).saturating_add(1);
+            let left = backoff::remaining(failures, last, ctx.now.time);
             if !left.is_zero() {
-                work.plan.requeue(left);
+                ctx.plan.requeue(left);
                 continue;
             }
         }
-        create(work, Some(index), former, salt as u64);
-        made += 1;
+        create(ctx, Some(index), replaced, salt as u64);
+        created += 1;
     }
-    made
+    created
 }
 
-/// Indexes that are done, given up or under way.
-fn begun(work: &Work<'_>, tally: &Tally) -> Indexes {
-    let only_failed = work.replaces_only_failed();
-    let busy = tally.members.iter().filter(|member| member.is_active() || (only_failed && member.is_terminating()));
-    let begun = tally.done.with(&Indexes::of(busy.filter_map(|member| member.index)));
-    tally.given_up.as_ref().map_or_else(|| begun.clone(), |given_up| begun.with(given_up))
+/// Indexes that are completed, failed or in progress.
+fn occupied_indexes(ctx: &SyncContext<'_>, summary: &PodSummary) -> IndexSet {
+    let only_failed = ctx.replaces_only_failed();
+    let busy = summary.members.iter().filter(|member| member.is_active() || (only_failed && member.is_terminating()));
+    let occupied = summary.completed_indexes.union(&IndexSet::from_indexes(busy.filter_map(|member| member.index)));
+    summary.failed_indexes.as_ref().map_or_else(|| occupied.clone(), |failed_indexes| occupied.union(failed_indexes))
 }
 
-fn create(work: &mut Work<'_>, index: Option<u32>, former: Option<&Member>, salt: u64) {
-    let prefix = make::prefix(work, index);
-    let Some(key) = pods::free_key(work.view, work.now, work.subject.namespace(), &prefix, salt) else {
+fn create(ctx: &mut SyncContext<'_>, index: Option<u32>, replaced: Option<&JobPod>, salt: u64) {
+    let prefix = build::prefix(ctx, index);
+    let Some(key) = pods::free_key(ctx.view, ctx.now, ctx.subject.namespace(), &prefix, salt) else {
         return;
     };
-    let pod = make::pod(work, key.name(), index, former);
-    work.plan.gradually(pods::creation(&work.subject, key, &pod));
+    let pod = build::pod(ctx, key.name(), index, replaced);
+    ctx.plan.push_slow_start(pods::create_actions(&ctx.subject, key, &pod));
 }
 
-/// Pods too many: of an indexed job those without an index of their own, then those that are worth least.
-fn excess<'a>(work: &Work<'_>, running: &[&'a Member], least: usize) -> Vec<&'a Member> {
-    let mut ranked: Vec<&Member> = running.to_vec();
-    ranked.sort_by_key(|member| worth(member));
-    let mut gone = Vec::new();
-    if work.is_indexed() {
-        let mut best: BTreeMap<u32, &Member> = BTreeMap::new();
+/// The pods to delete: in an Indexed Job those with an invalid or duplicate index, then the lowest ranked, up to
+/// `min_count` in total.
+fn excess<'a>(ctx: &SyncContext<'_>, running: &[&'a JobPod], min_count: usize) -> Vec<&'a JobPod> {
+    let mut ranked: Vec<&JobPod> = running.to_vec();
+    ranked.sort_by_key(|member| keep_priority(member));
+    let mut to_delete = Vec::new();
+    if ctx.is_indexed() {
+        let mut best: BTreeMap<u32, &JobPod> = BTreeMap::new();
         for member in &ranked {
-            match member.index.filter(|_| member.is_valid(work)) {
-                // Worth more than the one before it.
-                Some(index) => gone.extend(best.insert(index, member)),
-                None => gone.push(member),
+            match member.index.filter(|_| member.is_valid(ctx)) {
+                // Pods are in ascending rank, so the earlier duplicate is deleted.
+                Some(index) => to_delete.extend(best.insert(index, member)),
+                None => to_delete.push(member),
             }
         }
-        let uids: BTreeSet<&str> = gone.iter().map(|member| member.uid()).collect();
+        let uids: BTreeSet<&str> = to_delete.iter().map(|member| member.uid()).collect();
         ranked.retain(|member| !uids.contains(member.uid()));
     }
-    let more = least.saturating_sub(gone.len());
-    gone.extend(ranked.into_iter().take(more));
-    gone
+    let more = min_count.saturating_sub(to_delete.len());
+    to_delete.extend(ranked.into_iter().take(more));
+    to_delete
 }
 
-/// Less for pods in earlier stages, and for those that have served for a shorter time or not as well.
-fn worth(member: &Member) -> impl Ord + use<> {
+/// Lower for pods in earlier phases, ready for a shorter time, or with more restarts.
+fn keep_priority(member: &JobPod) -> impl Ord + use<> {
     let phase = match pods::phase(&member.pod) {
         "Running" => 2,
         "Pending" => 0,
@@ -151,6 +152,6 @@ fn worth(member: &Member) -> impl Ord + use<> {
     let containers = member.pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     let restarts = containers.map(|container| container.restart_count).max();
     let created = member.pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
-    let served = (member.is_ready(), Reverse(pods::ready_since(&member.pod)), Reverse(restarts), Reverse(created));
-    (pods::node_name(&member.pod).is_some(), phase, served, member.uid().to_owned())
+    let health = (member.is_ready(), Reverse(pods::ready_since(&member.pod)), Reverse(restarts), Reverse(created));
+    (pods::node_name(&member.pod).is_some(), phase, health, member.uid().to_owned())
 }

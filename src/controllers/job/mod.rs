@@ -1,59 +1,58 @@
-//! `batch/v1 Job`: runs pods to their end and counts each run once.
+//! Job controller: runs pods to completion and counts each pod exactly once (upstream's job tracking with finalizers).
 //!
-//! A pod carries a finalizer until its run is in the job's status. The order is always: the pod's uid goes into
-//! `uncountedTerminatedPods` (or its index into `completedIndexes`), then its finalizer goes, then the uid becomes a number.
-//! Each of these is a plan of its own on what the one before has left in the View, so a controller may stop anywhere.
+//! A pod keeps a finalizer until it is recorded in the Job's status. The order is always: add the pod's UID to
+//! `uncountedTerminatedPods` (or its index to `completedIndexes`), remove the finalizer, then move the UID into the
+//! counter. Each step is a separate plan based on the previous one's writes, so the controller can stop at any point.
 
 mod backoff;
+mod build;
 mod conditions;
-mod count;
-mod failure;
-mod make;
+mod failure_policy;
+#[cfg(test)]
+mod fixture;
+mod job_pods;
 mod manage;
-mod members;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]
 mod policy_tests;
-mod success;
+mod success_policy;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod world;
+mod tracking;
 
 use crate::objects::{self, JOBS, POD_ORPHAN, PODS};
 use crate::subject::Subject;
 use crate::{Action, Controller, Now, Plan, WorkKey, ownership, patch, selector};
+use job_pods::JobPod;
 use k8s_openapi::api::batch::v1::{Job, JobCondition, JobSpec, JobStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use members::Member;
-use raftsman_api::indexes::Indexes;
+use raftsman_api::indexes::IndexSet;
 use raftsman_api::selector::Selector;
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Finalizer of pods whose run is not yet in their job's status.
-pub(crate) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
-/// What `spec.managedBy` says of jobs that are this controller's.
-const OURS: &str = "kubernetes.io/job-controller";
+/// Finalizer on pods that are not yet recorded in their Job's status.
+pub(crate) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
+/// The value of `spec.managedBy` that selects this controller.
+const CONTROLLER_NAME: &str = "kubernetes.io/job-controller";
 
-/// The controller of Jobs.
-pub struct Jobs;
+pub struct JobController;
 
-/// Everything one plan looks at and adds to.
-struct Work<'a> {
+/// The inputs and the accumulated output of one plan.
+struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
     subject: Subject,
     job: Arc<Job>,
     spec: &'a JobSpec,
-    /// The status as it is to become.
+    /// The new status.
     status: JobStatus,
     plan: Plan,
 }
 
-impl Work<'_> {
+impl SyncContext<'_> {
     fn is_indexed(&self) -> bool {
         self.spec.completion_mode.as_deref() == Some("Indexed")
     }
@@ -66,37 +65,36 @@ impl Work<'_> {
         self.spec.suspend == Some(true)
     }
 
-    /// A pod is replaced when it has ended, not when its end has begun.
+    /// Whether a pod is replaced only once it has terminated, rather than while it is terminating.
     fn replaces_only_failed(&self) -> bool {
         self.spec.pod_replacement_policy.as_deref() == Some("Failed") || self.spec.pod_failure_policy.is_some()
     }
 }
 
-/// What the pods of a job come to.
-struct Tally {
-    members: Vec<Member>,
-    /// Runs that went well, counted or about to be.
+/// A Job's pods and their results.
+struct PodSummary {
+    members: Vec<JobPod>,
+    /// Succeeded pods, counted or about to be.
     succeeded: usize,
-    /// Runs that went wrong and count.
+    /// Failed pods that count.
     failed: usize,
-    /// Indexes that are done.
-    done: Indexes,
-    /// Indexes that are given up, where that is decided index by index.
-    given_up: Option<Indexes>,
+    completed_indexes: IndexSet,
+    /// `Some` only with `backoffLimitPerIndex`.
+    failed_indexes: Option<IndexSet>,
 }
 
-impl Controller for Jobs {
+impl Controller for JobController {
     fn name(&self) -> &'static str {
         "job-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *JOBS {
             if !change.deleted {
                 return vec![change.key().clone()];
             }
-            // Nobody is left to count what its pods did: they are let go, also those that it was about to adopt.
+            // The Job is gone: remove the finalizers of its pods, and of orphans that it was about to adopt.
             let pods = view.by_owner(&change.object.meta.uid).filter(|object| object.key.resource == *PODS);
             let selector = objects::decode::<Job>(&change.object).and_then(|job| selector(&job));
             let orphans = view.by_index(POD_ORPHAN, change.key().namespace());
@@ -107,149 +105,149 @@ impl Controller for Jobs {
         if *resource != *PODS {
             return Vec::new();
         }
-        let mut keys = ownership::concerned(change, view, &JOBS, selects);
+        let mut keys = ownership::affected_owners(change, view, &JOBS, selects);
         if !change.deleted && ownership::controller_of(view, change.key().namespace(), &change.object.meta).is_none() {
-            // Nobody may be left to count it.
+            // An orphan may need its finalizer removed.
             keys.push(change.key().clone());
         }
         keys
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
-        let lost = |pod: &&Arc<Object>| ownership::controller_of(view, pod.key.namespace(), &pod.meta).is_none();
-        let orphans = view.list(&PODS, None).filter(lost).map(|pod| pod.key.clone());
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        let is_orphan = |pod: &&Arc<Object>| ownership::controller_of(view, pod.key.namespace(), &pod.meta).is_none();
+        let orphans = view.list(&PODS, None).filter(is_orphan).map(|pod| pod.key.clone());
         objects::keys(view, &JOBS).into_iter().chain(orphans).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         if key.resource == *PODS {
-            return members::let_go(view, key);
+            return job_pods::sync_orphan(view, key);
         }
         let Some((object, job)) = objects::get::<Job>(view, key) else {
             return Plan::none();
         };
-        let held = job.clone();
-        let (Some(spec), Some(selector)) = (&held.spec, selector(&held)) else {
+        let typed = job.clone();
+        let (Some(spec), Some(selector)) = (&typed.spec, selector(&typed)) else {
             return Plan::none();
         };
         let status = job.status.clone().unwrap_or_default();
-        let subject = Subject { object, names: ("batch/v1", "Job") };
-        let mut work = Work { view, now, subject, job, spec, status, plan: Plan::none() };
-        plan(&mut work, &selector);
-        work.plan
+        let subject = Subject { object, type_meta: ("batch/v1", "Job") };
+        let mut ctx = SyncContext { view, now, subject, job, spec, status, plan: Plan::none() };
+        reconcile(&mut ctx, &selector);
+        ctx.plan
     }
 }
 
-/// Which pods are a job's; `None` if the job is another controller's (`spec.managedBy`).
+/// A Job's selector; `None` if another controller manages the Job (`spec.managedBy`).
 fn selector(job: &Job) -> Option<Selector> {
-    let spec = job.spec.as_ref().filter(|spec| spec.managed_by.as_deref().is_none_or(|by| by == OURS))?;
-    spec.selector.as_ref().and_then(selector::of)
+    let spec =
+        job.spec.as_ref().filter(|spec| spec.managed_by.as_deref().is_none_or(|manager| manager == CONTROLLER_NAME))?;
+    spec.selector.as_ref().and_then(selector::for_workload)
 }
 
-/// A job would adopt a pod.
+/// Whether a Job would adopt a pod.
 fn selects(job: &Arc<Object>, pod: &Object) -> bool {
-    let typed = objects::decode::<Job>(job).filter(|typed| !job.meta.deleting && finished_job(typed).is_none());
+    let typed = objects::decode::<Job>(job).filter(|typed| !job.meta.deleting && finished_condition(typed).is_none());
     typed.and_then(|job| selector(&job)).is_some_and(|selector| selector::matches(&selector, pod))
 }
 
-fn plan(work: &mut Work<'_>, selector: &Selector) {
-    work.plan.chain(work.subject.failure(work.now).into_iter().collect());
-    let (members, claims) = members::claim(work, selector);
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
+    ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
+    let (members, claims) = job_pods::claim(ctx, selector);
     if !claims.is_empty() {
-        // What these change is counted by the plan that follows them.
-        return claims.into_iter().for_each(|claim| work.plan.push(claim));
+        // The next plan sees the result of these adoptions and releases.
+        return claims.into_iter().for_each(|claim| ctx.plan.push(claim));
     }
-    if conditions::finished(&work.status) {
-        return members.iter().filter(|member| member.tracked).for_each(|member| work.plan.push(member.untrack()));
+    if conditions::is_finished(&ctx.status) {
+        return members.iter().filter(|member| member.tracked).for_each(|member| ctx.plan.push(member.untrack()));
     }
-    let tally = count::tally(work, members);
-    if work.status.start_time.is_none() && !work.is_suspended() {
-        work.status.start_time = Some(Time(work.now.time));
+    let summary = tracking::summarize(ctx, members);
+    if ctx.status.start_time.is_none() && !ctx.is_suspended() {
+        ctx.status.start_time = Some(Time(ctx.now.time));
     }
-    let target = conditions::target(&work.status).cloned();
-    let decided = target.clone().or_else(|| conditions::decide(work, &tally));
-    let mut active = tally.members.iter().filter(|member| member.is_active()).count();
+    let target = conditions::target(&ctx.status).cloned();
+    let decided = target.clone().or_else(|| conditions::evaluate(ctx, &summary));
+    let mut active = summary.members.iter().filter(|member| member.is_active()).count();
     if let Some(decided) = &decided {
         if target.is_some() {
-            manage::end_all(work, &tally, decided);
+            manage::delete_active(ctx, &summary, decided);
         }
-    } else if !work.subject.is_deleting() {
-        active = manage::manage(work, &tally, active);
-        if conditions::is_complete(work, &tally, active) {
-            let reached = conditions::completions_reached(work.now);
-            conditions::add(&mut work.status, reached);
+    } else if !ctx.subject.is_deleting() {
+        active = manage::manage(ctx, &summary, active);
+        if conditions::is_complete(ctx, &summary, active) {
+            let reached = conditions::completions_reached(ctx.now);
+            conditions::add(&mut ctx.status, reached);
         } else {
-            conditions::suspension(work);
+            conditions::sync_suspended(ctx);
         }
     }
     if let (Some(decided), None) = (&decided, &target) {
-        conditions::add(&mut work.status, decided.clone());
+        conditions::add(&mut ctx.status, decided.clone());
     }
-    count::account(work, &tally, decided.as_ref());
-    work.status.active = nonzero(active);
-    work.status.ready =
-        Some(number(tally.members.iter().filter(|member| member.is_active() && member.is_ready()).count()));
-    let terminating = tally.members.iter().filter(|member| member.is_terminating()).count();
-    work.status.terminating = Some(number(terminating));
-    // What was decided is written down first; only then do the last finalizers go and the job end.
+    tracking::update_status(ctx, &summary, decided.as_ref());
+    ctx.status.active = nonzero(active);
+    ctx.status.ready =
+        Some(saturating_i32(summary.members.iter().filter(|member| member.is_active() && member.is_ready()).count()));
+    let terminating = summary.members.iter().filter(|member| member.is_terminating()).count();
+    ctx.status.terminating = Some(saturating_i32(terminating));
+    // The outcome is persisted first; only then are the last finalizers removed and the Job finished.
     if let Some(target) = &target
         && active == 0
         && terminating == 0
-        && tally.members.iter().all(|member| !member.tracked)
-        && count::is_settled(&work.status)
+        && summary.members.iter().all(|member| !member.tracked)
+        && tracking::is_settled(&ctx.status)
     {
-        finish(work, target);
+        finish(ctx, target);
     }
-    write(work);
+    write_status(ctx);
 }
 
-fn finish(work: &mut Work<'_>, target: &JobCondition) {
-    let last = conditions::last(target, work.now);
-    // One whose last run is counted while it is suspended has none, and no job is over that never started.
-    let began = work.status.start_time.get_or_insert(Time(work.now.time)).0;
-    let told = if last.type_ == "Complete" {
-        // A leader's clock may have been ahead when it began, and no job ends before that.
-        work.status.completion_time = Some(Time(work.now.time.max(began)));
-        let succeeded = work.status.succeeded.unwrap_or(0);
-        if work.spec.completions.is_some_and(|wanted| succeeded > wanted) {
+fn finish(ctx: &mut SyncContext<'_>, target: &JobCondition) {
+    let terminal = conditions::terminal_for(target, ctx.now);
+    // A Job whose last pod is counted while suspended has no start time, but a finished Job needs one.
+    let started = ctx.status.start_time.get_or_insert(Time(ctx.now.time)).0;
+    let event = if terminal.type_ == "Complete" {
+        // An earlier leader's clock may have been ahead, and the completion time must not precede the start.
+        ctx.status.completion_time = Some(Time(ctx.now.time.max(started)));
+        let succeeded = ctx.status.succeeded.unwrap_or(0);
+        if ctx.spec.completions.is_some_and(|completions| succeeded > completions) {
             let message = "Too many succeeded pods running after completion count reached".to_owned();
-            let told = work.subject.event(false, "TooManySucceededPods", message);
-            work.plan.push(told);
+            let event = ctx.subject.event(false, "TooManySucceededPods", message);
+            ctx.plan.push(event);
         }
-        work.subject.event(true, "Completed", "Job completed".to_owned())
+        ctx.subject.event(true, "Completed", "Job completed".to_owned())
     } else {
-        let reason = conditions::known_reason(last.reason.as_deref());
-        work.subject.event(false, reason, last.message.clone().unwrap_or_default())
+        let reason = conditions::known_reason(terminal.reason.as_deref());
+        ctx.subject.event(false, reason, terminal.message.clone().unwrap_or_default())
     };
-    work.plan.push(told);
-    conditions::add(&mut work.status, last);
+    ctx.plan.push(event);
+    conditions::add(&mut ctx.status, terminal);
 }
 
-fn write(work: &mut Work<'_>) {
-    if let Some(patch) = patch::status(&work.job.status, &work.status) {
-        // It says what was counted: it must not be written over what another plan has counted since.
-        work.plan.push(Action::patch_status(&work.subject.object, patch));
+fn write_status(ctx: &mut SyncContext<'_>) {
+    if let Some(patch) = patch::status(&ctx.job.status, &ctx.status) {
+        // Require the revision, so that counts written by another plan are not overwritten.
+        ctx.plan.push(Action::patch_status(&ctx.subject.object, patch));
     }
 }
 
-fn number(count: usize) -> i32 {
+fn saturating_i32(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
 fn nonzero(count: usize) -> Option<i32> {
-    (count > 0).then(|| number(count))
+    (count > 0).then(|| saturating_i32(count))
 }
 
 fn seconds(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
-/// The condition that says that a job is over.
-pub(crate) fn finished_job(job: &Job) -> Option<&JobCondition> {
-    conditions::over(job.status.as_ref()?)
+/// The Job's `Complete` or `Failed` condition, if it has finished.
+pub(crate) fn finished_condition(job: &Job) -> Option<&JobCondition> {
+    conditions::terminal(job.status.as_ref()?)
 }
 
-/// When that was.
 pub(crate) fn finished_at(condition: &JobCondition) -> Option<jiff::Timestamp> {
     condition.last_transition_time.as_ref().map(|time| time.0)
 }

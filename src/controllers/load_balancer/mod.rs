@@ -1,9 +1,9 @@
-//! Services of type LoadBalancer and their addresses: each is given one of the cluster's pools for each of its families.
+//! Load balancer IP allocation: gives each Service of type LoadBalancer one IP per family from the cluster's pools.
 //!
-//! The status that names an address reserves it in the same write (`raftsman_api::load_balancer`). Who carries it is for the
-//! leader to say, not for this controller.
+//! The status write that names an IP also reserves it (`raftsman_api::load_balancer`). The leader chooses the
+//! announcing node separately.
 
-mod choose;
+mod allocator;
 mod sharing;
 #[cfg(test)]
 mod tests;
@@ -11,7 +11,7 @@ mod tests;
 use crate::objects::{self, SERVICES};
 use crate::subject::Subject;
 use crate::{Action, Controller, Now, Plan, WorkKey};
-use choose::{Chosen, Room};
+use allocator::{Allocation, Allocator};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_api::config::LoadBalancerConfig;
 use raftsman_api::load_balancer::{self, RESERVATIONS};
@@ -20,104 +20,111 @@ use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The controller of load balancers' addresses.
-pub struct LoadBalancers {
-    /// What there is to give.
+pub struct LoadBalancerController {
+    /// The address pools.
     pub config: LoadBalancerConfig,
 }
 
-/// The Service, if it gets its addresses here.
-fn ours(object: &Arc<Object>) -> Option<Arc<Service>> {
-    objects::decode::<Service>(object).filter(|service| load_balancer::gives(service) && !object.meta.deleting)
+/// The Service, if this controller manages its IPs.
+fn managed_service(object: &Arc<Object>) -> Option<Arc<Service>> {
+    objects::decode::<Service>(object).filter(|service| load_balancer::is_managed(service) && !object.meta.deleting)
 }
 
-/// Whether it is a Service with a sharing key.
-fn shares(object: &Object) -> bool {
+fn has_sharing_key(object: &Object) -> bool {
     objects::decode::<Service>(object).is_some_and(|service| sharing::key(&service).is_some())
 }
 
-/// The addresses that its status names.
-fn named(service: &Service) -> Vec<&str> {
+fn status_ips(service: &Service) -> Vec<&str> {
     let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-    let points = balancer.into_iter().flat_map(|balancer| balancer.ingress.iter().flatten());
-    points.map(|point| point.ip.as_deref().unwrap_or_default()).collect()
+    let ingresses = balancer.into_iter().flat_map(|balancer| balancer.ingress.iter().flatten());
+    ingresses.map(|entry| entry.ip.as_deref().unwrap_or_default()).collect()
 }
 
-impl Controller for LoadBalancers {
+impl Controller for LoadBalancerController {
     fn name(&self) -> &'static str {
         "service-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *SERVICES {
-            let mut keys =
-                if !change.deleted && ours(&change.object).is_some() { vec![key.clone()] } else { Vec::new() };
-            if change.previous.iter().chain([&change.object]).any(|object| shares(object)) {
-                // Its ports or its key may decide what the others can share.
-                let others = view.list(&SERVICES, Some(key.namespace())).filter(|object| shares(object));
+            let mut keys = if !change.deleted && managed_service(&change.object).is_some() {
+                vec![key.clone()]
+            } else {
+                Vec::new()
+            };
+            if change.previous.iter().chain([&change.object]).any(|object| has_sharing_key(object)) {
+                // Its ports or sharing key may affect what the others can share.
+                let others = view.list(&SERVICES, Some(key.namespace())).filter(|object| has_sharing_key(object));
                 keys.extend(others.map(|object| object.key.clone()).filter(|other| other != key));
             }
             return keys;
         }
         if change.deleted && key.resource == Resource::from(RESERVATIONS) {
-            // A Service that shared the address reserves it now; failing that, one that waits may have it.
-            let waits = |object: &&Arc<Object>| {
-                ours(object).is_some_and(|service| {
-                    let named = named(&service);
-                    named.is_empty() || (shares(object) && named.contains(&key.name()))
+            // A Service that shared the IP now reserves it; otherwise a waiting Service may get it.
+            let is_waiting = |object: &&Arc<Object>| {
+                managed_service(object).is_some_and(|service| {
+                    let current_ips = status_ips(&service);
+                    current_ips.is_empty() || (has_sharing_key(object) && current_ips.contains(&key.name()))
                 })
             };
-            return view.list(&SERVICES, None).filter(waits).map(|object| object.key.clone()).collect();
+            return view.list(&SERVICES, None).filter(is_waiting).map(|object| object.key.clone()).collect();
         }
         Vec::new()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
-        view.list(&SERVICES, None).filter(|object| ours(object).is_some()).map(|object| object.key.clone()).collect()
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        view.list(&SERVICES, None)
+            .filter(|object| managed_service(object).is_some())
+            .map(|object| object.key.clone())
+            .collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _: &Now) -> Plan {
         let mut plan = Plan::none();
-        let Some((object, service)) = view.get(key).and_then(|object| Some((object.clone(), ours(object)?))) else {
+        let Some((object, service)) = view.get(key).and_then(|object| Some((object.clone(), managed_service(object)?)))
+        else {
             return plan;
         };
-        let subject = Subject { object: object.clone(), names: ("v1", "Service") };
-        let room = Room { view, config: &self.config, key };
-        let named = named(&service);
-        let Chosen { given, missing } = room.choose(&service, &named);
-        if let Some(why) = missing {
-            let message = format!("Error syncing load balancer: failed to ensure load balancer: {why}");
+        let subject = Subject { object: object.clone(), type_meta: ("v1", "Service") };
+        let allocator = Allocator { view, config: &self.config, key };
+        let current_ips = status_ips(&service);
+        let Allocation { assigned, missing } = allocator.allocate(&service, &current_ips);
+        if let Some(error) = missing {
+            let message = format!("Error syncing load balancer: failed to ensure load balancer: {error}");
             plan.push(subject.event(false, "SyncLoadBalancerFailed", message));
         }
-        let texts: Vec<String> = given.iter().map(IpAddr::to_string).collect();
+        let texts: Vec<String> = assigned.iter().map(IpAddr::to_string).collect();
         let status = |ingress: Value| json!({ "status": { "loadBalancer": { "ingress": ingress } } });
         let withdraw = Action::patch_status(&object, status(Value::Null));
-        if given.is_empty() {
-            if named.iter().filter_map(|ip| ip.parse().ok()).any(|ip| room.is_foreign(ip)) {
+        if assigned.is_empty() {
+            if current_ips.iter().filter_map(|ip| ip.parse().ok()).any(|ip| allocator.is_foreign(ip)) {
                 plan.chain(vec![withdraw]);
             }
             return plan;
         }
-        // On a shared address only the Service's own ports are its. Dropping that list is also the change of status that reserves the
-        // address when its holder has gone, so it is never withdrawn in between.
-        let shared: Vec<bool> = given.iter().map(|ip| room.is_foreign(*ip)).collect();
-        let points = texts.iter().zip(&shared).map(|(ip, shared)| match shared {
+        // A Service on a shared IP lists only its own ports. When the holder is gone, dropping that list is the status
+        // change that reserves the IP, so it is never withdrawn in between.
+        let shared: Vec<bool> = assigned.iter().map(|ip| allocator.is_foreign(*ip)).collect();
+        let ingresses = texts.iter().zip(&shared).map(|(ip, shared)| match shared {
             true => json!({ "ip": ip, "ipMode": "VIP", "ports": sharing::port_statuses(&service) }),
             false => json!({ "ip": ip, "ipMode": "VIP" }),
         });
-        let points: Vec<Value> = points.collect();
-        let current =
-            service.status.iter().flat_map(|status| &status.load_balancer).flat_map(|it| it.ingress.iter().flatten());
-        let same_ports = current.zip(&points).all(|(current, wanted)| json!(current.ports) == wanted["ports"]);
-        if texts != named {
+        let ingresses: Vec<Value> = ingresses.collect();
+        let current = service
+            .status
+            .iter()
+            .flat_map(|status| &status.load_balancer)
+            .flat_map(|balancer| balancer.ingress.iter().flatten());
+        let same_ports = current.zip(&ingresses).all(|(current, desired)| json!(current.ports) == desired["ports"]);
+        if texts != current_ips {
             let message = format!("Ensured load balancer: {}", texts.join(", "));
-            let told = subject.event(true, "EnsuredLoadBalancer", message);
-            plan.chain(vec![Action::patch_status(&object, status(points.into())), told]);
+            let event = subject.event(true, "EnsuredLoadBalancer", message);
+            plan.chain(vec![Action::patch_status(&object, status(ingresses.into())), event]);
         } else if !same_ports {
-            plan.chain(vec![Action::patch_status(&object, status(points.into()))]);
-        } else if !given.iter().zip(shared).all(|(ip, shared)| shared || room.is_own(*ip)) {
-            // Named before this cluster had it to give: only a change of the status reserves it.
+            plan.chain(vec![Action::patch_status(&object, status(ingresses.into()))]);
+        } else if !assigned.iter().zip(shared).all(|(ip, shared)| shared || allocator.is_own(*ip)) {
+            // The IP was set before it belonged to a pool, and only a status change reserves it.
             plan.chain(vec![withdraw]);
         }
         plan

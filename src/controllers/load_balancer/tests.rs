@@ -4,8 +4,8 @@ use super::*;
 use crate::testing::Cluster;
 use raftsman_state::{Body, Key, Meta, Op, Txn};
 
-fn controller(pools: &str) -> LoadBalancers {
-    LoadBalancers { config: serde_json::from_str(&format!("{{\"pools\": {pools}}}")).unwrap() }
+fn controller(pools: &str) -> LoadBalancerController {
+    LoadBalancerController { config: serde_json::from_str(&format!("{{\"pools\": {pools}}}")).unwrap() }
 }
 
 fn service(cluster: &mut Cluster, name: &str, annotations: Value, spec: Value) -> Key {
@@ -17,7 +17,7 @@ fn service(cluster: &mut Cluster, name: &str, annotations: Value, spec: Value) -
     cluster.put(object).key.clone()
 }
 
-/// As the write path does it with the status.
+/// Reserves an IP, as the write path does on a status update.
 fn reserve(cluster: &mut Cluster, ip: &str, name: &str) {
     let key = Key::new(&Resource::from(RESERVATIONS), "", ip);
     let body = Body::plain(json!({ "namespace": "x", "service": name }).to_string());
@@ -25,15 +25,15 @@ fn reserve(cluster: &mut Cluster, ip: &str, name: &str) {
     cluster.state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
 }
 
-/// The addresses after a step, and what was told.
-fn step(cluster: &mut Cluster, controller: &LoadBalancers, key: &Key) -> (Vec<String>, String) {
+/// Runs one plan; returns the Service's IPs and the plan as text.
+fn step(cluster: &mut Cluster, controller: &LoadBalancerController, key: &Key) -> (Vec<String>, String) {
     let plan = controller.plan(&cluster.view(), key, &cluster.now());
     for action in plan.actions().filter(|action| !matches!(action, Action::Event(_))) {
         cluster.execute(action).unwrap();
     }
-    let held = cluster.json(key);
-    let points = held["status"]["loadBalancer"]["ingress"].as_array().cloned().unwrap_or_default();
-    let ips: Vec<String> = points.iter().map(|point| point["ip"].as_str().unwrap().to_owned()).collect();
+    let stored = cluster.json(key);
+    let ingresses = stored["status"]["loadBalancer"]["ingress"].as_array().cloned().unwrap_or_default();
+    let ips: Vec<String> = ingresses.iter().map(|entry| entry["ip"].as_str().unwrap().to_owned()).collect();
     for ip in &ips {
         if cluster.view().get(&Key::new(&Resource::from(RESERVATIONS), "", ip)).is_none() {
             reserve(cluster, ip, key.name());
@@ -48,23 +48,29 @@ fn each_service_has_its_own_address_and_keeps_it() {
     cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"},
         "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}));
     let keys = ["a", "b", "c"].map(|name| service(&mut cluster, name, json!({}), json!({})));
-    let given: Vec<String> = keys[..2].iter().flat_map(|key| step(&mut cluster, &pool, key).0).collect();
-    assert!(given.len() == 2 && given[0] != given[1] && !given.contains(&"192.0.2.2".to_owned()), "{given:?}");
+    let assigned: Vec<String> = keys[..2].iter().flat_map(|key| step(&mut cluster, &pool, key).0).collect();
+    assert!(
+        assigned.len() == 2 && assigned[0] != assigned[1] && !assigned.contains(&"192.0.2.2".to_owned()),
+        "{assigned:?}"
+    );
     assert!(pool.plan(&cluster.view(), &keys[0], &cluster.now()).is_empty());
-    let (none, told) = step(&mut cluster, &pool, &keys[2]);
-    assert!(none.is_empty() && told.contains("all IPv4 addresses of 192.0.2.1-192.0.2.3 are taken"), "{told}");
-    // What comes free is for who waits.
-    let freed = Key::new(&Resource::from(RESERVATIONS), "", &given[0]);
+    let (none, plan_text) = step(&mut cluster, &pool, &keys[2]);
+    assert!(
+        none.is_empty() && plan_text.contains("all IPv4 addresses of 192.0.2.1-192.0.2.3 are taken"),
+        "{plan_text}"
+    );
+    // A freed IP goes to the waiting Service.
+    let freed = Key::new(&Resource::from(RESERVATIONS), "", &assigned[0]);
     let before = cluster.view().revision();
     cluster.remove(&freed);
     let view = cluster.view();
     let change = view.changes_after(&freed.resource, before).unwrap().next().unwrap().clone();
-    assert_eq!(pool.wants(&change, &view), [keys[2].clone()]);
-    assert_eq!(step(&mut cluster, &pool, &keys[2]).0, [given[0].clone()]);
+    assert_eq!(pool.affected_keys(&change, &view), [keys[2].clone()]);
+    assert_eq!(step(&mut cluster, &pool, &keys[2]).0, [assigned[0].clone()]);
 }
 
 #[test]
-fn wishes_are_honoured_or_told_why_not() {
+fn requested_ips_and_pools_are_honoured_or_rejected() {
     let pool = controller(r#"["192.0.2.1-192.0.2.9", {"name": "inner", "addresses": ["10.0.0.1-10.0.0.9"]}]"#);
     let mut cluster = Cluster::default();
     reserve(&mut cluster, "192.0.2.5", "other");
@@ -73,41 +79,41 @@ fn wishes_are_honoured_or_told_why_not() {
         (json!({"raftsman.io/load-balancer-ips": "10.0.0.3"}), json!({}), "Ensured load balancer: 10.0.0.3"),
         (json!({"raftsman.io/load-balancer-pool": "inner"}), json!({}), "Ensured load balancer: 10.0.0."),
         (json!({"raftsman.io/load-balancer-pool": "outer"}), json!({}), "no pool \"outer\" with IPv4"),
-        (json!({}), json!({"loadBalancerIP": "192.0.2.5"}), "address 192.0.2.5 is service x/other's"),
-        (json!({}), json!({"loadBalancerIP": "198.51.100.1"}), "no pool of this cluster has the address 198.51.100.1"),
-        (json!({}), json!({"loadBalancerIP": "x"}), "\"x\" is no IP address"),
+        (json!({}), json!({"loadBalancerIP": "192.0.2.5"}), "address 192.0.2.5 is in use by Service x/other"),
+        (json!({}), json!({"loadBalancerIP": "198.51.100.1"}), "address 198.51.100.1 is not in any pool"),
+        (json!({}), json!({"loadBalancerIP": "x"}), "\"x\" is not a valid IP address"),
     ] {
         let key = service(&mut cluster, "a", annotations, spec);
-        let (_, told) = step(&mut cluster, &pool, &key);
-        assert!(told.contains(expected), "{expected}: {told}");
+        let (_, plan_text) = step(&mut cluster, &pool, &key);
+        assert!(plan_text.contains(expected), "{expected}: {plan_text}");
         cluster.remove(&key);
     }
 }
 
 #[test]
-fn a_service_of_both_families_has_an_address_of_each() {
+fn dual_stack_service_gets_an_ip_per_family() {
     let (mut cluster, pool) = (Cluster::default(), controller(r#"["192.0.2.1", "fd00::1"]"#));
     let both = json!({"ipFamilies": ["IPv6", "IPv4"], "ipFamilyPolicy": "PreferDualStack"});
     let key = service(&mut cluster, "a", json!({}), both.clone());
     assert_eq!(step(&mut cluster, &pool, &key).0, ["fd00::1", "192.0.2.1"]);
-    // It prefers both, and is content with one.
+    // With `PreferDualStack`, one family is enough.
     let key = service(&mut cluster, "b", json!({}), both);
-    let (ips, told) = step(&mut cluster, &controller(r#"["192.0.2.2"]"#), &key);
-    assert!(ips == ["192.0.2.2"] && !told.contains("Failed"), "{told}");
+    let (ips, plan_text) = step(&mut cluster, &controller(r#"["192.0.2.2"]"#), &key);
+    assert!(ips == ["192.0.2.2"] && !plan_text.contains("Failed"), "{plan_text}");
 }
 
 #[test]
-fn without_pools_a_service_waits_and_says_why_and_others_are_left_alone() {
+fn missing_pools_are_reported_and_other_classes_are_ignored() {
     let (mut cluster, none) = (Cluster::default(), controller("[]"));
     let key = service(&mut cluster, "a", json!({}), json!({}));
-    let (ips, told) = step(&mut cluster, &none, &key);
+    let (ips, plan_text) = step(&mut cluster, &none, &key);
     assert!(
         ips.is_empty()
-            && told.contains("Warning SyncLoadBalancerFailed")
-            && told.contains("network.loadBalancer.pools")
+            && plan_text.contains("Warning SyncLoadBalancerFailed")
+            && plan_text.contains("network.loadBalancer.pools")
     );
     let foreign = service(&mut cluster, "b", json!({}), json!({"loadBalancerClass": "example.com/x"}));
-    assert_eq!(none.all(&cluster.view()), [key]);
+    assert_eq!(none.all_keys(&cluster.view()), [key]);
     assert!(none.plan(&cluster.view(), &foreign, &cluster.now()).is_empty());
 }
 
@@ -137,7 +143,7 @@ fn tcp_and_udp_services_share_an_address_that_outlives_its_first_holder() {
     cluster.remove(&reservation);
     let view = cluster.view();
     let change = view.changes_after(&reservation.resource, before).unwrap().next().unwrap().clone();
-    assert!(pool.wants(&change, &view).contains(&udp));
+    assert!(pool.affected_keys(&change, &view).contains(&udp));
     assert!(step(&mut cluster, &pool, &waiting).0.is_empty(), "the address is still in use");
     let status = cluster.json(&udp)["status"].clone();
     assert_eq!(step(&mut cluster, &pool, &udp).0, ["192.0.2.1"]);
@@ -158,8 +164,8 @@ fn an_address_is_shared_only_by_consent_and_without_conflicts() {
         ("x", json!({}), port("TCP", 80), "with the same annotation"),
         ("x", sharing("web"), port("TCP", 80), "with the same annotation"),
         ("y", sharing("dns"), port("TCP", 80), "of one namespace"),
-        ("x", sharing("dns"), port("TCP", 53), "x/tcp's, and both Services use TCP port 53"),
-        ("x", sharing("dns"), port("UDP", 53), "x/udp's, and both Services use UDP port 53"),
+        ("x", sharing("dns"), port("TCP", 53), "x/tcp, and both Services use TCP port 53"),
+        ("x", sharing("dns"), port("UDP", 53), "x/udp, and both Services use UDP port 53"),
         ("x", sharing("dns"), local, "externalTrafficPolicy"),
     ] {
         (spec["type"], spec["loadBalancerIP"]) = (json!("LoadBalancer"), json!("192.0.2.1"));
@@ -168,8 +174,8 @@ fn an_address_is_shared_only_by_consent_and_without_conflicts() {
             .put(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec }))
             .key
             .clone();
-        let (ips, told) = step(&mut cluster, &pool, &key);
-        assert!(ips.is_empty() && told.contains(expected), "{expected}: {told}");
+        let (ips, plan_text) = step(&mut cluster, &pool, &key);
+        assert!(ips.is_empty() && plan_text.contains(expected), "{expected}: {plan_text}");
         cluster.remove(&key);
     }
     // The holder withdraws its consent.
@@ -177,7 +183,7 @@ fn an_address_is_shared_only_by_consent_and_without_conflicts() {
     cluster.edit(&tcp, |service| service["metadata"]["annotations"] = json!({}));
     let view = cluster.view();
     let change = view.changes_after(&tcp.resource, before).unwrap().next().unwrap().clone();
-    assert!(pool.wants(&change, &view).contains(&udp));
+    assert!(pool.affected_keys(&change, &view).contains(&udp));
     assert!(step(&mut cluster, &pool, &udp).0.is_empty());
     assert_eq!(step(&mut cluster, &pool, &tcp).0, ["192.0.2.1"]);
 }

@@ -1,6 +1,7 @@
-//! The life of nodes: who is silent for too long is lost, what it ran serves nobody, and its taints say so.
+//! Node lifecycle controller: marks nodes without heartbeats `Unknown`, marks their pods unready, and maintains the
+//! condition taints.
 
-mod judge;
+mod conditions;
 mod taints;
 #[cfg(test)]
 mod tests;
@@ -17,26 +18,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a cluster that has just started waits for a node's first heartbeat (upstream `--node-startup-grace-period`).
-const STARTUP_GRACE: Duration = Duration::from_secs(60);
+const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(60);
 /// A Lease that was this old when the leadership began has missed two renewals: there was no leader for a while.
-const STALE_LEASE: Duration = Duration::from_secs(25);
+const STALE_LEASE_AGE: Duration = Duration::from_secs(25);
 
-/// The key that stands for all nodes: from which of them pods are evicted is one decision.
-fn evictions() -> WorkKey {
+/// The work key for all nodes: eviction is decided for the whole cluster at once.
+fn eviction_key() -> WorkKey {
     WorkKey::new(&NODES, "", "")
 }
 
-/// The controller of nodes' lives.
 pub struct NodeLifecycle {
-    /// Signs of life under this leadership.
+    /// Node heartbeats under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
-    /// Silence after which a node is lost; every node gets it in full from a new leader, and from one that was cut off.
-    pub grace: Duration,
+    /// A node without a heartbeat for this long is lost. The period restarts for all nodes under a new leader, and
+    /// after the leader was cut off.
+    pub grace_period: Duration,
 }
 
 impl NodeLifecycle {
-    /// Nobody gives signs of life for it.
-    fn simulates(&self, node: &Object) -> bool {
+    /// Whether the node is simulated and has sent no heartbeat.
+    fn is_simulated(&self, node: &Object) -> bool {
         simulation::is_simulated(node) && self.heartbeats.last_seen(node.key.name()).is_none()
     }
 
@@ -48,21 +49,21 @@ impl NodeLifecycle {
         };
         let lease = objects::get::<Lease>(view, &WorkKey::new(&LEASES, node_leases::NAMESPACE, name));
         let renewed = lease.and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
-        renewed.is_some_and(|renewed| now.since(renewed).saturating_sub(now.mono) > uptime.min(STALE_LEASE))
+        renewed.is_some_and(|renewed| now.since(renewed).saturating_sub(now.mono) > uptime.min(STALE_LEASE_AGE))
     }
 
-    /// How long a node may still be silent; zero when it is lost. It has been silent no longer than it has been there.
-    fn left(&self, view: &View, object: &Object, now: &Now) -> Duration {
-        if self.simulates(object) {
-            return self.grace;
+    /// The time until a node counts as lost; zero if it does. Silence before the Node was created does not count.
+    fn remaining(&self, view: &View, object: &Object, now: &Now) -> Duration {
+        if self.is_simulated(object) {
+            return self.grace_period;
         }
         let last = self.heartbeats.last_seen(object.key.name()).unwrap_or(Duration::ZERO);
-        let silent = now.mono.saturating_sub(last.max(self.heartbeats.hears_since()));
+        let silence = now.mono.saturating_sub(last.max(self.heartbeats.receiving_since()));
         let created = objects::decode::<Node>(object).and_then(|node| node.metadata.creation_timestamp.clone());
-        let age = created.map_or(silent, |created| now.since(created.0));
-        let left = self.grace.saturating_sub(silent.min(age));
-        let startup = STARTUP_GRACE.saturating_sub(now.mono);
-        if startup > left && self.may_be_starting(view, object.key.name(), now) { startup } else { left }
+        let age = created.map_or(silence, |created| now.since(created.0));
+        let remaining = self.grace_period.saturating_sub(silence.min(age));
+        let startup = STARTUP_GRACE_PERIOD.saturating_sub(now.mono);
+        if startup > remaining && self.may_be_starting(view, object.key.name(), now) { startup } else { remaining }
     }
 }
 
@@ -75,57 +76,57 @@ impl Controller for NodeLifecycle {
         true
     }
 
-    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         if change.key().resource != *NODES {
             return Vec::new();
         }
         let ready = |object: &Arc<Object>| {
-            objects::decode::<Node>(object).is_some_and(|node| judge::ready(&node) == Some("True"))
+            objects::decode::<Node>(object).is_some_and(|node| conditions::ready_status(&node) == Some("True"))
         };
-        // While all are well, there is nothing to decide.
-        let decides =
-            change.deleted || !ready(&change.object) || change.previous.as_ref().is_some_and(|was| !ready(was));
+        // A node that stays ready does not affect eviction.
+        let affects_eviction =
+            change.deleted || !ready(&change.object) || change.previous.as_ref().is_some_and(|old| !ready(old));
         let node = (!change.deleted).then(|| change.key().clone());
-        node.into_iter().chain(decides.then(evictions)).collect()
+        node.into_iter().chain(affects_eviction.then(eviction_key)).collect()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
-        objects::keys(view, &NODES).into_iter().chain([evictions()]).collect()
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        objects::keys(view, &NODES).into_iter().chain([eviction_key()]).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
-        if *key == evictions() {
-            return zones::evict(self, view, now).within_bounds();
+        if *key == eviction_key() {
+            return zones::evict(self, view, now).limit_burst();
         }
         let mut plan = Plan::none();
         let Some((object, node)) = objects::get::<Node>(view, key) else {
             return plan;
         };
-        let left = self.left(view, &object, now);
-        if left.is_zero() && judge::ready(&node) != Some("Unknown") {
-            // The conditions first: taints and pods follow with the plan that this change asks for.
-            plan.chain(judge::lost(&object, &node, now));
+        let left = self.remaining(view, &object, now);
+        if left.is_zero() && conditions::ready_status(&node) != Some("Unknown") {
+            // Set the conditions first; that write triggers the plan for taints and pods.
+            plan.chain(conditions::mark_unknown(&object, &node, now));
             return plan;
         }
-        let alive = judge::ready(&node) == Some("True");
-        if let Some(wanted) = taints::wanted(&node, false, now) {
-            plan.push(Action::patch(&object, json!({ "spec": { "taints": wanted } })));
+        let alive = conditions::ready_status(&node) == Some("True");
+        if let Some(desired) = taints::desired(&node, false, now) {
+            plan.push(Action::patch(&object, json!({ "spec": { "taints": desired } })));
         }
         if !alive {
             for pod in view.by_index(POD_NODE, object.key.name()) {
-                plan.chain(not_ready(pod, now));
+                plan.chain(mark_not_ready(pod, now));
             }
         }
-        if !left.is_zero() && !self.simulates(&object) {
+        if !left.is_zero() && !self.is_simulated(&object) {
             // Its first heartbeat ends the startup grace, and changes no object.
-            plan.requeue(left.min(self.grace));
+            plan.requeue(left.min(self.grace_period));
         }
-        plan.within_bounds()
+        plan.limit_burst()
     }
 }
 
-/// A pod on a node that is not ready serves nobody.
-fn not_ready(object: &Object, now: &Now) -> Vec<Action> {
+/// Marks a ready pod as not ready because its node is not.
+fn mark_not_ready(object: &Object, now: &Now) -> Vec<Action> {
     let Some(pod) = objects::decode::<Pod>(object).filter(pods::is_ready) else {
         return Vec::new();
     };

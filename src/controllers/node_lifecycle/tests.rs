@@ -7,9 +7,9 @@ use crate::{HeartbeatTable, Key};
 use raftsman_api::value::{At, set};
 use serde_json::Value;
 
-struct World {
+struct Fixture {
     cluster: Cluster,
-    beats: Arc<HeartbeatTable>,
+    heartbeats: Arc<HeartbeatTable>,
     lifecycle: NodeLifecycle,
 }
 
@@ -17,10 +17,10 @@ fn node(name: &str) -> Key {
     Key::new(&NODES, "", name)
 }
 
-impl World {
+impl Fixture {
     fn new(nodes: &[&str]) -> Self {
-        let beats = Arc::new(HeartbeatTable::default());
-        let lifecycle = NodeLifecycle { heartbeats: beats.clone(), grace: Duration::from_secs(5) };
+        let heartbeats = Arc::new(HeartbeatTable::default());
+        let lifecycle = NodeLifecycle { heartbeats: heartbeats.clone(), grace_period: Duration::from_secs(5) };
         let mut cluster = Cluster::default();
         for name in nodes {
             cluster.put(json!({
@@ -34,13 +34,13 @@ impl World {
                 "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
             }));
         }
-        Self { cluster, beats, lifecycle }
+        Self { cluster, heartbeats, lifecycle }
     }
 
-    fn pass(&mut self, seconds: u64, alive: &[&str]) {
+    fn advance(&mut self, seconds: u64, alive: &[&str]) {
         for _ in 0..seconds {
-            self.cluster.pass(1);
-            alive.iter().for_each(|name| self.beats.beat(name, self.cluster.mono));
+            self.cluster.advance(1);
+            alive.iter().for_each(|name| self.heartbeats.record(name, self.cluster.mono));
         }
         self.cluster.settle(&[&self.lifecycle]);
     }
@@ -61,132 +61,135 @@ const LOST: [&str; 3] =
     ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule", "node.kubernetes.io/unreachable:NoExecute"];
 
 #[test]
-fn a_silent_node_is_lost_after_the_grace_and_comes_back_with_its_word() {
-    let mut world = World::new(&["n1", "n2"]);
-    world.pass(4, &["n2"]);
-    assert_eq!(world.ready(&node("n1")), "True");
-    let now = world.cluster.now();
-    let plan = world.lifecycle.plan(&world.cluster.view(), &node("n1"), &now);
-    assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)), "woken when the grace ends");
-    world.pass(1, &["n2"]);
-    assert_eq!(world.ready(&node("n1")), "Unknown");
-    assert_eq!(world.taints("n1"), LOST);
-    assert_eq!(world.ready(&Key::new(&PODS, "x", "on-n1")), "False");
-    assert_eq!((world.ready(&node("n2")), world.ready(&Key::new(&PODS, "x", "on-n2"))), ("True".into(), "True".into()));
-    assert_eq!(world.taints("n2"), ["own:NoExecute"]);
-    let reasons: Vec<_> = world
+fn silent_node_is_lost_after_the_grace_period_and_recovers_with_a_status_report() {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.advance(4, &["n2"]);
+    assert_eq!(fixture.ready(&node("n1")), "True");
+    let now = fixture.cluster.now();
+    let plan = fixture.lifecycle.plan(&fixture.cluster.view(), &node("n1"), &now);
+    assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)), "requeued for the end of the grace period");
+    fixture.advance(1, &["n2"]);
+    assert_eq!(fixture.ready(&node("n1")), "Unknown");
+    assert_eq!(fixture.taints("n1"), LOST);
+    assert_eq!(fixture.ready(&Key::new(&PODS, "x", "on-n1")), "False");
+    assert_eq!(
+        (fixture.ready(&node("n2")), fixture.ready(&Key::new(&PODS, "x", "on-n2"))),
+        ("True".into(), "True".into())
+    );
+    assert_eq!(fixture.taints("n2"), ["own:NoExecute"]);
+    let reasons: Vec<_> = fixture
         .cluster
         .view()
         .list(&EVENTS, None)
-        .map(|event| world.cluster.json(&event.key).text("reason").to_owned())
+        .map(|event| fixture.cluster.json(&event.key).text("reason").to_owned())
         .collect();
     assert_eq!(reasons, ["NodeNotReady", "NodeNotReady"]);
-    // A heartbeat alone says nothing of its state; its report does.
-    world.pass(1, &["n1", "n2"]);
-    assert_eq!(world.ready(&node("n1")), "Unknown");
-    world.cluster.edit(&node("n1"), |node| node["status"]["conditions"][0]["status"] = "True".into());
-    world.pass(1, &["n1", "n2"]);
-    assert_eq!(world.taints("n1"), ["own:NoExecute"]);
+    // A heartbeat alone does not make the node ready; its status report does.
+    fixture.advance(1, &["n1", "n2"]);
+    assert_eq!(fixture.ready(&node("n1")), "Unknown");
+    fixture.cluster.edit(&node("n1"), |node| node["status"]["conditions"][0]["status"] = "True".into());
+    fixture.advance(1, &["n1", "n2"]);
+    assert_eq!(fixture.taints("n1"), ["own:NoExecute"]);
 }
 
 #[test]
-fn a_new_leader_gives_the_full_grace_and_keeps_what_was_judged() {
-    let mut world = World::new(&["n1", "n2"]);
-    world.pass(5, &["n2"]);
-    assert_eq!(world.ready(&node("n1")), "Unknown");
-    world.cluster.mono = Duration::ZERO;
-    world.beats = Arc::new(HeartbeatTable::default());
-    world.lifecycle.heartbeats = world.beats.clone();
-    world.pass(4, &[]);
-    assert_eq!((world.ready(&node("n1")), world.ready(&node("n2"))), ("Unknown".into(), "True".into()));
-    world.pass(1, &[]);
-    assert_eq!(world.ready(&node("n2")), "Unknown");
+fn new_leader_restarts_the_grace_period_and_keeps_lost_nodes_lost() {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.advance(5, &["n2"]);
+    assert_eq!(fixture.ready(&node("n1")), "Unknown");
+    fixture.cluster.mono = Duration::ZERO;
+    fixture.heartbeats = Arc::new(HeartbeatTable::default());
+    fixture.lifecycle.heartbeats = fixture.heartbeats.clone();
+    fixture.advance(4, &[]);
+    assert_eq!((fixture.ready(&node("n1")), fixture.ready(&node("n2"))), ("Unknown".into(), "True".into()));
+    fixture.advance(1, &[]);
+    assert_eq!(fixture.ready(&node("n2")), "Unknown");
 }
 
 #[test]
-fn nobody_is_evicted_when_nobody_is_alive() {
-    let mut world = World::new(&["n1", "n2"]);
-    world.pass(5, &[]);
+fn no_eviction_when_all_nodes_are_lost() {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.advance(5, &[]);
     for name in ["n1", "n2"] {
-        assert_eq!(world.taints(name), ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule"]);
+        assert_eq!(fixture.taints(name), ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule"]);
     }
-    let now = world.cluster.now();
-    let plan = world.lifecycle.plan(&world.cluster.view(), &evictions(), &now);
-    assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)), "looked at again");
-    // It was the leader that was cut off: the others may be heard of a moment later.
-    world.pass(4, &["n2"]);
+    let now = fixture.cluster.now();
+    let plan = fixture.lifecycle.plan(&fixture.cluster.view(), &eviction_key(), &now);
+    assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)), "the decision is rechecked");
+    // The leader itself was cut off: the other nodes' heartbeats may resume a moment later.
+    fixture.advance(4, &["n2"]);
     for name in ["n1", "n2"] {
-        assert_eq!(world.taints(name), ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule"]);
+        assert_eq!(fixture.taints(name), ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule"]);
     }
-    world.pass(2, &["n2"]);
-    assert_eq!(world.taints("n1"), LOST);
+    fixture.advance(2, &["n2"]);
+    assert_eq!(fixture.taints("n1"), LOST);
 }
 
-/// Names of the nodes whose pods are to go.
-fn evicted(world: &World) -> Vec<String> {
-    let names = world.cluster.names(&NODES);
-    names.into_iter().filter(|name| world.taints(name).contains(&LOST[2].to_owned())).collect()
+/// The names of the nodes with the `unreachable` `NoExecute` taint.
+fn evicted(fixture: &Fixture) -> Vec<String> {
+    let names = fixture.cluster.names(&NODES);
+    names.into_iter().filter(|name| fixture.taints(name).contains(&LOST[2].to_owned())).collect()
 }
 
 fn names(count: usize) -> Vec<String> {
-    (0..count).map(|at| format!("n{at:02}")).collect()
+    (0..count).map(|index| format!("n{index:02}")).collect()
 }
 
 #[test]
-fn when_most_nodes_of_a_small_zone_fall_silent_nobody_is_evicted_until_some_are_back() {
+fn disrupted_small_zone_is_not_evicted_until_nodes_recover() {
     let all = names(5);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    let mut world = World::new(&all);
-    world.pass(10, &all);
-    // The network breaks between the signs of the first node and those of the others.
-    world.pass(1, &all[1..]);
+    let mut fixture = Fixture::new(&all);
+    fixture.advance(10, &all);
+    // The network fails between the first node's heartbeat and those of the others.
+    fixture.advance(1, &all[1..]);
     for _ in 0..30 {
-        world.pass(1, &all[4..]);
-        assert_eq!(evicted(&world), [""; 0], "{:?}", world.cluster.mono);
+        fixture.advance(1, &all[4..]);
+        assert_eq!(evicted(&fixture), [""; 0], "{:?}", fixture.cluster.mono);
     }
-    assert_eq!(all.iter().filter(|name| world.ready(&node(name)) == "Unknown").count(), 4);
+    assert_eq!(all.iter().filter(|name| fixture.ready(&node(name)) == "Unknown").count(), 4);
     for name in &all[2..4] {
-        world.cluster.edit(&node(name), |node| node["status"]["conditions"][0]["status"] = "True".into());
+        fixture.cluster.edit(&node(name), |node| node["status"]["conditions"][0]["status"] = "True".into());
     }
-    world.pass(1, &all[2..]);
-    assert_eq!(evicted(&world), all[..2], "two of five may be lost indeed");
+    fixture.advance(1, &all[2..]);
+    assert_eq!(evicted(&fixture), all[..2], "two of five is below the disruption threshold");
 }
 
 #[test]
-fn in_a_large_zone_that_is_disrupted_one_node_is_evicted_from_now_and_then() {
+fn disrupted_large_zone_is_evicted_at_the_secondary_rate() {
     let all = names(60);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    let mut world = World::new(&all);
-    world.pass(6, &all[40..]);
-    assert_eq!(evicted(&world), all[..1]);
-    world.pass(98, &all[40..]);
-    assert_eq!(evicted(&world), all[..1]);
-    world.pass(2, &all[40..]);
-    assert_eq!(evicted(&world), all[..2]);
+    let mut fixture = Fixture::new(&all);
+    fixture.advance(6, &all[40..]);
+    assert_eq!(evicted(&fixture), all[..1]);
+    fixture.advance(98, &all[40..]);
+    assert_eq!(evicted(&fixture), all[..1]);
+    fixture.advance(2, &all[40..]);
+    assert_eq!(evicted(&fixture), all[..2]);
 }
 
 #[test]
-fn a_zone_that_is_lost_as_a_whole_is_evicted_to_the_others_at_once() {
+fn fully_lost_zone_is_evicted_immediately() {
     let all = names(6);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    let mut world = World::new(&all);
-    for (at, name) in all.iter().enumerate() {
-        let zone = if at < 3 { "a" } else { "b" };
-        world
+    let mut fixture = Fixture::new(&all);
+    for (index, name) in all.iter().enumerate() {
+        let zone = if index < 3 { "a" } else { "b" };
+        fixture
             .cluster
             .edit(&node(name), |node| node["metadata"]["labels"] = json!({"topology.kubernetes.io/zone": zone}));
     }
-    world.pass(5, &all[3..]);
-    assert_eq!(evicted(&world), all[..3]);
-    // When the last ones fall silent, too, there is nowhere to go to.
-    world.pass(5, &[]);
-    assert_eq!(evicted(&world), [""; 0]);
+    fixture.advance(5, &all[3..]);
+    assert_eq!(evicted(&fixture), all[..3]);
+    // When the remaining nodes are lost too, the pods have nowhere to go.
+    fixture.advance(5, &[]);
+    assert_eq!(evicted(&fixture), [""; 0]);
 }
 
 #[test]
 fn taints_follow_conditions_and_cordons() {
-    let mut world = World::new(&["n1", "n2"]);
-    world.cluster.edit(&node("n1"), |node| {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.cluster.edit(&node("n1"), |node| {
         set(
             node,
             "status.conditions",
@@ -194,9 +197,9 @@ fn taints_follow_conditions_and_cordons() {
         );
         set(node, "spec.unschedulable", true);
     });
-    world.pass(1, &["n1", "n2"]);
+    fixture.advance(1, &["n1", "n2"]);
     assert_eq!(
-        world.taints("n1"),
+        fixture.taints("n1"),
         [
             "own:NoExecute",
             "node.kubernetes.io/not-ready:NoSchedule",
@@ -205,58 +208,58 @@ fn taints_follow_conditions_and_cordons() {
             "node.kubernetes.io/not-ready:NoExecute",
         ]
     );
-    assert_eq!(world.ready(&Key::new(&PODS, "x", "on-n1")), "False");
-    world.cluster.edit(&node("n1"), |node| {
+    assert_eq!(fixture.ready(&Key::new(&PODS, "x", "on-n1")), "False");
+    fixture.cluster.edit(&node("n1"), |node| {
         set(node, "status.conditions", json!([{"type": "Ready", "status": "True"}]));
         set(node, "spec.unschedulable", Value::Null);
     });
-    world.pass(1, &["n1", "n2"]);
-    assert_eq!(world.taints("n1"), ["own:NoExecute"]);
+    fixture.advance(1, &["n1", "n2"]);
+    assert_eq!(fixture.taints("n1"), ["own:NoExecute"]);
 }
 
 #[test]
-fn a_node_that_is_new_has_its_grace_however_long_somebody_leads() {
-    let mut world = World::new(&["n1"]);
-    world.pass(60, &["n1"]);
-    // Its agent has not spoken yet; one of its name may have, long ago.
-    for (name, spoke) in [("n2", false), ("n3", true)] {
-        if spoke {
-            world.beats.beat(name, Duration::from_secs(1));
+fn new_node_gets_the_full_grace_period() {
+    let mut fixture = Fixture::new(&["n1"]);
+    fixture.advance(60, &["n1"]);
+    // Its agent has sent no heartbeat yet; an earlier node of that name may have.
+    for (name, sent_heartbeat) in [("n2", false), ("n3", true)] {
+        if sent_heartbeat {
+            fixture.heartbeats.record(name, Duration::from_secs(1));
         }
-        world
+        fixture
             .cluster
             .put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {}, "status": {}}));
     }
-    let ready = |world: &World, name: &str| {
-        let json = world.cluster.json(&node(name));
+    let ready = |fixture: &Fixture, name: &str| {
+        let json = fixture.cluster.json(&node(name));
         raftsman_api::meta::condition(&json, "Ready").map(|ready| ready.text("status").to_owned())
     };
-    world.pass(4, &["n1"]);
-    assert_eq!((ready(&world, "n2"), ready(&world, "n3")), (None, None));
-    world.pass(1, &["n1"]);
+    fixture.advance(4, &["n1"]);
+    assert_eq!((ready(&fixture, "n2"), ready(&fixture, "n3")), (None, None));
+    fixture.advance(1, &["n1"]);
     let unknown = || Some("Unknown".to_owned());
-    assert_eq!((ready(&world, "n2"), ready(&world, "n3")), (unknown(), unknown()));
+    assert_eq!((ready(&fixture, "n2"), ready(&fixture, "n3")), (unknown(), unknown()));
 }
 
 #[test]
 fn a_cluster_that_has_just_started_waits_for_booting_nodes_and_a_new_leader_does_not() {
-    for (what, uptime, lease_age, lost_after) in [
+    for (case, uptime, lease_age, lost_after) in [
         ("the master has just booted", 2, 15, 60),
         ("there was no quorum for a while", 9000, 300, 60),
         ("the leader has changed", 9000, 12, 5),
         ("a master that was restarted a moment ago took over", 15, 8, 5),
     ] {
-        let mut world = World::new(&["n1", "n2"]);
-        world.beats = Arc::new(HeartbeatTable::after_uptime(Duration::from_secs(uptime)));
-        world.lifecycle.heartbeats = world.beats.clone();
-        let renewed = raftsman_api::time::micros(world.cluster.time - Duration::from_secs(lease_age));
-        world.cluster.put(json!({
+        let mut fixture = Fixture::new(&["n1", "n2"]);
+        fixture.heartbeats = Arc::new(HeartbeatTable::after_uptime(Duration::from_secs(uptime)));
+        fixture.lifecycle.heartbeats = fixture.heartbeats.clone();
+        let renewed = raftsman_api::time::format_micros(fixture.cluster.time - Duration::from_secs(lease_age));
+        fixture.cluster.put(json!({
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": "n1", "namespace": "kube-node-lease"}, "spec": {"renewTime": renewed},
         }));
-        world.pass(lost_after - 1, &["n2"]);
-        assert_eq!(world.ready(&node("n1")), "True", "{what}");
-        world.pass(1, &["n2"]);
-        assert_eq!(world.taints("n1"), LOST, "{what}");
+        fixture.advance(lost_after - 1, &["n2"]);
+        assert_eq!(fixture.ready(&node("n1")), "True", "{case}");
+        fixture.advance(1, &["n2"]);
+        assert_eq!(fixture.taints("n1"), LOST, "{case}");
     }
 }

@@ -1,10 +1,11 @@
-//! From which nodes pods are evicted: from those that are lost, unless so many are lost that it is the network, and not they.
+//! Zone-aware eviction: evicts pods from lost nodes, unless so many are lost that a network partition is the likelier
+//! cause.
 //!
-//! The rules are those of upstream's node life-cycle controller (`--unhealthy-zone-threshold`, `--large-cluster-size-threshold`,
-//! `--secondary-node-eviction-rate`), but for its `--node-eviction-rate`: where nodes are lost one by one, all of their pods go
-//! at once.
+//! Follows upstream's node lifecycle controller (`--unhealthy-zone-threshold`, `--large-cluster-size-threshold`,
+//! `--secondary-node-eviction-rate`), except for `--node-eviction-rate`: outside a disruption, lost nodes are evicted
+//! without a rate limit.
 
-use super::{NodeLifecycle, judge, taints};
+use super::{NodeLifecycle, conditions, taints};
 use crate::objects::{self, NODES};
 use crate::{Action, Now, Plan};
 use jiff::Timestamp;
@@ -17,39 +18,43 @@ use std::time::Duration;
 
 const REGION: &str = "topology.kubernetes.io/region";
 const ZONE: &str = "topology.kubernetes.io/zone";
-/// From so many unhealthy nodes in a hundred on, a zone is disrupted …
-const DISRUPTED_PERCENT: usize = 55;
-/// … if there are at least so many.
-const DISRUPTED_LEAST: usize = 3;
-/// In a disrupted zone with more nodes than this, one node is evicted from now and then; in a smaller one, none.
-const LARGE: usize = 50;
-/// That is the time between two.
-const SELDOM: Duration = Duration::from_secs(100);
-/// How often nodes are looked at again from which nobody is evicted yet.
-const WITHHELD: Duration = Duration::from_secs(1);
+/// A zone is disrupted when at least this percentage of its nodes is unhealthy.
+const UNHEALTHY_ZONE_PERCENT: usize = 55;
+/// Fewer unhealthy nodes than this never count as a disruption.
+const MIN_UNHEALTHY_NODES: usize = 3;
+/// A disrupted zone with more nodes than this is evicted one node at a time; a smaller one not at all.
+const LARGE_ZONE_THRESHOLD: usize = 50;
+/// Time between evictions in a large disrupted zone.
+const SECONDARY_EVICTION_INTERVAL: Duration = Duration::from_secs(100);
+/// How often postponed evictions are reconsidered.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node of a zone.
-struct Member {
+struct ZoneNode {
     object: Arc<Object>,
     node: Arc<Node>,
-    /// It gives signs of life, and says nothing bad of itself.
+    /// The node sends heartbeats and does not report `Ready=False`.
     healthy: bool,
-    /// Its pods are to go, and have not been told so.
-    condemned: bool,
+    /// The node is lost but has no eviction taint yet.
+    needs_eviction: bool,
 }
 
-impl Member {
+impl ZoneNode {
     fn new(lifecycle: &NodeLifecycle, view: &View, object: &Arc<Object>, now: &Now) -> Option<Self> {
         let node = objects::decode::<Node>(object)?;
-        let left = lifecycle.left(view, object, now);
-        // Nodes that are cut off together fall silent together, but not in the same moment: the first one that is lost must not be
-        // taken for the only one.
-        let heard = left > lifecycle.grace / 2;
-        let ready = judge::ready(&node);
-        // One that is heard of again will say how it is.
+        let left = lifecycle.remaining(view, object, now);
+        // Nodes that are partitioned together go silent at slightly different times. Use half the grace period, so that
+        // the first lost node is not mistaken for the only one.
+        let has_recent_heartbeat = left > lifecycle.grace_period / 2;
+        let ready = conditions::ready_status(&node);
+        // A node whose heartbeats have resumed will report its status itself.
         let lost = ready == Some("False") || ready != Some("True") && left.is_zero();
-        let condemned = lost && taints::evicted_since(&node).is_none();
-        Some(Self { object: object.clone(), healthy: heard && ready != Some("False"), condemned, node })
+        let needs_eviction = lost && taints::evicted_since(&node).is_none();
+        Some(Self {
+            object: object.clone(),
+            healthy: has_recent_heartbeat && ready != Some("False"),
+            needs_eviction,
+            node,
+        })
     }
 
     fn patch(&self, taints: impl serde::Serialize) -> Action {
@@ -57,69 +62,70 @@ impl Member {
     }
 }
 
-/// Taints the nodes whose pods are to go, and takes that back when no node at all is left to go to.
+/// Adds eviction taints to lost nodes, and removes them all when no healthy node is left.
 pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
     let mut plan = Plan::none();
-    let mut zones: BTreeMap<(&str, &str), Vec<Member>> = BTreeMap::new();
+    let mut zones: BTreeMap<(&str, &str), Vec<ZoneNode>> = BTreeMap::new();
     for object in view.list(&NODES, None) {
         let label = |name| object.meta.label(name).unwrap_or("");
-        let member = Member::new(lifecycle, view, object, now);
+        let member = ZoneNode::new(lifecycle, view, object, now);
         zones.entry((label(REGION), label(ZONE))).or_default().extend(member);
     }
     let members = || zones.values().flatten();
     if !members().any(|member| member.healthy) {
-        // Those that are only silent for a moment may still be judged.
-        let judged = members().all(|member| judge::ready(&member.node) != Some("True"));
-        for member in members().filter(|_| judged) {
+        // Nodes that are still `Ready` may be silent only briefly, so wait until none is.
+        let none_ready = members().all(|member| conditions::ready_status(&member.node) != Some("True"));
+        for member in members().filter(|_| none_ready) {
             if let Some(kept) = taints::without_eviction(&member.node) {
                 plan.push(member.patch(kept));
             }
         }
-        if members().any(|member| member.condemned) {
-            plan.requeue(WITHHELD);
+        if members().any(|member| member.needs_eviction) {
+            plan.requeue(RECHECK_INTERVAL);
         }
         return plan;
     }
     for zone in zones.values() {
-        let condemned = zone.iter().filter(|member| member.condemned);
-        let chosen: Vec<&Member> = match pace(zone, now.time) {
-            Pace::AtOnce => condemned.collect(),
-            // The one that is lost for the longest time.
-            Pace::One => condemned
-                .min_by_key(|member| (judge::since(&member.node), member.object.key.clone()))
+        let candidates = zone.iter().filter(|member| member.needs_eviction);
+        let chosen: Vec<&ZoneNode> = match eviction_rate(zone, now.time) {
+            EvictionRate::All => candidates.collect(),
+            // The node that has been lost the longest.
+            EvictionRate::One => candidates
+                .min_by_key(|member| (conditions::ready_transition_time(&member.node), member.object.key.clone()))
                 .into_iter()
                 .collect(),
-            Pace::None => Vec::new(),
+            EvictionRate::None => Vec::new(),
         };
         for member in &chosen {
             plan.chain(
-                taints::wanted(&member.node, true, now).map(|wanted| member.patch(wanted)).into_iter().collect(),
+                taints::desired(&member.node, true, now).map(|desired| member.patch(desired)).into_iter().collect(),
             );
         }
-        if zone.iter().filter(|member| member.condemned).count() > chosen.len() {
-            plan.requeue(WITHHELD);
+        if zone.iter().filter(|member| member.needs_eviction).count() > chosen.len() {
+            plan.requeue(RECHECK_INTERVAL);
         }
     }
     plan
 }
 
-/// How many nodes of a zone may be evicted from.
+/// How many nodes of a zone may be evicted now.
 #[derive(Debug, PartialEq, Eq)]
-enum Pace {
-    AtOnce,
+enum EvictionRate {
+    All,
     One,
     None,
 }
 
-fn pace(zone: &[Member], now: Timestamp) -> Pace {
+fn eviction_rate(zone: &[ZoneNode], now: Timestamp) -> EvictionRate {
     let unhealthy = zone.iter().filter(|member| !member.healthy).count();
-    let disrupted = unhealthy >= DISRUPTED_LEAST && unhealthy * 100 >= zone.len() * DISRUPTED_PERCENT;
-    // A zone that is lost as a whole has other zones beside it: its pods go there.
+    let disrupted = unhealthy >= MIN_UNHEALTHY_NODES && unhealthy * 100 >= zone.len() * UNHEALTHY_ZONE_PERCENT;
+    // Another zone is healthy, so the pods of a fully lost zone can move there.
     if !disrupted || unhealthy == zone.len() {
-        return Pace::AtOnce;
+        return EvictionRate::All;
     }
     let last = zone.iter().filter_map(|member| taints::evicted_since(&member.node)).max();
-    let waited =
-        last.is_none_or(|last| Duration::try_from(now.duration_since(last)).is_ok_and(|passed| passed >= SELDOM));
-    if zone.len() > LARGE && waited { Pace::One } else { Pace::None }
+    let waited = last.is_none_or(|last| {
+        Duration::try_from(now.duration_since(last)).is_ok_and(|elapsed| elapsed >= SECONDARY_EVICTION_INTERVAL)
+    });
+    if zone.len() > LARGE_ZONE_THRESHOLD && waited { EvictionRate::One } else { EvictionRate::None }
 }

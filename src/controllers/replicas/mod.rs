@@ -1,4 +1,4 @@
-//! Keeping so many pods of a template: what ReplicationController and ReplicaSet have in common.
+//! The ReplicaSet and ReplicationController controllers, which share one implementation.
 
 mod owner;
 mod rank;
@@ -19,37 +19,39 @@ use raftsman_state::{Change, View};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-/// The controller of one kind.
-pub struct Replicas<T>(PhantomData<fn() -> T>);
+/// The controller for the kind `T`.
+pub struct ReplicasController<T>(PhantomData<fn() -> T>);
 
-impl Replicas<ReplicaSet> {
-    /// Keeps ReplicaSets.
+impl ReplicasController<ReplicaSet> {
     pub fn replica_sets() -> Self {
         Self(PhantomData)
     }
 }
 
-impl Replicas<ReplicationController> {
-    /// Keeps ReplicationControllers.
+impl ReplicasController<ReplicationController> {
     pub fn replication_controllers() -> Self {
         Self(PhantomData)
     }
 }
 
-impl<T: Replicated> Controller for Replicas<T> {
+impl<T: Replicated> Controller for ReplicasController<T> {
     fn name(&self) -> &'static str {
         T::CONTROLLER
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *T::resource() {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };
         }
-        if *resource == *PODS { ownership::concerned(change, view, T::resource(), T::selects) } else { Vec::new() }
+        if *resource == *PODS {
+            ownership::affected_owners(change, view, T::resource(), T::selects)
+        } else {
+            Vec::new()
+        }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, T::resource())
     }
 
@@ -61,11 +63,11 @@ impl<T: Replicated> Controller for Replicas<T> {
             return Plan::none();
         };
         let mut plan = Plan::none();
-        let (own, changes) = ownership::claim_pods(view, &owner.subject, &owner.selector, |_| true, pods::is_active);
+        let (owned, changes) = ownership::claim_pods(view, &owner.subject, &owner.selector, |_| true, pods::is_active);
         let (mut active, others): (Vec<PodObject>, Vec<PodObject>) =
-            own.into_iter().partition(|(_, pod)| pods::is_active(pod));
+            owned.into_iter().partition(|(_, pod)| pods::is_active(pod));
         let terminating = others.iter().filter(|(_, pod)| !pods::is_terminal(pod)).count();
-        // Adoptions and releases first; what they change is counted by the plan that follows them.
+        // Adoptions and releases first; the next plan sees their result.
         let claiming = !changes.is_empty();
         changes.into_iter().for_each(|change| plan.push(change));
         if !owner.subject.is_deleting() && !claiming {
@@ -73,12 +75,12 @@ impl<T: Replicated> Controller for Replicas<T> {
         }
         let (patch, delay) = status::patch(typed.as_ref(), &owner, &active, terminating, now);
         if let Some(patch) = patch {
-            match status::may_wait(&patch, &owner, &active, now) {
+            match status::write_delay(&patch, &owner, &active, now) {
                 Duration::ZERO => plan.push(Action::merge_status(&object, patch)),
                 wait => plan.requeue(wait),
             }
         }
-        plan.chain(owner.subject.failure(now).into_iter().collect());
+        plan.chain(owner.subject.failure_event(now).into_iter().collect());
         if let Some(delay) = delay {
             plan.requeue(delay);
         }
@@ -86,13 +88,17 @@ impl<T: Replicated> Controller for Replicas<T> {
     }
 }
 
-/// Makes missing pods, deletes those too many.
+/// Creates missing pods or deletes excess ones.
 fn manage(plan: &mut Plan, view: &View, owner: &Owner, active: &mut [PodObject], now: &Now) {
-    let wanted = usize::try_from(owner.replicas).unwrap_or(0);
-    if active.len() < wanted {
-        let missing = pods::may_make(wanted - active.len(), active.iter().map(|(_, pod)| &**pod));
+    let desired = usize::try_from(owner.replicas).unwrap_or(0);
+    if active.len() < desired {
+        let missing = pods::creation_limit(desired - active.len(), active.iter().map(|(_, pod)| &**pod));
         if missing == 0 {
-            return plan.push(owner.subject.event(false, "FailedCreate", pods::TOO_MANY_WAIT.to_owned()));
+            return plan.push(owner.subject.event(
+                false,
+                "FailedCreate",
+                pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned(),
+            ));
         }
         let prefix = format!("{}-", owner.subject.name());
         for salt in 0..missing {
@@ -100,13 +106,13 @@ fn manage(plan: &mut Plan, view: &View, owner: &Owner, active: &mut [PodObject],
                 continue;
             };
             let Some(template) = &owner.template else { return };
-            let pod = pods::of_template(template, &owner.subject, key.name(), prefix.clone());
-            plan.gradually(pods::creation(&owner.subject, key, &pod));
+            let pod = pods::from_template(template, &owner.subject, key.name(), prefix.clone());
+            plan.push_slow_start(pods::create_actions(&owner.subject, key, &pod));
         }
-    } else if active.len() > wanted {
+    } else if active.len() > desired {
         rank::sort(view, owner, active, now);
-        for (object, _) in active.iter().take((active.len() - wanted).min(BURST)) {
-            plan.chain(pods::deletion(&owner.subject, object));
+        for (object, _) in active.iter().take((active.len() - desired).min(BURST)) {
+            plan.chain(pods::delete_actions(&owner.subject, object));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the two kinds are made of, in one form.
+//! A common interface to ReplicaSet and ReplicationController.
 
 use crate::objects::{self, REPLICA_SETS, REPLICATION_CONTROLLERS};
 use crate::selector;
@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
-/// The replicas' owner.
+/// The fields of either kind that the controller needs.
 pub(crate) struct Owner {
     pub subject: Subject,
     pub generation: Option<i64>,
@@ -22,20 +22,16 @@ pub(crate) struct Owner {
     pub template: Option<PodTemplateSpec>,
 }
 
-/// A kind that keeps replicas.
+/// A kind that maintains replicas of a pod template.
 pub(crate) trait Replicated: DeserializeOwned + Send + Sync + 'static {
-    /// The name of its controller.
     const CONTROLLER: &'static str;
-    /// Its status.
     type Status: Serialize + Clone + Default;
-    /// Its resource.
     fn resource() -> &'static Resource;
-    /// Its parts; `None` if they make no sense (no or a broken selector).
+    /// The common fields; `None` if the selector is missing or invalid.
     fn owner(&self, object: &Arc<Object>) -> Option<Owner>;
-    /// Its status.
     fn status(&self) -> &Option<Self::Status>;
-    /// A status with these counts, its conditions taken from `old`, with `failure` among them or not.
-    fn with(old: Self::Status, counts: &super::status::Counts) -> Self::Status;
+    /// A status with these counts and the conditions of `old`, with `ReplicaFailure` updated.
+    fn new_status(old: Self::Status, counts: &super::status::Counts) -> Self::Status;
     /// Whether an owner selects a pod.
     fn selects(owner: &Arc<Object>, pod: &Object) -> bool {
         let typed = objects::decode::<Self>(owner).and_then(|typed| typed.owner(owner));
@@ -45,7 +41,7 @@ pub(crate) trait Replicated: DeserializeOwned + Send + Sync + 'static {
 
 fn owner(
     object: &Arc<Object>,
-    names: (&'static str, &'static str),
+    type_meta: (&'static str, &'static str),
     metadata: &ObjectMeta,
     (replicas, min_ready): (Option<i32>, Option<i32>),
     selector: Selector,
@@ -55,7 +51,7 @@ fn owner(
         return None;
     }
     Some(Owner {
-        subject: Subject { object: object.clone(), names },
+        subject: Subject { object: object.clone(), type_meta },
         generation: metadata.generation,
         replicas: replicas.unwrap_or(1),
         min_ready_seconds: min_ready.unwrap_or(0),
@@ -75,7 +71,7 @@ impl Replicated for ReplicaSet {
     fn owner(&self, object: &Arc<Object>) -> Option<Owner> {
         let spec = self.spec.as_ref()?;
         let numbers = (spec.replicas, spec.min_ready_seconds);
-        let selector = selector::of(&spec.selector)?;
+        let selector = selector::for_workload(&spec.selector)?;
         owner(object, ("apps/v1", "ReplicaSet"), &self.metadata, numbers, selector, spec.template.clone())
     }
 
@@ -83,12 +79,12 @@ impl Replicated for ReplicaSet {
         &self.status
     }
 
-    fn with(old: Self::Status, counts: &super::status::Counts) -> Self::Status {
+    fn new_status(old: Self::Status, counts: &super::status::Counts) -> Self::Status {
         Self::Status {
             replicas: counts.replicas,
-            fully_labeled_replicas: counts.some(counts.fully_labeled),
-            ready_replicas: counts.some(counts.ready),
-            available_replicas: counts.some(counts.available),
+            fully_labeled_replicas: counts.non_zero(counts.fully_labeled),
+            ready_replicas: counts.non_zero(counts.ready),
+            available_replicas: counts.non_zero(counts.available),
             terminating_replicas: Some(counts.terminating),
             observed_generation: counts.generation,
             conditions: counts.conditions(old.conditions),
@@ -110,20 +106,20 @@ impl Replicated for ReplicationController {
         let labels = template.as_ref().and_then(|template| template.metadata.as_ref()?.labels.clone());
         let selector = spec.selector.clone().filter(|selector| !selector.is_empty()).or(labels)?;
         let numbers = (spec.replicas, spec.min_ready_seconds);
-        let names = ("v1", "ReplicationController");
-        owner(object, names, &self.metadata, numbers, Selector::from_map(&selector), template)
+        let type_meta = ("v1", "ReplicationController");
+        owner(object, type_meta, &self.metadata, numbers, Selector::from_map(&selector), template)
     }
 
     fn status(&self) -> &Option<Self::Status> {
         &self.status
     }
 
-    fn with(old: Self::Status, counts: &super::status::Counts) -> Self::Status {
+    fn new_status(old: Self::Status, counts: &super::status::Counts) -> Self::Status {
         Self::Status {
             replicas: counts.replicas,
-            fully_labeled_replicas: counts.some(counts.fully_labeled),
-            ready_replicas: counts.some(counts.ready),
-            available_replicas: counts.some(counts.available),
+            fully_labeled_replicas: counts.non_zero(counts.fully_labeled),
+            ready_replicas: counts.non_zero(counts.ready),
+            available_replicas: counts.non_zero(counts.available),
             observed_generation: counts.generation,
             conditions: counts.conditions(old.conditions),
         }

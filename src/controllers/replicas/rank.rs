@@ -1,4 +1,4 @@
-//! Which pods go first when there are too many.
+//! Ranks pods for deletion on scale-down (upstream's `ActivePodsWithRanks`).
 
 use super::Owner;
 use crate::objects::PODS;
@@ -10,16 +10,16 @@ use raftsman_state::View;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 
-/// Annotation: pods with a lower cost go first.
+/// Pods with a lower cost are deleted first.
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// What decides about one pod, most important first; the smaller goes first.
+/// The deletion criteria of a pod, most important first.
 struct Rank {
     assigned: bool,
     phase: u8,
     ready: bool,
     cost: i32,
-    doubled: usize,
+    colocated: usize,
     ready_since: Option<Timestamp>,
     restarts: i32,
     created: Option<Timestamp>,
@@ -29,7 +29,7 @@ struct Rank {
 /// Sorts so that those to be deleted come first.
 pub(super) fn sort(view: &View, owner: &Owner, active: &mut [PodObject], now: &Now) {
     let nodes = related_per_node(view, owner, active);
-    active.sort_by_cached_key(|(_, pod)| Sorted(rank(pod, &nodes), now.time));
+    active.sort_by_cached_key(|(_, pod)| SortKey(rank(pod, &nodes), now.time));
 }
 
 /// Active pods on each node, of this owner and of the others under the same controller (a Deployment's ReplicaSets).
@@ -62,7 +62,7 @@ fn rank(pod: &Pod, nodes: &HashMap<String, usize>) -> Rank {
         },
         ready: pods::is_ready(pod),
         cost: cost.unwrap_or(0),
-        doubled: node.and_then(|node| nodes.get(node)).copied().unwrap_or(0),
+        colocated: node.and_then(|node| nodes.get(node)).copied().unwrap_or(0),
         ready_since: pods::ready_since(pod),
         restarts: statuses.iter().map(|status| status.restart_count).max().unwrap_or(0),
         created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
@@ -71,25 +71,25 @@ fn rank(pod: &Pod, nodes: &HashMap<String, usize>) -> Rank {
 }
 
 /// The age's order of magnitude: pods that are about as old are told apart by uid, so that no zone or node is favoured.
-fn magnitude(since: Option<Timestamp>, now: Timestamp) -> i32 {
+fn log_age(since: Option<Timestamp>, now: Timestamp) -> i32 {
     since.map_or(-1, |since| match now.duration_since(since).as_secs() {
         seconds if seconds > 0 => i32::try_from(seconds.ilog2()).unwrap_or(i32::MAX),
         _ => 0,
     })
 }
 
-struct Sorted(Rank, Timestamp);
+struct SortKey(Rank, Timestamp);
 
-impl Ord for Sorted {
+impl Ord for SortKey {
     fn cmp(&self, other: &Self) -> Ordering {
         let (a, b, now) = (&self.0, &other.0, self.1);
-        let by_age = |a: Option<Timestamp>, b: Option<Timestamp>| magnitude(a, now).cmp(&magnitude(b, now));
+        let by_age = |a: Option<Timestamp>, b: Option<Timestamp>| log_age(a, now).cmp(&log_age(b, now));
         a.assigned
             .cmp(&b.assigned)
             .then(a.phase.cmp(&b.phase))
             .then(a.ready.cmp(&b.ready))
             .then(a.cost.cmp(&b.cost))
-            .then(b.doubled.cmp(&a.doubled))
+            .then(b.colocated.cmp(&a.colocated))
             .then(by_age(a.ready_since, b.ready_since))
             .then(b.restarts.cmp(&a.restarts))
             .then(by_age(a.created, b.created))
@@ -97,16 +97,16 @@ impl Ord for Sorted {
     }
 }
 
-impl PartialOrd for Sorted {
+impl PartialOrd for SortKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Sorted {
+impl PartialEq for SortKey {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Sorted {}
+impl Eq for SortKey {}

@@ -1,16 +1,15 @@
-//! Counting replicas into a status.
+//! ReplicaSet and ReplicationController status.
 
 use super::{Owner, owner::Replicated};
 use crate::conditions::{self, Condition};
 use crate::ownership::PodObject;
-use crate::tally::{Tally, number};
+use crate::pod_counts::{PodCounts, saturating_i32};
 use crate::{Now, patch, pods};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_state::Object;
 use serde_json::Value;
 use std::time::Duration;
 
-/// The numbers of a status.
 pub(crate) struct Counts {
     pub replicas: i32,
     pub fully_labeled: i32,
@@ -25,19 +24,19 @@ pub(crate) struct Counts {
 
 impl Counts {
     /// Zero is left out, as upstream does.
-    pub fn some(&self, count: i32) -> Option<i32> {
+    pub fn non_zero(&self, count: i32) -> Option<i32> {
         (count != 0).then_some(count)
     }
 
-    /// The conditions with `ReplicaFailure` among them, or without.
-    pub fn conditions<C: Condition + From<Failed>>(&self, old: Option<Vec<C>>) -> Option<Vec<C>> {
+    /// The conditions with `ReplicaFailure` set or removed.
+    pub fn conditions<C: Condition + From<ReplicaFailure>>(&self, old: Option<Vec<C>>) -> Option<Vec<C>> {
         let mut all = old;
         match &self.failure {
-            None => conditions::remove(&mut all, FAILURE),
+            None => conditions::remove(&mut all, REPLICA_FAILURE),
             Some((reason, message)) => {
                 conditions::set(
                     &mut all,
-                    C::from(Failed { reason, message: message.clone(), time: self.time.clone() }),
+                    C::from(ReplicaFailure { reason, message: message.clone(), time: self.time.clone() }),
                 );
             }
         }
@@ -45,10 +44,10 @@ impl Counts {
     }
 }
 
-const FAILURE: &str = "ReplicaFailure";
+const REPLICA_FAILURE: &str = "ReplicaFailure";
 
-/// What a true `ReplicaFailure` says.
-pub(crate) struct Failed {
+/// The content of a true `ReplicaFailure` condition.
+pub(crate) struct ReplicaFailure {
     reason: &'static str,
     message: String,
     time: Time,
@@ -56,10 +55,10 @@ pub(crate) struct Failed {
 
 macro_rules! failure {
     ($($type:ty,)*) => {
-        $(impl From<Failed> for $type {
-            fn from(failed: Failed) -> Self {
+        $(impl From<ReplicaFailure> for $type {
+            fn from(failed: ReplicaFailure) -> Self {
                 Self {
-                    type_: FAILURE.to_owned(),
+                    type_: REPLICA_FAILURE.to_owned(),
                     status: "True".to_owned(),
                     reason: Some(failed.reason.to_owned()),
                     message: Some(failed.message),
@@ -75,15 +74,15 @@ failure! {
     k8s_openapi::api::core::v1::ReplicationControllerCondition,
 }
 
-/// How long a patch may stay unwritten: that of numbers which are on their way.
-pub(super) fn may_wait(patch: &Value, owner: &Owner, active: &[PodObject], now: &Now) -> Duration {
+/// How long a status patch may be deferred while the counts are still converging.
+pub(super) fn write_delay(patch: &Value, owner: &Owner, active: &[PodObject], now: &Now) -> Duration {
     let ready = active.iter().filter(|(_, pod)| pods::is_ready(pod)).count();
-    let there = usize::try_from(owner.replicas).is_ok_and(|wanted| ready == wanted && active.len() == wanted);
-    let more = ["observedGeneration", "conditions"].iter().any(|field| patch["status"].get(field).is_some());
-    now.may_wait(there || more)
+    let converged = usize::try_from(owner.replicas).is_ok_and(|desired| ready == desired && active.len() == desired);
+    let is_urgent = ["observedGeneration", "conditions"].iter().any(|field| patch["status"].get(field).is_some());
+    now.status_delay(converged || is_urgent)
 }
 
-/// The patch that brings the status up to date, and when a pod becomes available by waiting.
+/// The status patch, if any, and the time until the next pod becomes available.
 pub(super) fn patch<T: Replicated>(
     typed: &T,
     owner: &Owner,
@@ -94,22 +93,22 @@ pub(super) fn patch<T: Replicated>(
     let labels = owner.template.as_ref().and_then(|template| template.metadata.as_ref()?.labels.as_ref());
     let labelled =
         |object: &Object| labels.into_iter().flatten().all(|(key, value)| object.meta.label(key) == Some(value));
-    let tally = Tally::of(active.iter().map(|(_, pod)| pod.clone()), owner.min_ready_seconds, now.time);
+    let pod_counts = PodCounts::from_pods(active.iter().map(|(_, pod)| pod.clone()), owner.min_ready_seconds, now.time);
     let failure = now.failure.as_ref().and_then(|failure| match failure.verb {
         "create" => Some(("FailedCreate", failure.message.clone())),
         "delete" => Some(("FailedDelete", failure.message.clone())),
         _ => None,
     });
     let counts = Counts {
-        replicas: number(tally.active),
+        replicas: saturating_i32(pod_counts.active),
         fully_labeled: active.iter().map(|(object, _)| i32::from(labelled(object))).sum(),
-        ready: number(tally.ready),
-        available: number(tally.available),
+        ready: saturating_i32(pod_counts.ready),
+        available: saturating_i32(pod_counts.available),
         terminating: i32::try_from(terminating).unwrap_or(i32::MAX),
         generation: owner.generation,
         failure,
         time: Time(now.time),
     };
-    let new = T::with(typed.status().clone().unwrap_or_default(), &counts);
-    (patch::status(typed.status(), &new), tally.next)
+    let new = T::new_status(typed.status().clone().unwrap_or_default(), &counts);
+    (patch::status(typed.status(), &new), pod_counts.next_available)
 }

@@ -5,7 +5,7 @@ use crate::testing::Cluster;
 use crate::{Failure, Key};
 use k8s_openapi::api::core::v1::Pod;
 use proptest::prelude::*;
-use raftsman_api::kind::read;
+use raftsman_api::kind::decoded;
 use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -30,8 +30,8 @@ fn pod(name: &str, labels: Value) -> Value {
     })
 }
 
-fn controller() -> Replicas<ReplicaSet> {
-    Replicas::replica_sets()
+fn controller() -> ReplicasController<ReplicaSet> {
+    ReplicasController::replica_sets()
 }
 
 fn status(cluster: &Cluster, key: &Key) -> Value {
@@ -39,18 +39,18 @@ fn status(cluster: &Cluster, key: &Key) -> Value {
 }
 
 #[test]
-fn pods_are_made_of_the_template_and_counted() {
+fn pods_are_created_from_the_template_and_counted() {
     let mut cluster = Cluster::default();
     let set = cluster.put(rs("web", 2)).key.clone();
     cluster.settle(&[&controller()]);
     let names = cluster.names(&PODS);
     assert_eq!(names.len(), 2);
-    let made = cluster.json(&Key::new(&PODS, "x", &names[0]));
+    let created = cluster.json(&Key::new(&PODS, "x", &names[0]));
     assert!(names[0].starts_with("web-"), "{names:?}");
-    assert_eq!(made.text("metadata.generateName"), "web-");
-    assert_eq!(made.at("metadata.labels"), &json!({"app": "web", "tier": "front"}));
-    assert_eq!(made.at("metadata.annotations"), &json!({"note": "kept"}));
-    let owner = &made.list("metadata.ownerReferences")[0];
+    assert_eq!(created.text("metadata.generateName"), "web-");
+    assert_eq!(created.at("metadata.labels"), &json!({"app": "web", "tier": "front"}));
+    assert_eq!(created.at("metadata.annotations"), &json!({"note": "kept"}));
+    let owner = &created.list("metadata.ownerReferences")[0];
     assert_eq!(owner["uid"], cluster.json(&set)["metadata"]["uid"]);
     assert_eq!((&owner["kind"], &owner["controller"]), (&json!("ReplicaSet"), &json!(true)));
     let expected = json!({"replicas": 2, "fullyLabeledReplicas": 2, "observedGeneration": 1, "terminatingReplicas": 0});
@@ -79,13 +79,13 @@ fn a_replication_controller_selects_by_its_templates_labels() {
         }))
         .key
         .clone();
-    cluster.settle(&[&Replicas::replication_controllers()]);
+    cluster.settle(&[&ReplicasController::replication_controllers()]);
     assert_eq!(cluster.names(&PODS).len(), 1);
     assert_eq!(status(&cluster, &key)["replicas"], 1);
 }
 
 #[test]
-fn orphans_that_fit_are_adopted_and_what_fits_no_more_is_released() {
+fn matching_orphans_are_adopted_and_relabelled_pods_released() {
     let mut cluster = Cluster::default();
     cluster.put(pod("orphan", json!({"app": "web"})));
     cluster.put(pod("stranger", json!({"app": "other"})));
@@ -122,8 +122,8 @@ fn a_pod_that_is_being_deleted_is_replaced_at_once() {
 }
 
 #[test]
-fn the_worst_pod_goes_first() {
-    // Each case: two pods that differ in one thing; the first is to go.
+fn lowest_ranked_pod_is_deleted_first() {
+    // Each case has two pods that differ in one criterion; `worse` must be deleted.
     let base =
         json!({"node": "n1", "phase": "Running", "ready": "2026-01-02T03:00:00Z", "created": "2026-01-02T02:00:00Z"});
     let cases = [
@@ -136,7 +136,7 @@ fn the_worst_pod_goes_first() {
         ("restarted more", json!({"restarts": 3})),
         ("younger", json!({"created": "2026-01-02T03:04:00Z"})),
     ];
-    for (what, change) in cases {
+    for (case, change) in cases {
         let mut cluster = Cluster::default();
         let owner = cluster.put(rs("web", 0));
         let reference = json!([{
@@ -146,7 +146,7 @@ fn the_worst_pod_goes_first() {
         let mut worse = base.clone();
         worse.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
         all.push(("worse", worse));
-        if what == "doubled up" {
+        if case == "doubled up" {
             all.push(("companion", json!({"node": "n2", "phase": "Running", "ready": base["ready"], "created": base["created"], "cost": "9"})));
         }
         for (name, traits) in &all {
@@ -181,7 +181,7 @@ fn the_worst_pod_goes_first() {
             .filter(|action| action.verb() == "delete")
             .map(|action| action.key().name().to_owned())
             .collect();
-        assert_eq!(deleted, ["worse"], "{what}");
+        assert_eq!(deleted, ["worse"], "{case}");
     }
 }
 
@@ -196,13 +196,13 @@ fn availability_waits_for_min_ready_seconds() {
     let plan = cluster.step(&controller(), &key);
     assert_eq!(plan.requeue_after, Some(std::time::Duration::from_secs(10)));
     assert_eq!(status(&cluster, &key).get("availableReplicas"), None);
-    cluster.pass(10);
+    cluster.advance(10);
     cluster.step(&controller(), &key);
     assert_eq!(status(&cluster, &key)["availableReplicas"], 1);
 }
 
 #[test]
-fn a_refusal_becomes_a_condition_and_an_event_until_it_is_over() {
+fn rejection_is_reported_as_a_condition_and_an_event_until_resolved() {
     let mut cluster = Cluster::default();
     let key = cluster.put(rs("web", 1)).key.clone();
     let mut now = cluster.now();
@@ -217,7 +217,7 @@ fn a_refusal_becomes_a_condition_and_an_event_until_it_is_over() {
 }
 
 #[test]
-fn one_plan_makes_no_more_than_a_burst() {
+fn one_plan_creates_at_most_a_burst() {
     let mut cluster = Cluster::default();
     let key = cluster.put(rs("web", 1200)).key.clone();
     let creates = |plan: &Plan| plan.actions().filter(|action| action.verb() == "create").count();
@@ -242,7 +242,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (0..2_usize).prop_map(Step::Plan),
         1 => (0..2_usize, 0..6_i64).prop_map(|(set, size)| Step::Scale(set, size)),
         1 => any::<usize>().prop_map(Step::Delete),
-        1 => (any::<usize>(), any::<bool>()).prop_map(|(pod, well)| Step::Finish(pod, well)),
+        1 => (any::<usize>(), any::<bool>()).prop_map(|(pod, succeeded)| Step::Finish(pod, succeeded)),
         1 => (any::<usize>(), any::<bool>()).prop_map(|(pod, other)| Step::Relabel(pod, other)),
         1 => any::<usize>().prop_map(Step::Run),
         1 => any::<usize>().prop_map(Step::Bind),
@@ -252,32 +252,32 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
-    /// Whatever happens in between, every set ends with exactly as many active pods as it wants.
+    /// Whatever happens in between, every ReplicaSet converges to exactly its desired number of active pods.
     #[test]
     fn converges_to_exactly_the_wanted_number(steps in prop::collection::vec(step(), 0..60)) {
         let mut cluster = Cluster::default();
         let sets = [cluster.put(rs("a", 3)).key.clone(), cluster.put(rs("b", 2)).key.clone()];
         for step in steps {
             let names = cluster.names(&PODS);
-            let pick = |at: usize| (!names.is_empty()).then(|| Key::new(&PODS, "x", &names[at % names.len()]));
+            let pick = |index: usize| (!names.is_empty()).then(|| Key::new(&PODS, "x", &names[index % names.len()]));
             match step {
-                Step::Plan(at) => { cluster.step(&controller(), &sets[at]); }
-                Step::Scale(at, size) => cluster.edit(&sets[at], |set| super::tests::set(set, "spec.replicas", size)),
-                Step::Delete(at) => if let Some(key) = pick(at) {
+                Step::Plan(index) => { cluster.step(&controller(), &sets[index]); }
+                Step::Scale(index, size) => cluster.edit(&sets[index], |set| super::tests::set(set, "spec.replicas", size)),
+                Step::Delete(index) => if let Some(key) = pick(index) {
                     let pod = cluster.json(&key);
                     cluster.delete(pod, None, None);
                 },
-                Step::Finish(at, well) => if let Some(key) = pick(at) {
-                    cluster.edit(&key, |pod| set(pod, "status.phase", if well { "Succeeded" } else { "Failed" }));
+                Step::Finish(index, succeeded) => if let Some(key) = pick(index) {
+                    cluster.edit(&key, |pod| set(pod, "status.phase", if succeeded { "Succeeded" } else { "Failed" }));
                 },
-                Step::Relabel(at, other) => if let Some(key) = pick(at) {
+                Step::Relabel(index, other) => if let Some(key) = pick(index) {
                     cluster.edit(&key, |pod| set_label(pod, "app", if other { "a" } else { "b" }));
                 },
-                Step::Run(at) => if let Some(key) = pick(at) { cluster.run_pod(&key, true) },
-                Step::Bind(at) => if let Some(key) = pick(at) {
+                Step::Run(index) => if let Some(key) = pick(index) { cluster.run_pod(&key, true) },
+                Step::Bind(index) => if let Some(key) = pick(index) {
                     cluster.edit(&key, |pod| set(pod, "spec.nodeName", "n1"));
                 },
-                Step::Leave(at) => if let Some(key) = pick(at).filter(|key| cluster.view().get(key).unwrap().meta.deleting) {
+                Step::Leave(index) => if let Some(key) = pick(index).filter(|key| cluster.view().get(key).unwrap().meta.deleting) {
                     cluster.remove(&key);
                 },
             }
@@ -286,12 +286,12 @@ proptest! {
         for key in &sets {
             let view = cluster.view();
             let object = view.get(key).unwrap();
-            let wanted = cluster.json(key).int("spec.replicas").unwrap();
+            let desired = cluster.json(key).int("spec.replicas").unwrap();
             let active = view.by_owner(&object.meta.uid).filter(|pod| {
-                pods::is_active(&pod.typed(read::<Pod>).unwrap()) && pod.meta.label("app") == Some(key.name())
+                pods::is_active(&pod.typed(decoded::<Pod>).unwrap()) && pod.meta.label("app") == Some(key.name())
             });
-            prop_assert_eq!(i64::try_from(active.count()).unwrap(), wanted);
-            prop_assert_eq!(cluster.json(key).int("status.replicas"), Some(wanted));
+            prop_assert_eq!(i64::try_from(active.count()).unwrap(), desired);
+            prop_assert_eq!(cluster.json(key).int("status.replicas"), Some(desired));
         }
     }
 }

@@ -1,69 +1,71 @@
-//! `v1 ResourceQuota`: says what a quota holds and what is used of it. Writes add what they use themselves (see the API server's
-//! admission); this controller counts for a new quota, and again when something goes or ends.
+//! ResourceQuota controller: maintains `status.hard` and `status.used`. Quota admission adds each write's usage; this
+//! controller counts for a new quota, and recounts when objects are deleted or terminate.
 
-mod account;
-mod ledger;
+mod cache;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use crate::objects::{self, QUOTAS};
 use crate::{Action, Controller, Now, Plan, WorkKey, patch};
+use cache::UsageCache;
 use k8s_openapi::api::core::v1::{ResourceQuota, ResourceQuotaStatus};
-use ledger::Ledger;
 use parking_lot::Mutex;
-use raftsman_api::quota::{self, Measure, Rules};
+use raftsman_api::quota::{self, Evaluator, Rules};
 use raftsman_state::{Change, View};
 use std::time::Duration;
 
-/// The controller of ResourceQuotas. Its plans follow from the View alone: what it remembers only spares it to count everything anew.
+/// Plans depend only on the View; the cache merely avoids recounting everything.
 #[derive(Default)]
-pub struct ResourceQuotas(Mutex<Ledger>);
+pub struct ResourceQuotaController(Mutex<UsageCache>);
 
-impl Controller for ResourceQuotas {
+impl Controller for ResourceQuotaController {
     fn name(&self) -> &'static str {
         "resourcequota-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
-        let comes_or_goes = change.deleted || change.previous.is_none();
-        let own = (key.resource == *QUOTAS).then(|| key.clone());
+        let created_or_deleted = change.deleted || change.previous.is_none();
+        let changed_quota = (key.resource == *QUOTAS).then(|| key.clone());
         let mut quotas = view.list(&QUOTAS, Some(key.namespace())).peekable();
         if key.namespace().is_empty() || quotas.peek().is_none() {
-            return own.into_iter().collect();
+            return changed_quota.into_iter().collect();
         }
-        let measure = Measure::of(key.resource.group(), key.resource.plural());
-        if !measure.is_some_and(|measure| measure.reads() || comes_or_goes) {
-            return own.into_iter().collect();
+        let evaluator = Evaluator::for_resource(key.resource.group(), key.resource.plural());
+        if !evaluator.is_some_and(|evaluator| evaluator.depends_on_content() || created_or_deleted) {
+            return changed_quota.into_iter().collect();
         }
-        quotas.map(|quota| quota.key.clone()).chain(own).collect()
+        quotas.map(|quota| quota.key.clone()).chain(changed_quota).collect()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &QUOTAS)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some((object, typed)) = objects::get::<ResourceQuota>(view, key) else {
-            self.0.lock().close(key);
+            self.0.lock().remove(key);
             return plan;
         };
         let Some(spec) = &typed.spec else {
             return plan;
         };
-        let (used, next) = self.0.lock().count(view, key, &Rules::of(spec), now.time);
+        let (used, next) = self.0.lock().count(view, key, &Rules::from_spec(spec), now.time);
         if let Some(next) = next {
             let left = Duration::try_from(next.duration_since(now.time)).unwrap_or_default();
             plan.requeue(left + Duration::from_secs(1));
         }
-        let told = typed.status.clone().unwrap_or_default();
-        if quota::read(&told.hard) == quota::read(&spec.hard) && quota::read(&told.used) == used {
+        let old_status = typed.status.clone().unwrap_or_default();
+        if quota::parse_resources(&old_status.hard) == quota::parse_resources(&spec.hard)
+            && quota::parse_resources(&old_status.used) == used
+        {
             return plan;
         }
-        let status = ResourceQuotaStatus { hard: spec.hard.clone(), used: Some(quota::write(&used)) };
+        let status = ResourceQuotaStatus { hard: spec.hard.clone(), used: Some(quota::to_resource_list(&used)) };
         if let Some(patch) = patch::status(&typed.status, &status) {
-            // Whatever was added since must not be lost.
+            // Require the revision, so that usage added by admission since is not lost.
             plan.push(Action::patch_status(&object, patch));
         }
         plan

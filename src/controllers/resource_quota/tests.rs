@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use super::ResourceQuotas;
+use super::ResourceQuotaController;
 use crate::testing::Cluster;
 use crate::{Controller, Key};
 use raftsman_api::value::{At, set};
@@ -20,18 +20,18 @@ fn pod(name: &str, cpu: &str) -> Value {
     })
 }
 
-/// The plan, after which nothing is left to do.
-fn settle(cluster: &mut Cluster, quotas: &ResourceQuotas, key: &Key) -> Value {
+/// Syncs a quota, checks that nothing is left to do, and returns `status.used`.
+fn settle(cluster: &mut Cluster, quotas: &ResourceQuotaController, key: &Key) -> Value {
     cluster.step(quotas, key);
     assert!(cluster.step(quotas, key).is_empty());
-    let fresh = ResourceQuotas::default();
-    assert!(cluster.step(&fresh, key).is_empty(), "what it remembers is what it would count");
+    let fresh = ResourceQuotaController::default();
+    assert!(cluster.step(&fresh, key).is_empty(), "the cache agrees with a full recount");
     cluster.json(key)["status"]["used"].clone()
 }
 
 #[test]
-fn a_quota_says_what_is_used_and_follows_what_goes() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotas::default());
+fn status_tracks_usage() {
+    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
     let a = cluster.put(pod("a", "1")).key.clone();
     let b = cluster.put(pod("b", "500m")).key.clone();
     cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "other"}}));
@@ -56,29 +56,29 @@ fn a_quota_says_what_is_used_and_follows_what_goes() {
 }
 
 #[test]
-fn a_pod_that_should_be_gone_no_longer_counts() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotas::default());
+fn pod_past_its_deletion_grace_period_no_longer_counts() {
+    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
     let key = cluster.put(quota("q", json!({"pods": "1"}))).key.clone();
     let lost = cluster.put(pod("lost", "1")).key.clone();
     let mut object = cluster.json(&lost);
     set(&mut object, "spec.nodeName", "n");
     cluster.delete(object, None, None);
     assert_eq!(settle(&mut cluster, &quotas, &key), json!({"pods": "1"}));
-    let again = cluster.step(&quotas, &key).requeue_after.unwrap();
-    assert_eq!(again.as_secs(), 31);
-    cluster.pass(again.as_secs());
+    let delay = cluster.step(&quotas, &key).requeue_after.unwrap();
+    assert_eq!(delay.as_secs(), 31);
+    cluster.advance(delay.as_secs());
     assert_eq!(settle(&mut cluster, &quotas, &key), json!({"pods": "0"}));
     cluster.remove(&lost);
     assert_eq!(settle(&mut cluster, &quotas, &key), json!({"pods": "0"}));
 }
 
 #[test]
-fn sums_that_are_too_large_are_counted_anew() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotas::default());
+fn saturated_sums_are_recounted() {
+    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
     let key = cluster.put(quota("q", json!({"cpu": "1"}))).key.clone();
     settle(&mut cluster, &quotas, &key);
-    let most = i64::MAX.to_string();
-    let all = ["a", "b"].map(|name| cluster.put(pod(name, &most)).key.clone());
+    let max = i64::MAX.to_string();
+    let all = ["a", "b"].map(|name| cluster.put(pod(name, &max)).key.clone());
     cluster.put(pod("c", "1"));
     settle(&mut cluster, &quotas, &key);
     all.iter().for_each(|pod| cluster.remove(pod));
@@ -86,26 +86,29 @@ fn sums_that_are_too_large_are_counted_anew() {
 }
 
 #[test]
-fn quotas_are_asked_for_when_something_comes_or_goes() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotas::default());
-    let wanted = |cluster: &Cluster| {
+fn only_changes_that_affect_usage_queue_quotas() {
+    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
+    let affected = |cluster: &Cluster| {
         let view = cluster.view();
         let last = view.revision() - 1;
         let tables = view.tables().flat_map(|(resource, _)| view.changes_after(resource, last).unwrap());
-        tables.flat_map(|change| quotas.wants(change, &view)).map(|key| key.name().to_owned()).collect::<Vec<_>>()
+        tables
+            .flat_map(|change| quotas.affected_keys(change, &view))
+            .map(|key| key.name().to_owned())
+            .collect::<Vec<_>>()
     };
     let pod = cluster.put(pod("p", "1")).key.clone();
-    assert_eq!(wanted(&cluster), [""; 0]);
+    assert_eq!(affected(&cluster), [""; 0]);
     cluster.put(quota("q", json!({"pods": "1"})));
-    assert!(wanted(&cluster).contains(&"q".to_owned()));
+    assert!(affected(&cluster).contains(&"q".to_owned()));
     cluster.edit(&pod, |pod| set(pod, "status.phase", "Failed"));
-    assert_eq!(wanted(&cluster), ["q"]);
+    assert_eq!(affected(&cluster), ["q"]);
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "x"}});
     let map = cluster.put(map).key.clone();
-    assert_eq!(wanted(&cluster), ["q"]);
+    assert_eq!(affected(&cluster), ["q"]);
     cluster.edit(&map, |map| set(map, "data.a", "b"));
-    assert_eq!(wanted(&cluster), [""; 0]);
+    assert_eq!(affected(&cluster), [""; 0]);
     cluster.remove(&map);
-    assert_eq!(wanted(&cluster), ["q"]);
+    assert_eq!(affected(&cluster), ["q"]);
     assert!(!cluster.json(&pod).text("status.phase").is_empty());
 }

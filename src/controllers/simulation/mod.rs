@@ -1,4 +1,4 @@
-//! Simulated nodes: they are ready, and say that their pods run. Nothing runs anywhere, and no address leads to it.
+//! Simulated nodes: reports them as ready and their pods as running. No containers run, and the pods get no IPs.
 
 mod pod;
 
@@ -12,12 +12,12 @@ use serde_json::json;
 use std::sync::Arc;
 
 /// Stands in for the agents of simulated nodes.
-pub struct Simulation {
-    /// Signs of life: who gives any is a machine, whatever its labels say.
+pub struct SimulationController {
+    /// A node that sends heartbeats is real, whatever its labels say.
     pub heartbeats: Arc<dyn Heartbeats>,
 }
 
-/// Whether a Node is simulated, unless it gives signs of life.
+/// Whether a Node has the simulation label. Callers must also check for heartbeats.
 pub(crate) fn is_simulated(node: &Object) -> bool {
     node.meta.label(LABEL).is_some()
 }
@@ -28,45 +28,49 @@ fn node_of<'a>(view: &'a View, pod: &Object) -> Option<&'a Arc<Object>> {
     view.get(&Key::new(&NODES, "", name)).filter(|node| is_simulated(node))
 }
 
-/// The node says that it is ready, and that it has what its maker says.
-fn ready(object: &Object, node: &Node, now: &Now) -> Option<Action> {
+/// Sets the node's `Ready` condition, unless it is true already.
+fn mark_ready(object: &Object, node: &Node, now: &Now) -> Option<Action> {
     let status = node.status.as_ref();
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     if conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True") {
         return None;
     }
-    let now = time::seconds(now.time);
+    let now = time::format_seconds(now.time);
     let ready = json!([{
         "type": "Ready", "status": "True", "reason": "Simulated", "lastHeartbeatTime": now, "lastTransitionTime": now,
     }]);
     Some(Action::patch_status(object, json!({ "status": { "conditions": ready } })))
 }
 
-impl Controller for Simulation {
+impl Controller for SimulationController {
     fn name(&self) -> &'static str {
         "simulation-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if change.deleted {
             return Vec::new();
         }
         if key.resource == *PODS {
-            // Where pods stay pending, there is something to say only when they end.
-            let speaks = |node: &Arc<Object>| change.object.meta.deleting || node.meta.label(LABEL) != Some(IDLE);
-            return if node_of(view, &change.object).is_some_and(speaks) { vec![key.clone()] } else { Vec::new() };
+            // Pods on an idle node stay pending, so only their deletion needs handling.
+            let needs_update = |node: &Arc<Object>| change.object.meta.deleting || node.meta.label(LABEL) != Some(IDLE);
+            return if node_of(view, &change.object).is_some_and(needs_update) {
+                vec![key.clone()]
+            } else {
+                Vec::new()
+            };
         }
         if key.resource != *NODES || !is_simulated(&change.object) {
             return Vec::new();
         }
-        // Its pods may have been there before it.
-        let new = change.previous.as_ref().is_none_or(|was| was.meta.labels != change.object.meta.labels);
+        // Its pods may have been bound before the node existed.
+        let new = change.previous.as_ref().is_none_or(|old| old.meta.labels != change.object.meta.labels);
         let pods = new.then(|| view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone()));
         std::iter::once(key.clone()).chain(pods.into_iter().flatten()).collect()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let nodes = view.list(&NODES, None).filter(|node| is_simulated(node));
         nodes
             .flat_map(|node| {
@@ -84,7 +88,7 @@ impl Controller for Simulation {
         let Some(node) = node.filter(|node| self.heartbeats.last_seen(node.key.name()).is_none()) else { return plan };
         if key.resource == *NODES {
             plan.chain(
-                objects::decode::<Node>(object).and_then(|node| ready(object, &node, now)).into_iter().collect(),
+                objects::decode::<Node>(object).and_then(|node| mark_ready(object, &node, now)).into_iter().collect(),
             );
         } else if let Some(typed) = objects::decode::<Pod>(object) {
             pod::plan(object, &typed, node.meta.label(LABEL) != Some(IDLE), now, &mut plan);

@@ -3,13 +3,13 @@
 use super::*;
 use crate::HeartbeatTable;
 use crate::testing::Cluster;
-use raftsman_api::simulation::{self, RUNS_FOR};
+use raftsman_api::simulation::{self, RUN_DURATION_ANNOTATION};
 use raftsman_api::value::{At, set};
 use serde_json::Value;
 
-fn simulation() -> (Simulation, Arc<HeartbeatTable>) {
+fn simulation() -> (SimulationController, Arc<HeartbeatTable>) {
     let heartbeats = Arc::new(HeartbeatTable::default());
-    (Simulation { heartbeats: heartbeats.clone() }, heartbeats)
+    (SimulationController { heartbeats: heartbeats.clone() }, heartbeats)
 }
 
 fn pod(name: &str, node: &str) -> Value {
@@ -40,18 +40,18 @@ fn pods_run_until_they_are_deleted_and_those_of_jobs_for_a_second() {
     );
     let job = cluster.put(job).key.clone();
     let mut short = pod("short", "s");
-    short["metadata"]["annotations"] = json!({ RUNS_FOR: "3s" });
+    short["metadata"]["annotations"] = json!({ RUN_DURATION_ANNOTATION: "3s" });
     let short = cluster.put(short).key.clone();
     cluster.settle(&[&controller]);
     assert_eq!(
         [&web, &idle, &real, &job, &short].map(|key| phase(&cluster, key)),
         ["Running", "Pending", "Pending", "Running", "Running"]
     );
-    assert!(!cluster.json(&web).has("status.podIP"), "no address leads to what does not run");
-    cluster.pass(2);
+    assert!(!cluster.json(&web).has("status.podIP"), "simulated pods get no IP");
+    cluster.advance(2);
     cluster.settle(&[&controller]);
     assert_eq!([&web, &job, &short].map(|key| phase(&cluster, key)), ["Running", "Succeeded", "Running"]);
-    cluster.pass(2);
+    cluster.advance(2);
     let json = cluster.json(&web);
     cluster.delete(json, None, None);
     cluster.settle(&[&controller]);
@@ -59,13 +59,13 @@ fn pods_run_until_they_are_deleted_and_those_of_jobs_for_a_second() {
 }
 
 #[test]
-fn a_machine_is_not_spoken_for_whatever_its_labels_say() {
+fn node_with_heartbeats_is_never_simulated() {
     let (controller, heartbeats) = simulation();
     let mut cluster = Cluster::default();
     let mut node = simulation::node("n", 0, "true", false);
     set(&mut node, "status.conditions", json!([]));
     let node = cluster.put(node).key.clone();
-    heartbeats.beat("n", cluster.mono);
+    heartbeats.record("n", cluster.mono);
     let pod = cluster.put(pod("p", "n")).key.clone();
     cluster.settle(&[&controller]);
     assert_eq!((phase(&cluster, &pod), cluster.json(&node).list("status.conditions").len()), ("Pending".to_owned(), 0));

@@ -1,6 +1,6 @@
-//! What makes a pod the one of an ordinal: name, hostname, labels, claims.
+//! The identity of a StatefulSet pod: name, hostname, labels and claims.
 
-use super::Work;
+use super::SyncContext;
 use crate::pods;
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodTemplateSpec, Volume,
@@ -14,52 +14,51 @@ pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 pub(super) const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
 /// The highest ordinal that a set can have.
-const HIGHEST: i64 = i32::MAX as i64 * 2;
+const MAX_ORDINAL: i64 = i32::MAX as i64 * 2;
 
 /// The set's name and the ordinal in a pod's name.
 pub(super) fn split(name: &str) -> Option<(&str, i64)> {
     let (parent, digits) = name.rsplit_once('-')?;
     let plain = digits == "0" || (!digits.starts_with('0') && digits.bytes().all(|byte| byte.is_ascii_digit()));
-    let ordinal = digits.parse().ok().filter(|ordinal| plain && !parent.is_empty() && *ordinal <= HIGHEST)?;
+    let ordinal = digits.parse().ok().filter(|ordinal| plain && !parent.is_empty() && *ordinal <= MAX_ORDINAL)?;
     Some((parent, ordinal))
 }
 
-/// The pod's name.
-pub(super) fn pod_name(work: &Work<'_>, ordinal: i64) -> String {
-    format!("{}-{ordinal}", work.subject.name())
+pub(super) fn pod_name(ctx: &SyncContext<'_>, ordinal: i64) -> String {
+    format!("{}-{ordinal}", ctx.subject.name())
 }
 
 /// The name of an ordinal's claim of a template.
-pub(super) fn claim_name(work: &Work<'_>, template: &PersistentVolumeClaim, ordinal: i64) -> String {
-    format!("{}-{}-{ordinal}", template.metadata.name.as_deref().unwrap_or(""), work.subject.name())
+pub(super) fn claim_name(ctx: &SyncContext<'_>, template: &PersistentVolumeClaim, ordinal: i64) -> String {
+    format!("{}-{}-{ordinal}", template.metadata.name.as_deref().unwrap_or(""), ctx.subject.name())
 }
 
-/// The pod of an ordinal, of a revision's template.
-pub(super) fn pod(work: &Work<'_>, template: &PodTemplateSpec, revision: &str, ordinal: i64) -> Option<Value> {
-    let name = pod_name(work, ordinal);
-    let mut pod = pods::of_template(template, &work.subject, &name, format!("{}-", work.subject.name()));
+/// Builds the pod of an ordinal from a revision's template.
+pub(super) fn pod(ctx: &SyncContext<'_>, template: &PodTemplateSpec, revision: &str, ordinal: i64) -> Option<Value> {
+    let name = pod_name(ctx, ordinal);
+    let mut pod = pods::from_template(template, &ctx.subject, &name, format!("{}-", ctx.subject.name()));
     let labels = pod.metadata.labels.get_or_insert_default();
     labels.insert(POD_NAME.to_owned(), name.clone());
     labels.insert(POD_INDEX.to_owned(), ordinal.to_string());
     labels.insert(REVISION_HASH.to_owned(), revision.to_owned());
     let spec = pod.spec.get_or_insert_default();
     spec.hostname = Some(name);
-    spec.subdomain = work.spec.service_name.clone().filter(|service| !service.is_empty());
+    spec.subdomain = ctx.spec.service_name.clone().filter(|service| !service.is_empty());
     let claims: Vec<Volume> =
-        work.spec.volume_claim_templates.iter().flatten().map(|template| volume(work, template, ordinal)).collect();
+        ctx.spec.volume_claim_templates.iter().flatten().map(|template| volume(ctx, template, ordinal)).collect();
     if !claims.is_empty() {
-        let own = spec.volumes.take().unwrap_or_default();
-        let others = own.into_iter().filter(|volume| claims.iter().all(|claim| claim.name != volume.name));
+        let template_volumes = spec.volumes.take().unwrap_or_default();
+        let others = template_volumes.into_iter().filter(|volume| claims.iter().all(|claim| claim.name != volume.name));
         spec.volumes = Some(claims.iter().cloned().chain(others).collect());
     }
     serde_json::to_value(&pod).ok()
 }
 
-fn volume(work: &Work<'_>, template: &PersistentVolumeClaim, ordinal: i64) -> Volume {
+fn volume(ctx: &SyncContext<'_>, template: &PersistentVolumeClaim, ordinal: i64) -> Volume {
     Volume {
         name: template.metadata.name.clone().unwrap_or_default(),
         persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-            claim_name: claim_name(work, template, ordinal),
+            claim_name: claim_name(ctx, template, ordinal),
             read_only: Some(false),
         }),
         ..Volume::default()
@@ -67,13 +66,13 @@ fn volume(work: &Work<'_>, template: &PersistentVolumeClaim, ordinal: i64) -> Vo
 }
 
 /// The patch that gives an adopted pod the labels of its identity, if it lacks them.
-pub(super) fn missing_labels(work: &Work<'_>, pod: &Pod, ordinal: i64) -> Option<Value> {
-    let name = pod_name(work, ordinal);
+pub(super) fn missing_labels(ctx: &SyncContext<'_>, pod: &Pod, ordinal: i64) -> Option<Value> {
+    let name = pod_name(ctx, ordinal);
     let labels = pod.metadata.labels.as_ref();
     let has = |key: &str, value: &str| labels.is_some_and(|labels| labels.get(key).is_some_and(|found| found == value));
     let index = ordinal.to_string();
-    let whole = has(POD_NAME, &name) && has(POD_INDEX, &index);
-    (!whole).then(|| json!({ "metadata": { "labels": { POD_NAME: name, POD_INDEX: index } } }))
+    let complete = has(POD_NAME, &name) && has(POD_INDEX, &index);
+    (!complete).then(|| json!({ "metadata": { "labels": { POD_NAME: name, POD_INDEX: index } } }))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Which pods are a set's, and in what state.
+//! A StatefulSet's pods and their state.
 
-use super::{Work, identity};
+use super::{SyncContext, identity};
 use crate::{Action, ownership, pods};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::selector::Selector;
@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A pod of the set.
 pub(super) struct Member {
     pub ordinal: i64,
     pub object: Arc<Object>,
@@ -26,49 +25,50 @@ impl Member {
         pods::phase(&self.pod) == "Running" && pods::is_ready(&self.pod)
     }
 
-    /// Ready for long enough. `Err` says after how long it will be.
-    pub fn available(&self, work: &Work<'_>) -> Result<bool, Duration> {
+    /// Whether the pod has been ready for `minReadySeconds`. `Err` holds the time left until then.
+    pub fn available(&self, ctx: &SyncContext<'_>) -> Result<bool, Duration> {
         if !self.is_ready() {
             return Ok(false);
         }
-        let seconds = work.spec.min_ready_seconds.unwrap_or(0).max(0).unsigned_abs();
-        pods::available(&self.pod, Duration::from_secs(seconds.into()), work.now.time)
+        let seconds = ctx.spec.min_ready_seconds.unwrap_or(0).max(0).unsigned_abs();
+        pods::available(&self.pod, Duration::from_secs(seconds.into()), ctx.now.time)
     }
 
-    pub fn is_available(&self, work: &Work<'_>) -> bool {
-        matches!(self.available(work), Ok(true))
+    pub fn is_available(&self, ctx: &SyncContext<'_>) -> bool {
+        matches!(self.available(ctx), Ok(true))
     }
 
-    /// Serves, and is to stay.
-    pub fn is_healthy(&self, work: &Work<'_>) -> bool {
-        !self.is_terminating() && self.is_available(work)
+    /// Available and not terminating.
+    pub fn is_healthy(&self, ctx: &SyncContext<'_>) -> bool {
+        !self.is_terminating() && self.is_available(ctx)
     }
 
-    /// The revision that it was made of.
+    /// The name of the pod's revision.
     pub fn revision(&self) -> &str {
         self.object.meta.label(REVISION_HASH).unwrap_or("")
     }
 }
 
-/// Sorts out the set's pods: those that are its own, and the adoptions and releases to carry out.
-pub(super) fn claim(work: &Work<'_>, selector: &Selector) -> (Vec<Member>, Vec<Action>) {
+/// The StatefulSet's pods, and the adoptions and releases to execute.
+pub(super) fn claim(ctx: &SyncContext<'_>, selector: &Selector) -> (Vec<Member>, Vec<Action>) {
     let ordinal = |object: &Object| {
-        let parts = identity::split(object.key.name()).filter(|(parent, _)| *parent == work.subject.name());
+        let parts = identity::split(object.key.name()).filter(|(parent, _)| *parent == ctx.subject.name());
         parts.map(|(_, ordinal)| ordinal)
     };
-    let fits = |object: &Object| ordinal(object).is_some();
-    let (own, changes) = ownership::claim_pods(work.view, &work.subject, selector, fits, |_| true);
-    let members = own.into_iter().filter_map(|(object, pod)| Some(Member { ordinal: ordinal(&object)?, object, pod }));
+    let is_member = |object: &Object| ordinal(object).is_some();
+    let (owned, changes) = ownership::claim_pods(ctx.view, &ctx.subject, selector, is_member, |_| true);
+    let members =
+        owned.into_iter().filter_map(|(object, pod)| Some(Member { ordinal: ordinal(&object)?, object, pod }));
     (members.collect(), changes)
 }
 
 /// Pods by their ordinals.
 pub(super) type Members = BTreeMap<i64, Member>;
 
-/// The pods within the range of ordinals, and those beyond it, highest first.
-pub(super) fn sort(work: &Work<'_>, members: Vec<Member>) -> (Members, Vec<Member>) {
+/// The pods within the range of ordinals, and the condemned ones outside it, highest first.
+pub(super) fn partition(ctx: &SyncContext<'_>, members: Vec<Member>) -> (Members, Vec<Member>) {
     let (replicas, mut condemned): (Vec<Member>, Vec<Member>) =
-        members.into_iter().partition(|member| work.in_range(member.ordinal));
+        members.into_iter().partition(|member| ctx.in_range(member.ordinal));
     condemned.sort_by_key(|member| std::cmp::Reverse(member.ordinal));
     (replicas.into_iter().map(|member| (member.ordinal, member)).collect(), condemned)
 }

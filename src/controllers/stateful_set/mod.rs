@@ -1,12 +1,14 @@
-//! `apps/v1 StatefulSet`: pods with names, hostnames and volumes of their own, made and ended in order.
+//! StatefulSet controller: pods with stable names, hostnames and volumes, created and deleted in order.
 //!
-//! A pod's name is its identity, and a name is free only when its object is gone: who removes the object of a pod says
-//! that the pod has ended (see [`crate::fencing`]).
+//! A pod's name is its identity, and a name is free only when the object is gone: deleting a pod's object asserts that
+//! the pod has stopped (see [`crate::fencing`]).
 
 mod claims;
 #[cfg(test)]
 mod claims_tests;
 mod control;
+#[cfg(test)]
+mod fixture;
 mod identity;
 mod members;
 #[cfg(test)]
@@ -15,8 +17,6 @@ mod revisions;
 mod status;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod world;
 
 use crate::objects::{self, CLAIMS, CONTROLLER_REVISIONS, PODS, STATEFUL_SETS};
 use crate::subject::Subject;
@@ -27,11 +27,10 @@ use raftsman_state::{Change, Object, View};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The controller of StatefulSets.
-pub struct StatefulSets;
+pub struct StatefulSetController;
 
-/// Everything one plan looks at and adds to.
-struct Work<'a> {
+/// The inputs and the accumulated output of one plan.
+struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
     subject: Subject,
@@ -40,17 +39,17 @@ struct Work<'a> {
     plan: Plan,
 }
 
-impl Work<'_> {
+impl SyncContext<'_> {
     fn pod_key(&self, name: &str) -> Key {
         Key::new(&PODS, self.subject.namespace(), name)
     }
 
-    /// The first ordinal (`spec.ordinals.start`). Numbers of the API have 32 bits: in 64 no sum of them overflows.
+    /// The first ordinal (`spec.ordinals.start`). API numbers have 32 bits, so their sums cannot overflow 64.
     fn start(&self) -> i64 {
         self.spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0).into()
     }
 
-    /// The ordinals that pods are wanted for. There may be far more of them than pods: nothing may go through all of them.
+    /// The desired ordinals. The range may be far larger than the number of pods, so never iterate over all of it.
     fn ordinals(&self) -> Range<i64> {
         self.start()..self.start() + i64::from(self.spec.replicas.unwrap_or(1).max(0))
     }
@@ -59,7 +58,7 @@ impl Work<'_> {
         self.ordinals().contains(&ordinal)
     }
 
-    /// One after the other, each available before the next (`OrderedReady`).
+    /// Whether the policy is `OrderedReady`: each pod must be available before the next is created.
     fn is_ordered(&self) -> bool {
         self.spec.pod_management_policy.as_deref() != Some("Parallel")
     }
@@ -71,33 +70,33 @@ fn selects(set: &Arc<Object>, object: &Object) -> bool {
 }
 
 fn selector(set: &StatefulSet) -> Option<Selector> {
-    selector::of(&set.spec.as_ref()?.selector)
+    selector::for_workload(&set.spec.as_ref()?.selector)
 }
 
-impl Controller for StatefulSets {
+impl Controller for StatefulSetController {
     fn name(&self) -> &'static str {
         "statefulset-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *STATEFUL_SETS {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };
         }
         let mut keys: Vec<WorkKey> = Vec::new();
         if *resource == *PODS || *resource == *CONTROLLER_REVISIONS {
-            keys = ownership::concerned(change, view, &STATEFUL_SETS, selects);
+            keys = ownership::affected_owners(change, view, &STATEFUL_SETS, selects);
             if change.deleted && *resource == *PODS {
-                // A name that a stranger held may be what a set waits for.
+                // A StatefulSet may be waiting for the name of a pod that it does not own.
                 let (name, namespace) = (change.key().name(), change.key().namespace());
                 let parent = identity::split(name).map(|(parent, _)| Key::new(&STATEFUL_SETS, namespace, parent));
                 keys.extend(parent.filter(|parent| view.get(parent).is_some()));
             }
         } else if *resource == *CLAIMS
             && (change.deleted
-                || change.previous.as_ref().is_some_and(|was| was.meta.owners != change.object.meta.owners))
+                || change.previous.as_ref().is_some_and(|old| old.meta.owners != change.object.meta.owners))
         {
-            // A stale claim holds its pod back until it is gone or kept for good.
+            // A stale claim blocks its pod until the claim is deleted or retained.
             let sets = view.list(&STATEFUL_SETS, Some(change.key().namespace()));
             keys.extend(sets.filter(|set| selects(set, &change.object)).map(|set| set.key.clone()));
         }
@@ -106,7 +105,7 @@ impl Controller for StatefulSets {
         keys
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &STATEFUL_SETS)
     }
 
@@ -114,42 +113,42 @@ impl Controller for StatefulSets {
         let Some((object, set)) = objects::get::<StatefulSet>(view, key) else {
             return Plan::none();
         };
-        let held = set.clone();
-        let (Some(spec), Some(selector)) = (&held.spec, selector(&held)) else {
+        let typed = set.clone();
+        let (Some(spec), Some(selector)) = (&typed.spec, selector(&typed)) else {
             return Plan::none();
         };
-        let subject = Subject { object, names: ("apps/v1", "StatefulSet") };
-        let mut work = Work { view, now, subject, set, spec, plan: Plan::none() };
-        plan(&mut work, &selector);
-        work.plan
+        let subject = Subject { object, type_meta: ("apps/v1", "StatefulSet") };
+        let mut ctx = SyncContext { view, now, subject, set, spec, plan: Plan::none() };
+        reconcile(&mut ctx, &selector);
+        ctx.plan
     }
 }
 
-fn plan(work: &mut Work<'_>, selector: &Selector) {
-    if let Some(failure) = &work.now.failure {
-        let what = if failure.verb == "delete" { "FailedDelete" } else { "FailedCreate" };
-        let told = work.subject.event(false, what, format!("{} failed error: {}", failure.verb, failure.message));
-        work.plan.push(told);
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
+    if let Some(failure) = &ctx.now.failure {
+        let reason = if failure.verb == "delete" { "FailedDelete" } else { "FailedCreate" };
+        let event = ctx.subject.event(false, reason, format!("{} failed error: {}", failure.verb, failure.message));
+        ctx.plan.push(event);
     }
-    let (members, claiming) = members::claim(work, selector);
-    let (revisions, adopting) = history::claim(work.view, &work.subject, selector);
-    if !claiming.is_empty() || !adopting.is_empty() {
-        // What these change is counted by the plan that follows them.
-        claiming.into_iter().chain(adopting).for_each(|change| work.plan.push(change));
+    let (members, pod_claims) = members::claim(ctx, selector);
+    let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector);
+    if !pod_claims.is_empty() || !adoptions.is_empty() {
+        // The next plan sees the result of these adoptions and releases.
+        pod_claims.into_iter().chain(adoptions).for_each(|change| ctx.plan.push(change));
         return;
     }
-    let Some(revisions) = revisions::resolve(work, revisions) else {
+    let Some(revisions) = revisions::resolve(ctx, revisions) else {
         return;
     };
-    let (replicas, condemned) = members::sort(work, members);
-    if !work.subject.is_deleting() {
-        control::manage(work, &revisions, &replicas, &condemned);
-        revisions::truncate(work, &revisions, replicas.values().chain(&condemned));
+    let (replicas, condemned) = members::partition(ctx, members);
+    if !ctx.subject.is_deleting() {
+        control::manage(ctx, &revisions, &replicas, &condemned);
+        revisions::truncate(ctx, &revisions, replicas.values().chain(&condemned));
     }
-    status::sync(work, &revisions, replicas.values().chain(&condemned));
+    status::sync(ctx, &revisions, replicas.values().chain(&condemned));
     for member in replicas.values().chain(&condemned) {
-        if let Err(left) = member.available(work) {
-            work.plan.requeue(left);
+        if let Err(left) = member.available(ctx) {
+            ctx.plan.requeue(left);
         }
     }
 }

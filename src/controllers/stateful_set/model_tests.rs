@@ -1,8 +1,8 @@
-//! A set on two nodes of which either may be lost: never two of one name.
+//! Model-based test of a StatefulSet on two nodes that may be partitioned: no identity ever runs twice.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::world::{World, pod_key, web};
-use super::{StatefulSets, identity};
+use super::fixture::{Fixture, pod_key, web};
+use super::{StatefulSetController, identity};
 use crate::objects::{NODES, PODS};
 use crate::testing::pod_gc;
 use crate::{Controller, Key, Plan};
@@ -15,17 +15,17 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone)]
 enum Step {
     Plan,
-    /// A plan is made, and carried out only after something else has happened.
-    Late(Box<Step>),
+    /// A plan is executed only after another step has happened.
+    DelayedPlan(Box<Step>),
     Scale(i64),
     Image(u8),
     Delete(usize),
     Crash(usize),
     Start(usize),
-    /// An agent has stopped a pod's containers and says so.
-    Ended(usize),
-    Lose(usize),
-    Find(usize),
+    /// A node stops a terminating pod's containers and deletes the pod.
+    Terminate(usize),
+    Partition(usize),
+    Reconnect(usize),
     Gc,
 }
 
@@ -37,181 +37,181 @@ fn step() -> impl Strategy<Value = Step> {
         1 => any::<usize>().prop_map(Step::Delete),
         1 => any::<usize>().prop_map(Step::Crash),
         5 => any::<usize>().prop_map(Step::Start),
-        4 => any::<usize>().prop_map(Step::Ended),
-        1 => (0..2_usize).prop_map(Step::Lose),
-        2 => (0..2_usize).prop_map(Step::Find),
+        4 => any::<usize>().prop_map(Step::Terminate),
+        1 => (0..2_usize).prop_map(Step::Partition),
+        2 => (0..2_usize).prop_map(Step::Reconnect),
         1 => Just(Step::Gc),
     ];
-    let late = simple.clone().prop_map(|step| Step::Late(Box::new(step)));
+    let late = simple.clone().prop_map(|step| Step::DelayedPlan(Box::new(step)));
     prop_oneof![6 => simple, 1 => late]
 }
 
-/// Two nodes whose containers go on running when nobody hears of them.
-struct Machines {
-    world: World,
+/// Two nodes whose containers keep running while partitioned.
+struct Model {
+    fixture: Fixture,
     ordered: bool,
     /// Containers that run: pod uid to identity and node.
     running: BTreeMap<String, (String, usize)>,
-    lost: [bool; 2],
+    partitioned: [bool; 2],
 }
 
-impl Machines {
+impl Model {
     fn new(ordered: bool) -> Self {
         let mut set_ = web(2);
         set(&mut set_, "spec.podManagementPolicy", if ordered { "OrderedReady" } else { "Parallel" });
-        let mut world = World::new(set_);
-        world.cluster.put(json!({
+        let mut fixture = Fixture::new(set_);
+        fixture.cluster.put(json!({
             "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2"},
             "status": {"conditions": [{"type": "Ready", "status": "True"}]},
         }));
-        Self { world, ordered, running: BTreeMap::new(), lost: [false; 2] }
+        Self { fixture, ordered, running: BTreeMap::new(), partitioned: [false; 2] }
     }
 
-    fn pick(&self, at: usize) -> Option<Key> {
-        let names = self.world.pods();
-        (!names.is_empty()).then(|| pod_key(&names[at % names.len()]))
+    fn pick(&self, index: usize) -> Option<Key> {
+        let names = self.fixture.pods();
+        (!names.is_empty()).then(|| pod_key(&names[index % names.len()]))
     }
 
-    fn take(&mut self, step: Step) {
-        let controller = StatefulSets;
+    fn apply(&mut self, step: Step) {
+        let controller = StatefulSetController;
         match step {
             Step::Plan => {
-                let key = self.world.key.clone();
-                let plan = self.world.cluster.step(&controller, &key);
+                let key = self.fixture.key.clone();
+                let plan = self.fixture.cluster.step(&controller, &key);
                 self.check(&plan);
             }
-            Step::Late(between) => {
-                let now = self.world.cluster.now();
-                let plan = controller.plan(&self.world.cluster.view(), &self.world.key, &now);
-                self.take(*between);
+            Step::DelayedPlan(between) => {
+                let now = self.fixture.cluster.now();
+                let plan = controller.plan(&self.fixture.cluster.view(), &self.fixture.key, &now);
+                self.apply(*between);
                 for chain in plan.all_chains() {
-                    let _ = chain.iter().try_for_each(|action| self.world.cluster.execute(action));
+                    let _ = chain.iter().try_for_each(|action| self.fixture.cluster.execute(action));
                 }
             }
-            Step::Scale(size) => self.world.edit("spec.replicas", size),
-            Step::Image(image) => self.world.new_image(&format!("i:{image}")),
-            Step::Delete(at) => {
-                if let Some(key) = self.pick(at) {
-                    let pod = self.world.cluster.json(&key);
-                    self.world.cluster.delete(pod, None, None);
+            Step::Scale(size) => self.fixture.edit("spec.replicas", size),
+            Step::Image(image) => self.fixture.set_image(&format!("i:{image}")),
+            Step::Delete(index) => {
+                if let Some(key) = self.pick(index) {
+                    let pod = self.fixture.cluster.json(&key);
+                    self.fixture.cluster.delete(pod, None, None);
                 }
             }
-            Step::Start(at) => {
-                if let Some(key) = self.pick(at) {
-                    self.start(&key, at);
+            Step::Start(index) => {
+                if let Some(key) = self.pick(index) {
+                    self.start(&key, index);
                 }
             }
-            Step::Crash(at) => {
-                if let Some(key) = self.pick(at) {
-                    let uid = self.world.cluster.view().get(&key).unwrap().meta.uid.to_string();
-                    if self.running.get(&uid).is_some_and(|(_, node)| !self.lost[*node]) {
+            Step::Crash(index) => {
+                if let Some(key) = self.pick(index) {
+                    let uid = self.fixture.cluster.view().get(&key).unwrap().meta.uid.to_string();
+                    if self.running.get(&uid).is_some_and(|(_, node)| !self.partitioned[*node]) {
                         self.running.remove(&uid);
-                        self.world.cluster.edit(&key, |pod| set(pod, "status.phase", "Failed"));
+                        self.fixture.cluster.edit(&key, |pod| set(pod, "status.phase", "Failed"));
                     }
                 }
             }
-            Step::Ended(at) => {
-                if let Some(key) = self.pick(at) {
-                    self.ended(&key);
+            Step::Terminate(index) => {
+                if let Some(key) = self.pick(index) {
+                    self.terminate(&key);
                 }
             }
-            Step::Lose(node) => self.hear(node, false),
-            Step::Find(node) => self.hear(node, true),
-            Step::Gc => self.world.cluster.settle(&[&pod_gc()]),
+            Step::Partition(node) => self.set_reachable(node, false),
+            Step::Reconnect(node) => self.set_reachable(node, true),
+            Step::Gc => self.fixture.cluster.settle(&[&pod_gc()]),
         }
         let mut names: Vec<&String> = self.running.values().map(|(name, _)| name).collect();
         let all = names.len();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), all, "two of one identity run: {:?}", self.running);
+        assert_eq!(names.len(), all, "an identity runs twice: {:?}", self.running);
     }
 
-    fn ended(&mut self, key: &Key) {
-        let object = self.world.cluster.view().get(key).unwrap().clone();
+    fn terminate(&mut self, key: &Key) {
+        let object = self.fixture.cluster.view().get(key).unwrap().clone();
         let node = self.running.get(&*object.meta.uid).map(|(_, node)| *node);
-        if object.meta.deleting && node.is_none_or(|node| !self.lost[node]) {
+        if object.meta.deleting && node.is_none_or(|node| !self.partitioned[node]) {
             self.running.remove(&*object.meta.uid);
-            self.world.cluster.remove(key);
+            self.fixture.cluster.remove(key);
         }
     }
 
-    fn start(&mut self, key: &Key, at: usize) {
-        let object = self.world.cluster.view().get(key).unwrap().clone();
-        let json = self.world.cluster.json(key);
+    fn start(&mut self, key: &Key, index: usize) {
+        let object = self.fixture.cluster.view().get(key).unwrap().clone();
+        let json = self.fixture.cluster.json(key);
         if object.meta.deleting || json.text("status.phase") != "Pending" {
             return;
         }
-        let node = at / 7 % 2;
-        if !self.lost[node] {
+        let node = index / 7 % 2;
+        if !self.partitioned[node] {
             self.running.insert(object.meta.uid.to_string(), (key.name().to_owned(), node));
-            self.world.cluster.edit(key, |pod| set(pod, "spec.nodeName", format!("n{}", node + 1)));
-            self.world.cluster.run_pod(key, true);
+            self.fixture.cluster.edit(key, |pod| set(pod, "spec.nodeName", format!("n{}", node + 1)));
+            self.fixture.cluster.run_pod(key, true);
         }
     }
 
-    fn hear(&mut self, node: usize, heard: bool) {
-        self.lost[node] = !heard;
-        let ready = if heard { "True" } else { "Unknown" };
-        self.world.cluster.edit(&Key::new(&NODES, "", &format!("n{}", node + 1)), |node| {
+    fn set_reachable(&mut self, node: usize, reachable: bool) {
+        self.partitioned[node] = !reachable;
+        let ready = if reachable { "True" } else { "Unknown" };
+        self.fixture.cluster.edit(&Key::new(&NODES, "", &format!("n{}", node + 1)), |node| {
             set(node, "status.conditions", json!([{"type": "Ready", "status": ready}]));
         });
     }
 
-    /// An ordered set makes a pod only when all before it serve, and ends one at a time.
+    /// An ordered StatefulSet creates a pod only when all lower ones are ready, and changes one pod at a time.
     fn check(&self, plan: &Plan) {
         if !self.ordered {
             return;
         }
-        let of = |verb: &str| -> Vec<i64> {
+        let ordinals = |verb: &str| -> Vec<i64> {
             let pods = plan.actions().filter(|action| action.verb() == verb && action.key().resource == *PODS);
             pods.map(|action| identity::split(action.key().name()).unwrap().1).collect()
         };
-        let (made, ended) = (of("create"), of("delete"));
-        assert!(made.len() + ended.len() <= 1, "{plan}");
-        for ordinal in made.iter().flat_map(|made| 0..*made) {
-            let pod = self.world.cluster.json(&pod_key(&format!("web-{ordinal}")));
+        let (created, deleted) = (ordinals("create"), ordinals("delete"));
+        assert!(created.len() + deleted.len() <= 1, "{plan}");
+        for ordinal in created.iter().flat_map(|created| 0..*created) {
+            let pod = self.fixture.cluster.json(&pod_key(&format!("web-{ordinal}")));
             assert!(raftsman_api::pod::is_ready(&pod) && !pod.has("metadata.deletionTimestamp"), "{plan}");
         }
     }
 
-    /// Everything is found again and left alone.
+    /// Reconnects both nodes and runs until everything converges.
     fn heal(&mut self) {
-        self.hear(0, true);
-        self.hear(1, true);
+        self.set_reachable(0, true);
+        self.set_reachable(1, true);
         for _ in 0..200 {
-            let before = self.world.cluster.view().revision();
-            self.world.settle();
-            for (at, name) in self.world.pods().into_iter().enumerate() {
+            let before = self.fixture.cluster.view().revision();
+            self.fixture.settle();
+            for (index, name) in self.fixture.pods().into_iter().enumerate() {
                 let key = pod_key(&name);
-                if self.world.cluster.view().get(&key).unwrap().meta.deleting {
-                    self.ended(&key);
+                if self.fixture.cluster.view().get(&key).unwrap().meta.deleting {
+                    self.terminate(&key);
                 } else {
-                    self.start(&key, at);
+                    self.start(&key, index);
                 }
             }
-            if self.world.cluster.view().revision() == before {
+            if self.fixture.cluster.view().revision() == before {
                 return;
             }
         }
-        panic!("it does not come to rest");
+        panic!("did not converge");
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
-    /// Whatever happens: never two of one identity, order is kept, and in the end the set is what it says.
+    /// Whatever happens, no identity runs twice, order is kept, and the StatefulSet converges to its spec.
     #[test]
-    fn one_of_each_name_and_in_order(ordered: bool, steps in prop::collection::vec(step(), 0..80)) {
-        let mut machines = Machines::new(ordered);
+    fn identities_are_unique_and_ordered(ordered: bool, steps in prop::collection::vec(step(), 0..80)) {
+        let mut model = Model::new(ordered);
         for step in steps {
-            machines.take(step);
+            model.apply(step);
         }
-        machines.heal();
-        let wanted = machines.world.cluster.json(&machines.world.key).int("spec.replicas").unwrap();
-        let expected: Vec<String> = (0..wanted).map(|ordinal| format!("web-{ordinal}")).collect();
-        prop_assert_eq!(machines.world.pods(), expected);
-        let image = machines.world.cluster.json(&machines.world.key).list("spec.template.spec.containers")[0].text("image").to_owned();
-        prop_assert!(machines.world.images().iter().all(|found| *found == image));
-        prop_assert_eq!(machines.world.status().int("readyReplicas").unwrap_or(0), wanted);
+        model.heal();
+        let desired = model.fixture.cluster.json(&model.fixture.key).int("spec.replicas").unwrap();
+        let expected: Vec<String> = (0..desired).map(|ordinal| format!("web-{ordinal}")).collect();
+        prop_assert_eq!(model.fixture.pods(), expected);
+        let image = model.fixture.cluster.json(&model.fixture.key).list("spec.template.spec.containers")[0].text("image").to_owned();
+        prop_assert!(model.fixture.images().iter().all(|found| *found == image));
+        prop_assert_eq!(model.fixture.status().int("readyReplicas").unwrap_or(0), desired);
     }
 }

@@ -22,12 +22,12 @@ pub(super) enum Reclaim {
 
 pub(super) fn reclaim(view: &View, volume: &PersistentVolume) -> Reclaim {
     let name = directory_node(volume).unwrap_or_default();
-    let abandon = |why: &str| {
+    let abandon = |cause: &str| {
         let directory = directory_name(volume).unwrap_or_default();
-        Reclaim::Abandon(format!("directory {directory:?} on node {name:?} is not deleted: {why}"))
+        Reclaim::Abandon(format!("directory {directory:?} on node {name:?} is not deleted: {cause}"))
     };
     let node = objects::get::<Node>(view, &Key::new(&NODES, "", name));
-    match (DeleteOrder::of(volume), node) {
+    match (DeleteOrder::from_volume(volume), node) {
         (Some(DeleteOrder::Done), _) => Reclaim::Finish,
         // The order may have been withdrawn, and the directory used again, after the backup was taken.
         (Some(DeleteOrder::Pending(epoch)), _) if epoch != view.epoch() => {

@@ -1,39 +1,40 @@
-//! Claims of pods' own (`volumes[].ephemeral`): made for the pod, and gone with it.
+//! Ephemeral volume controller: creates the PersistentVolumeClaim of each generic ephemeral volume, owned by its pod.
 
 use crate::objects::{self, CLAIMS, PODS};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey, pods};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use raftsman_api::volumes::POD_CLAIM;
+use raftsman_api::volumes::POD_CLAIM_INDEX;
 use raftsman_state::{Change, View};
 
-/// The controller of such claims.
-pub struct EphemeralClaims;
+pub struct EphemeralVolumeController;
 
-fn has_own(pod: &Pod) -> bool {
+fn has_ephemeral_volume(pod: &Pod) -> bool {
     pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).any(|volume| volume.ephemeral.is_some())
 }
 
-impl Controller for EphemeralClaims {
+impl Controller for EphemeralVolumeController {
     fn name(&self) -> &'static str {
         "ephemeral-volume-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *PODS && !change.deleted {
-            let own = objects::decode::<Pod>(&change.object).is_some_and(|pod| has_own(&pod));
-            return own.then(|| key.clone()).into_iter().collect();
+            let is_relevant = objects::decode::<Pod>(&change.object).is_some_and(|pod| has_ephemeral_volume(&pod));
+            return is_relevant.then(|| key.clone()).into_iter().collect();
         }
         if key.resource == *CLAIMS && change.deleted {
             // Its own pod gets a new one, as does a pod whose claim name it occupied.
-            return view.by_index(POD_CLAIM, &super::full_name(key)).map(|pod| pod.key.clone()).collect();
+            return view.by_index(POD_CLAIM_INDEX, &super::full_name(key)).map(|pod| pod.key.clone()).collect();
         }
         Vec::new()
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
-        let own = view.list(&PODS, None).filter(|pod| objects::decode::<Pod>(pod).is_some_and(|pod| has_own(&pod)));
-        own.map(|pod| pod.key.clone()).collect()
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        let pods = view
+            .list(&PODS, None)
+            .filter(|pod| objects::decode::<Pod>(pod).is_some_and(|pod| has_ephemeral_volume(&pod)));
+        pods.map(|pod| pod.key.clone()).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
@@ -43,31 +44,33 @@ impl Controller for EphemeralClaims {
             return plan;
         }
         for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
-            let Some(template) = volume.ephemeral.as_ref().and_then(|own| own.volume_claim_template.as_ref()) else {
+            let Some(template) = volume.ephemeral.as_ref().and_then(|source| source.volume_claim_template.as_ref())
+            else {
                 continue;
             };
             let name = format!("{}-{}", key.name(), volume.name);
             let claim = Key::new(&CLAIMS, key.namespace(), &name);
-            if let Some(held) = view.get(&claim) {
-                let ours = held.meta.owners.iter().any(|owner| owner.controller && owner.uid == object.meta.uid);
-                if !ours {
-                    let told =
+            if let Some(existing) = view.get(&claim) {
+                let is_owned =
+                    existing.meta.owners.iter().any(|owner| owner.controller && owner.uid == object.meta.uid);
+                if !is_owned {
+                    let message =
                         format!("PVC {}/{name} was not created for pod {key} (pod is not owner)", key.namespace());
-                    plan.push(objects::event(&object, ("v1", "Pod"), false, "FailedBinding", told));
+                    plan.push(objects::event(&object, ("v1", "Pod"), false, "FailedBinding", message));
                 }
                 continue;
             }
-            let mut made =
+            let mut new_claim =
                 PersistentVolumeClaim { spec: Some(template.spec.clone()), ..PersistentVolumeClaim::default() };
             if let Some(metadata) = &template.metadata {
-                made.metadata.labels.clone_from(&metadata.labels);
-                made.metadata.annotations.clone_from(&metadata.annotations);
+                new_claim.metadata.labels.clone_from(&metadata.labels);
+                new_claim.metadata.annotations.clone_from(&metadata.annotations);
             }
-            made.metadata.name = Some(name);
-            made.metadata.namespace = Some(key.namespace().to_owned());
-            made.metadata.owner_references =
-                Some(vec![objects::controlled_by("v1", "Pod", key.name(), &object.meta.uid)]);
-            if let Ok(object) = serde_json::to_value(&made) {
+            new_claim.metadata.name = Some(name);
+            new_claim.metadata.namespace = Some(key.namespace().to_owned());
+            new_claim.metadata.owner_references =
+                Some(vec![objects::controller_reference("v1", "Pod", key.name(), &object.meta.uid)]);
+            if let Ok(object) = serde_json::to_value(&new_claim) {
                 plan.push(Action::Create { key: claim, object });
             }
         }

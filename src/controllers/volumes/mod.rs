@@ -1,8 +1,8 @@
-//! Claims and volumes (`v1 PersistentVolumeClaim`, `v1 PersistentVolume`): binding, provisioning of local directories, what
-//! becomes of a volume whose claim is gone, and to which nodes volumes of drivers are attached.
+//! PersistentVolume controller: binds claims to volumes, provisions local directories and reclaims released volumes.
+//! The attach/detach controller is in a submodule.
 //!
-//! A binding is two writes, the volume's first: a volume that names a claim is that claim's, so what is left half done is
-//! found and finished by the next plan.
+//! Binding takes two writes, the volume's first. A volume that references a claim belongs to it, so the next plan finds
+//! and finishes a partial binding.
 
 mod attach;
 #[cfg(test)]
@@ -19,24 +19,24 @@ mod select;
 mod tests;
 mod volume;
 
-pub use attach::Attachments;
-pub use ephemeral::EphemeralClaims;
-pub use orphans::OrphanedPods;
-pub use select::volumes_that_fit;
+pub use attach::AttachDetachController;
+pub use ephemeral::EphemeralVolumeController;
+pub use orphans::OrphanedPodController;
+pub use select::matching_volumes;
 
 use crate::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
 use crate::{Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
-use raftsman_api::volumes::{CLAIM_CLASS, DEFAULT_CLASS, POD_CLAIM, VOLUME_CLAIM, VOLUME_NODE, is_owned_by};
+use raftsman_api::volumes::{
+    CLAIM_CLASS_INDEX, DEFAULT_CLASS_ANNOTATION, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_owned_by,
+};
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 
-/// The controller of claims and volumes.
-pub struct Volumes;
+pub struct PersistentVolumeController;
 
-/// Event reason of a claim that found nothing.
-const FAILED: &str = "ProvisioningFailed";
+const PROVISIONING_FAILED: &str = "ProvisioningFailed";
 
 type Class = (Arc<Object>, Arc<StorageClass>);
 
@@ -48,25 +48,25 @@ fn class(view: &View, name: &str) -> Option<Class> {
     objects::get(view, &Key::new(&STORAGE_CLASSES, "", name))
 }
 
-/// The class of claims that name none; of several the newest (upstream's rule).
+/// The default StorageClass; the newest if there are several, as upstream.
 fn default_class(view: &View) -> Option<Class> {
     let all = view.list(&STORAGE_CLASSES, None).filter_map(|object| Some((object.clone(), objects::decode(object)?)));
-    let marked = all.filter(|(_, class): &Class| {
+    let defaults = all.filter(|(_, class): &Class| {
         let annotations = class.metadata.annotations.as_ref();
-        annotations.is_some_and(|all| all.get(DEFAULT_CLASS).is_some_and(|value| value == "true"))
+        annotations.is_some_and(|all| all.get(DEFAULT_CLASS_ANNOTATION).is_some_and(|value| value == "true"))
     });
-    marked.max_by_key(|(object, class)| {
+    defaults.max_by_key(|(object, class)| {
         let created = class.metadata.creation_timestamp.as_ref().map(|time| time.0);
         (created, std::cmp::Reverse(object.key.name().to_owned()))
     })
 }
 
-/// It begins to bind when a pod that uses it has a node.
+/// Whether binding is delayed until a pod that uses the claim is scheduled.
 fn waits_for_consumer(class: &StorageClass) -> bool {
     class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer")
 }
 
-/// The claim that a volume is for.
+/// The key in a volume's `claimRef`.
 fn claim_of(volume: &PersistentVolume) -> Option<Key> {
     let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
     Some(Key::new(&CLAIMS, claim.namespace.as_deref()?, claim.name.as_deref()?))
@@ -77,7 +77,7 @@ fn volume_of(claim: &PersistentVolumeClaim) -> Option<Key> {
     Some(Key::new(&VOLUMES, "", name))
 }
 
-/// Whether a pod that the index `POD_CLAIM` lists under a claim really uses it. An ephemeral volume does not use a claim
+/// Whether a pod that the index `POD_CLAIM_INDEX` lists under a claim really uses it. An ephemeral volume does not use a claim
 /// that only has its name.
 fn uses_claim(pod: &Pod, claim: &PersistentVolumeClaim) -> bool {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
@@ -86,25 +86,25 @@ fn uses_claim(pod: &Pod, claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// Claims of a class that name no volume, or name `volume`.
-fn waiting(view: &View, class: &str, volume: Option<&Key>) -> Vec<WorkKey> {
-    let waits = |claim: &PersistentVolumeClaim| volume_of(claim).is_none_or(|named| Some(&named) == volume);
-    let claims = view.by_index(CLAIM_CLASS, class);
-    let unbound =
-        claims.filter(|object| objects::decode::<PersistentVolumeClaim>(object).is_some_and(|claim| waits(&claim)));
+fn pending_claims(view: &View, class: &str, volume: Option<&Key>) -> Vec<WorkKey> {
+    let is_pending = |claim: &PersistentVolumeClaim| volume_of(claim).is_none_or(|named| Some(&named) == volume);
+    let claims = view.by_index(CLAIM_CLASS_INDEX, class);
+    let unbound = claims
+        .filter(|object| objects::decode::<PersistentVolumeClaim>(object).is_some_and(|claim| is_pending(&claim)));
     unbound.map(|object| object.key.clone()).collect()
 }
 
-impl Controller for Volumes {
+impl Controller for PersistentVolumeController {
     fn name(&self) -> &'static str {
         "persistentvolume-binder"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         let mut keys: Vec<WorkKey> = Vec::new();
         if key.resource == *CLAIMS {
             keys.push(key.clone());
-            keys.extend(view.by_index(VOLUME_CLAIM, &full_name(key)).map(|volume| volume.key.clone()));
+            keys.extend(view.by_index(VOLUME_CLAIM_INDEX, &full_name(key)).map(|volume| volume.key.clone()));
             let claim = objects::decode::<PersistentVolumeClaim>(&change.object);
             keys.extend(claim.and_then(|claim| volume_of(&claim)));
         } else if key.resource == *VOLUMES {
@@ -117,27 +117,30 @@ impl Controller for Volumes {
                     Some(claim) => keys.push(claim),
                     None if !change.deleted => {
                         let class = volume.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
-                        keys.extend(waiting(view, class.unwrap_or(""), Some(key)));
+                        keys.extend(pending_claims(view, class.unwrap_or(""), Some(key)));
                     }
                     None => {}
                 }
             }
         } else if key.resource == *STORAGE_CLASSES && !change.deleted {
-            keys.extend(waiting(view, key.name(), None));
-            keys.extend(waiting(view, "", None));
+            keys.extend(pending_claims(view, key.name(), None));
+            keys.extend(pending_claims(view, "", None));
         } else if key.resource == *NODES {
-            // What it was to recycle is another one's now.
+            // Volumes that the node was to recycle may need another node.
             let node = objects::decode::<Node>(&change.object);
             let before = change.previous.as_ref().and_then(|before| objects::decode::<Node>(before));
-            let takes_orders = |node: &Option<Arc<Node>>| node.as_deref().is_some_and(directory::deletes_on_order);
-            let downgraded = takes_orders(&before) && !takes_orders(&node);
+            let can_delete = |node: &Option<Arc<Node>>| node.as_deref().is_some_and(directory::deletes_on_order);
+            let downgraded = can_delete(&before) && !can_delete(&node);
             if change.deleted || downgraded || node.is_some_and(|node| volume::is_down(&node)) {
-                let volumes = view.by_index(VOLUME_NODE, key.name()).filter(|one| one.key.resource == *VOLUMES);
+                let volumes =
+                    view.by_index(VOLUME_NODE_INDEX, key.name()).filter(|object| object.key.resource == *VOLUMES);
                 keys.extend(volumes.map(|volume| volume.key.clone()));
             }
         } else if key.resource == *PODS {
-            let over = change.deleted || crate::pods::has_ended(&change.object);
-            for (_, claim) in change.object.meta.index.iter().filter(|(index, _)| over && **index == *POD_CLAIM) {
+            let finished = change.deleted || crate::pods::is_terminated(&change.object);
+            for (_, claim) in
+                change.object.meta.index.iter().filter(|(index, _)| finished && **index == *POD_CLAIM_INDEX)
+            {
                 if let Some((namespace, name)) = claim.split_once('/') {
                     keys.push(Key::new(&CLAIMS, namespace, name));
                 }
@@ -148,7 +151,7 @@ impl Controller for Volumes {
         keys
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         objects::keys(view, &CLAIMS).into_iter().chain(objects::keys(view, &VOLUMES)).collect()
     }
 

@@ -1,27 +1,28 @@
 //! Terminates orphaned pods (see [`raftsman_api::orphans`]) whose namespace is deleted.
 //!
-//! A namespace that is merely absent is no order: it may be newer than the backup that the cluster was restored from.
+//! A namespace that is merely absent does not count: it may be newer than the backup that the cluster was restored
+//! from.
 
 use crate::objects::{self, NAMESPACES, NODES};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::{Namespace, Node};
-use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS, ordered_removals};
+use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, ordered_removals};
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::sync::Arc;
 
 /// The controller that orders nodes to terminate such pods.
-pub struct OrphanedPods;
+pub struct OrphanedPodController;
 
 fn has_orphaned_pods(node: &Object) -> bool {
-    objects::decode::<Node>(node).is_some_and(|node| !Orphans::of(&node).pods.is_empty())
+    objects::decode::<Node>(node).is_some_and(|node| !Orphans::from_node(&node).pods.is_empty())
 }
 
 /// Whether the pod's namespace was deleted after the pod was created. History covers a deletion that finished before
 /// the pod's node reported.
 fn namespace_was_deleted(view: &View, pod: &OrphanedPod) -> bool {
     let key = Key::new(&NAMESPACES, "", &pod.namespace);
-    let floor = view.table(&NAMESPACES).map_or(view.began(), |table| table.floor());
+    let floor = view.table(&NAMESPACES).map_or(view.epoch_start_revision(), |table| table.floor());
     let history = view.changes_after(&NAMESPACES, floor).into_iter().flatten();
     let earlier = history.filter(|change| *change.key() == key).map(|change| &change.object);
     let deleted_at =
@@ -29,31 +30,31 @@ fn namespace_was_deleted(view: &View, pod: &OrphanedPod) -> bool {
     view.get(&key).into_iter().chain(earlier).filter_map(deleted_at).any(|time| pod.existed_at(time))
 }
 
-impl Controller for OrphanedPods {
+impl Controller for OrphanedPodController {
     fn name(&self) -> &'static str {
         "orphaned-pod-controller"
     }
 
-    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *NODES && !change.deleted && has_orphaned_pods(&change.object) {
             return vec![key.clone()];
         }
         let deletion_begins = change.object.meta.deleting && change.previous.iter().all(|before| !before.meta.deleting);
-        if key.resource == *NAMESPACES && deletion_begins { self.all(view) } else { Vec::new() }
+        if key.resource == *NAMESPACES && deletion_begins { self.all_keys(view) } else { Vec::new() }
     }
 
-    fn all(&self, view: &View) -> Vec<WorkKey> {
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         view.list(&NODES, None).filter(|node| has_orphaned_pods(node)).map(|node| node.key.clone()).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some((object, node)) = objects::get::<Node>(view, key) else { return plan };
-        let (orphans, ordered) = (Orphans::of(&node), ordered_removals(&node));
+        let (orphans, ordered) = (Orphans::from_node(&node), ordered_removals(&node));
         let is_due = |pod: &OrphanedPod| !ordered.contains(pod.uid.as_str()) && namespace_was_deleted(view, pod);
         if orphans.pods.iter().any(is_due) {
-            let annotations = json!({ REMOVE_PODS: orphans.removal_order(&ordered, is_due) });
+            let annotations = json!({ REMOVE_PODS_ANNOTATION: orphans.removal_order(&ordered, is_due) });
             plan.push(Action::patch(&object, json!({ "metadata": { "annotations": annotations } })));
         }
         plan

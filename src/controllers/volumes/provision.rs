@@ -1,4 +1,4 @@
-//! Local directories as volumes: one for a claim, on the node of its first consumer.
+//! The local-path provisioner: one directory per claim, on the node of its first consumer.
 
 use crate::objects::{self, NODES};
 use crate::{Action, Key};
@@ -12,23 +12,23 @@ use raftsman_api::volumes::{HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_B
 use raftsman_state::{Object, View};
 use std::collections::BTreeMap;
 
-/// The name of the volume made for a claim; the same at every try.
+/// The name of the volume provisioned for a claim; the same on every attempt.
 pub(super) fn name(claim: &Object) -> String {
     format!("pvc-{}", claim.meta.uid)
 }
 
-/// The volume is such a directory.
+/// Whether the volume is a local-path directory.
 pub(super) fn is_directory(volume: &PersistentVolume) -> bool {
     let source = volume.spec.as_ref().and_then(|spec| spec.csi.as_ref());
     source.is_some_and(|source| source.driver == LOCAL_PATH)
 }
 
-/// What the claim asks for, if that is more than its directory is said to have: it has what the disk has.
-pub(super) fn enlarged(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<String> {
+/// The claim's request, if it exceeds its directory's recorded capacity. A directory is limited only by the disk.
+pub(super) fn expanded_capacity(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<String> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref();
-    let (asked, has) = (requests?.get("storage")?, volume.spec.as_ref()?.capacity.as_ref()?.get("storage")?);
-    let more = asked.0.parse::<Quantity>().ok()? > has.0.parse().ok()?;
-    (more && is_directory(volume)).then(|| asked.0.clone())
+    let (requested, capacity) = (requests?.get("storage")?, volume.spec.as_ref()?.capacity.as_ref()?.get("storage")?);
+    let is_larger = requested.0.parse::<Quantity>().ok()? > capacity.0.parse().ok()?;
+    (is_larger && is_directory(volume)).then(|| requested.0.clone())
 }
 
 /// Why a claim that asks for initial content cannot be a directory, which always starts empty.
@@ -41,7 +41,7 @@ pub(super) fn unsupported_source(claim: &PersistentVolumeClaim) -> Option<String
     ))
 }
 
-/// The volume for a claim on a node.
+/// The action that creates the volume for a claim on a node.
 pub(super) fn local_path(
     view: &View,
     object: &Object,
@@ -52,15 +52,15 @@ pub(super) fn local_path(
 ) -> Result<Action, String> {
     let spec = claim.spec.clone().unwrap_or_default();
     if spec.volume_mode.as_deref() == Some("Block") {
-        return Err("volumeMode Block is not supported: a directory is no block device".to_owned());
+        return Err("volumeMode Block is not supported: a directory is not a block device".to_owned());
     }
     let shared =
         spec.access_modes.iter().flatten().find(|mode| matches!(mode.as_str(), "ReadWriteMany" | "ReadOnlyMany"));
     if let Some(mode) = shared {
-        return Err(format!("access mode {mode} is not supported: a directory is reached from its own node only"));
+        return Err(format!("access mode {mode} is not supported: a directory is accessible only from its own node"));
     }
     if spec.selector.is_some() {
-        return Err("a selector is not supported for volumes that are made".to_owned());
+        return Err("a selector is not supported for dynamically provisioned volumes".to_owned());
     }
     if spec.volume_attributes_class_name.as_deref().is_some_and(|name| !name.is_empty()) {
         return Err("volumeAttributesClassName is not supported: a directory has no attributes".to_owned());
@@ -73,9 +73,9 @@ pub(super) fn local_path(
     let mut volume = PersistentVolume::default();
     volume.metadata.name = Some(name.clone());
     volume.metadata.annotations = Some(BTreeMap::from([(PROVISIONED_BY.to_owned(), LOCAL_PATH.to_owned())]));
-    let only_here =
+    let requirement =
         NodeSelectorRequirement { key: HOSTNAME.to_owned(), operator: "In".to_owned(), values: Some(vec![hostname]) };
-    let term = NodeSelectorTerm { match_expressions: Some(vec![only_here]), match_fields: None };
+    let term = NodeSelectorTerm { match_expressions: Some(vec![requirement]), match_fields: None };
     volume.spec = Some(PersistentVolumeSpec {
         access_modes: spec.access_modes,
         capacity: spec.resources.and_then(|resources| resources.requests),

@@ -1,11 +1,11 @@
-//! What must never be deleted or bound.
+//! Tests that volumes are never deleted, recycled or bound by mistake.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::tests::{at, claim, on, phase, volume};
+use super::tests::{claim, claim_key, phase, volume, volume_key};
 use super::*;
 use crate::objects::NAMESPACES;
 use crate::testing::Cluster;
-use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS, REPORT};
+use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, REPORT_ANNOTATION};
 use raftsman_api::value::{At, set};
 use raftsman_api::volumes::{DELETE_ORDER, DELETES_ON_ORDER, LOCAL_PATH, PROVISIONED_BY, SCRUBBED_BY};
 use raftsman_state::{Op, Txn};
@@ -25,24 +25,24 @@ fn released_directory() -> Cluster {
     );
     set(&mut directory, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "gone"}));
     cluster.put(directory);
-    cluster.settle(&[&Volumes]);
+    cluster.settle(&[&PersistentVolumeController]);
     cluster
 }
 
 fn order(cluster: &Cluster) -> Value {
-    cluster.json(&on("pv"))["metadata"]["annotations"][DELETE_ORDER].clone()
+    cluster.json(&volume_key("pv"))["metadata"]["annotations"][DELETE_ORDER].clone()
 }
 
 #[test]
 fn a_released_directory_keeps_its_volume_until_the_node_reports() {
     let mut cluster = released_directory();
-    assert_eq!((phase(&cluster, &on("pv")), order(&cluster)), ("Released".to_owned(), json!("0/gone")));
-    let held = cluster.json(&on("pv"));
-    cluster.delete(held, None, None);
-    cluster.settle(&[&Volumes]);
+    assert_eq!((phase(&cluster, &volume_key("pv")), order(&cluster)), ("Released".to_owned(), json!("0/gone")));
+    let stored = cluster.json(&volume_key("pv"));
+    cluster.delete(stored, None, None);
+    cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(cluster.names(&VOLUMES), ["pv"], "the finalizer holds it");
-    cluster.edit(&on("pv"), |volume| volume["metadata"]["annotations"][DELETE_ORDER] = json!("done/gone"));
-    cluster.settle(&[&Volumes]);
+    cluster.edit(&volume_key("pv"), |volume| volume["metadata"]["annotations"][DELETE_ORDER] = json!("done/gone"));
+    cluster.settle(&[&PersistentVolumeController]);
     assert!(cluster.names(&VOLUMES).is_empty());
 }
 
@@ -50,8 +50,8 @@ fn a_released_directory_keeps_its_volume_until_the_node_reports() {
 fn retain_and_rebinding_withdraw_the_order() {
     for (path, value) in [("spec.persistentVolumeReclaimPolicy", json!("Retain")), ("spec.claimRef", Value::Null)] {
         let mut cluster = released_directory();
-        cluster.edit(&on("pv"), |volume| set(volume, path, value));
-        cluster.settle(&[&Volumes]);
+        cluster.edit(&volume_key("pv"), |volume| set(volume, path, value));
+        cluster.settle(&[&PersistentVolumeController]);
         assert_eq!(order(&cluster), Value::Null, "{path}");
     }
 }
@@ -62,35 +62,35 @@ fn an_order_is_abandoned_with_its_node_and_by_a_restore() {
     without_node.remove(&Key::new(&NODES, "", "n1"));
     let mut restored = released_directory();
     restored.state.apply(1, &Txn { ops: vec![Op::BeginEpoch { revision: 1000, epoch: 7 }], ..Txn::default() });
-    for (mut cluster, why) in [(without_node, "not in the cluster"), (restored, "predates a restore")] {
-        let plan = cluster.step(&Volumes, &on("pv"));
-        assert!(plan.to_string().contains(why), "{plan}");
-        cluster.settle(&[&Volumes]);
+    for (mut cluster, expected) in [(without_node, "not in the cluster"), (restored, "predates a restore")] {
+        let plan = cluster.step(&PersistentVolumeController, &volume_key("pv"));
+        assert!(plan.to_string().contains(expected), "{plan}");
+        cluster.settle(&[&PersistentVolumeController]);
         assert!(cluster.names(&VOLUMES).is_empty());
     }
 }
 
 #[test]
 fn a_volume_released_before_a_restore_is_not_recycled() {
-    // The second is the order of an earlier release.
+    // The second case is an order issued by an earlier version.
     for annotations in [json!({}), json!({SCRUBBED_BY: "n1"})] {
         let mut cluster = Cluster::default();
         let mut released = volume("pv", "1Gi", "Recycle");
         set(&mut released, "metadata.annotations", annotations);
         set(&mut released, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "gone"}));
         cluster.put(released);
-        cluster.settle(&[&Volumes]);
-        assert_eq!(phase(&cluster, &on("pv")), "Released");
+        cluster.settle(&[&PersistentVolumeController]);
+        assert_eq!(phase(&cluster, &volume_key("pv")), "Released");
         cluster.state.apply(1, &Txn { ops: vec![Op::BeginEpoch { revision: 1000, epoch: 7 }], ..Txn::default() });
-        cluster.settle(&[&Volumes]);
-        assert_eq!(cluster.json(&on("pv")).text("status.reason"), "VolumeFailedRecycle");
-        cluster.edit(&on("pv"), |volume| set(volume, "spec.claimRef", Value::Null));
-        cluster.settle(&[&Volumes]);
-        cluster.edit(&on("pv"), |volume| {
+        cluster.settle(&[&PersistentVolumeController]);
+        assert_eq!(cluster.json(&volume_key("pv")).text("status.reason"), "VolumeFailedRecycle");
+        cluster.edit(&volume_key("pv"), |volume| set(volume, "spec.claimRef", Value::Null));
+        cluster.settle(&[&PersistentVolumeController]);
+        cluster.edit(&volume_key("pv"), |volume| {
             set(volume, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "next"}));
         });
-        cluster.settle(&[&Volumes]);
-        assert_eq!(phase(&cluster, &on("pv")), "Released", "a release in the new epoch is recycled");
+        cluster.settle(&[&PersistentVolumeController]);
+        assert_eq!(phase(&cluster, &volume_key("pv")), "Released", "a release in the new epoch is recycled");
     }
 }
 
@@ -103,11 +103,11 @@ fn a_terminating_volume_is_released_for_its_provisioner() {
     set(&mut external, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "gone"}));
     set(&mut external, "status.phase", "Bound");
     cluster.delete(external, None, None);
-    cluster.settle(&[&Volumes]);
-    assert_eq!(phase(&cluster, &on("pv")), "Released");
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(phase(&cluster, &volume_key("pv")), "Released");
 }
 
-fn naming_claim() -> Value {
+fn prebound_claim() -> Value {
     let mut named = claim("data", Some("slow"), "1Gi");
     set(&mut named, "spec.volumeName", "pv");
     named
@@ -115,7 +115,7 @@ fn naming_claim() -> Value {
 
 #[test]
 fn a_named_volume_must_fit() {
-    for (path, value, why) in [
+    for (path, value, expected) in [
         ("spec.resources.requests.storage", json!("1Ti"), "too small"),
         ("spec.accessModes", json!(["ReadWriteMany"]), "incompatible accessMode"),
         ("spec.volumeMode", json!("Block"), "incompatible volumeMode"),
@@ -124,41 +124,44 @@ fn a_named_volume_must_fit() {
     ] {
         let mut cluster = Cluster::default();
         cluster.put(volume("pv", "1Gi", "Retain"));
-        let mut named = naming_claim();
+        let mut named = prebound_claim();
         set(&mut named, path, value);
         cluster.put(named);
-        cluster.settle(&[&Volumes]);
-        assert_eq!((phase(&cluster, &at("data")), phase(&cluster, &on("pv"))), ("Pending".into(), "Available".into()));
-        assert!(cluster.step(&Volumes, &at("data")).to_string().contains(why), "{path}");
+        cluster.settle(&[&PersistentVolumeController]);
+        assert_eq!(
+            (phase(&cluster, &claim_key("data")), phase(&cluster, &volume_key("pv"))),
+            ("Pending".into(), "Available".into())
+        );
+        assert!(cluster.step(&PersistentVolumeController, &claim_key("data")).to_string().contains(expected), "{path}");
     }
 }
 
 #[test]
-fn a_claim_is_woken_by_the_volume_that_it_names_and_lost_when_another_claim_has_it() {
+fn prebound_claim_is_queued_by_its_volume_and_lost_to_another_claim() {
     let mut cluster = Cluster::default();
-    cluster.put(naming_claim());
+    cluster.put(prebound_claim());
     let before = cluster.view().revision();
     cluster.put(volume("pv", "1Gi", "Retain"));
     let view = cluster.view();
     let created = view.changes_after(&VOLUMES, before).unwrap().next().unwrap();
-    assert!(Volumes.wants(created, &view).contains(&at("data")));
-    cluster.settle(&[&Volumes]);
-    assert_eq!(phase(&cluster, &at("data")), "Bound");
-    cluster.edit(&on("pv"), |volume| set(volume, "spec.claimRef.uid", "another"));
-    cluster.settle(&[&Volumes]);
-    assert_eq!(phase(&cluster, &at("data")), "Lost");
+    assert!(PersistentVolumeController.affected_keys(created, &view).contains(&claim_key("data")));
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(phase(&cluster, &claim_key("data")), "Bound");
+    cluster.edit(&volume_key("pv"), |volume| set(volume, "spec.claimRef.uid", "another"));
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(phase(&cluster, &claim_key("data")), "Lost");
 }
 
 #[test]
 fn a_volume_that_its_claim_never_used_is_not_recycled() {
     let mut cluster = Cluster::default();
     cluster.put(volume("pv", "1Gi", "Retain"));
-    let uid = cluster.put(naming_claim()).meta.uid.to_string();
+    let uid = cluster.put(prebound_claim()).meta.uid.to_string();
     let mut reserved = volume("reserved", "1Gi", "Recycle");
     set(&mut reserved, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": uid}));
     cluster.put(reserved);
-    cluster.settle(&[&Volumes]);
-    assert_eq!(phase(&cluster, &on("reserved")), "Available");
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(phase(&cluster, &volume_key("reserved")), "Available");
 }
 
 #[test]
@@ -174,7 +177,7 @@ fn only_scheduled_users_protect_a_claim() {
             "spec": {"nodeName": node, "containers": [], "volumes": [volume]},
         }));
         cluster.delete(claim("db-v", Some("slow"), "1Gi"), None, None);
-        cluster.settle(&[&Volumes]);
+        cluster.settle(&[&PersistentVolumeController]);
         assert_eq!(cluster.names(&CLAIMS).len(), usize::from(protected), "{node} {volume}");
     }
 }
@@ -197,8 +200,8 @@ fn orphaned_pods_end_only_with_a_namespace_that_is_deleted_after_their_creation(
         created: now + offset,
     });
     let report = Orphans { pods: pods.into(), ..Orphans::default() }.annotation();
-    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "annotations": {REPORT: report}}});
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "annotations": {REPORT_ANNOTATION: report}}});
     let key = cluster.put(node).key.clone();
-    cluster.settle(&[&OrphanedPods]);
-    assert_eq!(cluster.json(&key).at("metadata.annotations")[REMOVE_PODS], "in-deleted,in-terminating");
+    cluster.settle(&[&OrphanedPodController]);
+    assert_eq!(cluster.json(&key).at("metadata.annotations")[REMOVE_PODS_ANNOTATION], "in-deleted,in-terminating");
 }

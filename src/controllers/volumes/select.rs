@@ -1,4 +1,4 @@
-//! Which volume fits a claim.
+//! Matches PersistentVolumes to claims.
 
 use crate::Key;
 use crate::objects::{self, NODES};
@@ -6,7 +6,7 @@ use crate::selector;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use raftsman_api::quantity::Quantity;
 use raftsman_api::selector::Selector;
-use raftsman_api::volumes::{VOLUME_CLASS, is_reachable_from};
+use raftsman_api::volumes::{VOLUME_CLASS_INDEX, is_reachable_from};
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 
@@ -18,40 +18,40 @@ fn storage(
 
 /// Why a volume's size, volume mode or access modes do not satisfy a claim.
 pub(super) fn shortfall(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
-    let (offered, wanted) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
-    let modes = offered.access_modes.as_deref().unwrap_or_default();
-    let requested = storage(wanted.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
-    if storage(offered.capacity.as_ref()) < requested {
+    let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let modes = volume_spec.access_modes.as_deref().unwrap_or_default();
+    let requested = storage(claim_spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
+    if storage(volume_spec.capacity.as_ref()) < requested {
         Some("requested PV is too small")
-    } else if offered.volume_mode.as_deref().unwrap_or("Filesystem")
-        != wanted.volume_mode.as_deref().unwrap_or("Filesystem")
+    } else if volume_spec.volume_mode.as_deref().unwrap_or("Filesystem")
+        != claim_spec.volume_mode.as_deref().unwrap_or("Filesystem")
     {
         Some("incompatible volumeMode")
-    } else if !wanted.access_modes.iter().flatten().all(|mode| modes.contains(mode)) {
+    } else if !claim_spec.access_modes.iter().flatten().all(|mode| modes.contains(mode)) {
         Some("incompatible accessMode")
     } else {
         None
     }
 }
 
-/// Why a volume that is reserved for nobody cannot be bound to a claim.
+/// Why an unreserved volume cannot be bound to a claim.
 pub(super) fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
-    let (offered, wanted) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
     let differ =
         |a: &Option<String>, b: &Option<String>| a.as_deref().unwrap_or_default() != b.as_deref().unwrap_or_default();
     if volume.metadata.deletion_timestamp.is_some() {
         Some("the volume is marked for deletion")
-    } else if differ(&offered.storage_class_name, &wanted.storage_class_name) {
+    } else if differ(&volume_spec.storage_class_name, &claim_spec.storage_class_name) {
         Some("storageClassName does not match")
-    } else if differ(&offered.volume_attributes_class_name, &wanted.volume_attributes_class_name) {
+    } else if differ(&volume_spec.volume_attributes_class_name, &claim_spec.volume_attributes_class_name) {
         Some("volumeAttributesClassName does not match")
     } else {
         shortfall(volume, claim)
     }
 }
 
-/// The volume names this claim, and no other one of its name.
-pub(super) fn is_for(volume: &PersistentVolume, claim: &Object) -> bool {
+/// Whether the volume's `claimRef` is this claim, rather than an earlier one of the same name.
+pub(super) fn references_claim(volume: &PersistentVolume, claim: &Object) -> bool {
     let reference = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
     reference.is_some_and(|reference| {
         reference.namespace.as_deref() == Some(claim.key.namespace())
@@ -60,7 +60,7 @@ pub(super) fn is_for(volume: &PersistentVolume, claim: &Object) -> bool {
     })
 }
 
-/// The smallest volume of the class that nobody has and that fits; on `node`, if one was chosen.
+/// The smallest unclaimed volume of the class that fits and is reachable from `node`, if one was selected.
 pub(super) fn available(
     view: &View,
     class: &str,
@@ -69,18 +69,18 @@ pub(super) fn available(
 ) -> Option<Arc<Object>> {
     let node = node.and_then(|node| objects::get::<Node>(view, &Key::new(&NODES, "", node)));
     let fitting = fitting(view, class, claim);
-    let reached = fitting
+    let reachable = fitting
         .into_iter()
         .filter(|(_, _, volume)| node.as_ref().is_none_or(|(_, node)| is_reachable_from(volume, node)));
-    let sized = reached.map(|(size, object, _)| (size, object));
+    let sized = reachable.map(|(size, object, _)| (size, object));
     let smaller = |a: &(Quantity, Arc<Object>), b: &(Quantity, Arc<Object>)| {
         a.0.partial_cmp(&b.0).unwrap_or(std::cmp::Ordering::Equal).then_with(|| a.1.key.cmp(&b.1.key))
     };
     sized.min_by(smaller).map(|(_, object)| object)
 }
 
-/// The volumes of a class that nobody has and that fit a claim, wherever they can be reached.
-pub fn volumes_that_fit(view: &View, class: &str, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>> {
+/// The unclaimed volumes of a class that fit a claim, regardless of node affinity.
+pub fn matching_volumes(view: &View, class: &str, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>> {
     fitting(view, class, claim).into_iter().map(|(_, _, volume)| volume).collect()
 }
 
@@ -94,11 +94,11 @@ fn fitting(
         return Vec::new();
     };
     let fits = |object: &&Arc<Object>, volume: &PersistentVolume| {
-        volume.spec.as_ref().is_some_and(|held| held.claim_ref.is_none())
+        volume.spec.as_ref().is_some_and(|volume_spec| volume_spec.claim_ref.is_none())
             && mismatch(volume, claim).is_none()
             && selector.as_ref().is_none_or(|selector| selector::matches(selector, object))
     };
-    let sized = view.by_index(VOLUME_CLASS, class).filter_map(|object| {
+    let sized = view.by_index(VOLUME_CLASS_INDEX, class).filter_map(|object| {
         let volume = objects::decode::<PersistentVolume>(object).filter(|volume| fits(&object, volume))?;
         let size = storage(volume.spec.as_ref()?.capacity.as_ref());
         Some((size, object.clone(), volume))

@@ -34,16 +34,16 @@ pub(super) fn volume(name: &str, size: &str, policy: &str) -> Value {
 pub(super) fn class(name: &str, default: bool) -> Value {
     json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
-        "metadata": {"name": name, "annotations": {DEFAULT_CLASS: default.to_string()}},
+        "metadata": {"name": name, "annotations": {DEFAULT_CLASS_ANNOTATION: default.to_string()}},
         "provisioner": LOCAL_PATH, "reclaimPolicy": "Delete", "volumeBindingMode": "WaitForFirstConsumer",
     })
 }
 
-pub(super) fn at(name: &str) -> Key {
+pub(super) fn claim_key(name: &str) -> Key {
     Key::new(&CLAIMS, "x", name)
 }
 
-pub(super) fn on(name: &str) -> Key {
+pub(super) fn volume_key(name: &str) -> Key {
     Key::new(&VOLUMES, "", name)
 }
 
@@ -52,26 +52,29 @@ pub(super) fn phase(cluster: &Cluster, key: &Key) -> String {
 }
 
 #[test]
-fn the_smallest_volume_that_fits_is_taken_and_kept_when_its_claim_goes() {
+fn smallest_fitting_volume_is_bound_and_retained() {
     let mut cluster = Cluster::default();
     for (name, size) in [("big", "10Gi"), ("small", "1Gi"), ("right", "2Gi")] {
         cluster.put(volume(name, size, "Retain"));
     }
     cluster.put(claim("data", Some("slow"), "2Gi"));
-    cluster.settle(&[&Volumes]);
-    let json = cluster.json(&at("data"));
+    cluster.settle(&[&PersistentVolumeController]);
+    let json = cluster.json(&claim_key("data"));
     assert_eq!((json.text("spec.volumeName"), json.text("status.phase")), ("right", "Bound"));
     assert_eq!(json.at("status.capacity"), &json!({"storage": "2Gi"}));
-    assert_eq!((phase(&cluster, &on("right")), phase(&cluster, &on("big"))), ("Bound".into(), "Available".into()));
-    let held = cluster.json(&at("data"));
-    cluster.delete(held, None, None);
-    cluster.settle(&[&Volumes]);
+    assert_eq!(
+        (phase(&cluster, &volume_key("right")), phase(&cluster, &volume_key("big"))),
+        ("Bound".into(), "Available".into())
+    );
+    let stored = cluster.json(&claim_key("data"));
+    cluster.delete(stored, None, None);
+    cluster.settle(&[&PersistentVolumeController]);
     assert!(cluster.names(&CLAIMS).is_empty());
-    assert_eq!(phase(&cluster, &on("right")), "Released");
-    // A new claim of the name is another one: the data is not its own.
+    assert_eq!(phase(&cluster, &volume_key("right")), "Released");
+    // A new claim of the same name must not get the old data.
     cluster.put(claim("data", Some("slow"), "2Gi"));
-    cluster.settle(&[&Volumes]);
-    assert_eq!(cluster.json(&at("data")).text("spec.volumeName"), "big");
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(cluster.json(&claim_key("data")).text("spec.volumeName"), "big");
 }
 
 #[test]
@@ -79,61 +82,61 @@ fn a_claim_waits_until_something_fits() {
     let mut cluster = Cluster::default();
     cluster.put(volume("small", "1Gi", "Retain"));
     cluster.put(claim("data", Some("slow"), "2Gi"));
-    let plan = cluster.step(&Volumes, &at("data"));
+    let plan = cluster.step(&PersistentVolumeController, &claim_key("data"));
     assert!(plan.to_string().contains("storageclass.storage.k8s.io \"slow\" not found"), "{plan}");
     cluster.put(volume("new", "3Gi", "Retain"));
-    cluster.settle(&[&Volumes]);
-    assert_eq!(cluster.json(&at("data")).text("spec.volumeName"), "new");
-    cluster.remove(&on("new"));
-    cluster.settle(&[&Volumes]);
-    assert_eq!(phase(&cluster, &at("data")), "Lost");
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(cluster.json(&claim_key("data")).text("spec.volumeName"), "new");
+    cluster.remove(&volume_key("new"));
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(phase(&cluster, &claim_key("data")), "Lost");
 }
 
 #[test]
-fn a_directory_is_made_where_the_first_consumer_runs_and_goes_with_its_claim() {
+fn directory_is_provisioned_for_the_first_consumer_and_deleted_with_its_claim() {
     let mut cluster = Cluster::default();
     cluster.put(json!({
         "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "labels": {"kubernetes.io/hostname": "host-1"}},
     }));
     cluster.put(class("local-path", true));
     cluster.put(claim("data", None, "1Gi"));
-    cluster.settle(&[&Volumes]);
-    assert_eq!(cluster.json(&at("data")).text("spec.storageClassName"), "local-path");
-    assert!(cluster.names(&VOLUMES).is_empty(), "nobody uses it yet");
-    cluster.edit(&at("data"), |claim| set(claim, "metadata.annotations", json!({SELECTED_NODE: "n1"})));
-    cluster.settle(&[&Volumes]);
-    let held = cluster.json(&at("data"));
-    let name = format!("pvc-{}", held.text("metadata.uid"));
-    assert_eq!((held.text("spec.volumeName"), held.text("status.phase")), (name.as_str(), "Bound"));
-    let volume = cluster.json(&on(&name));
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(cluster.json(&claim_key("data")).text("spec.storageClassName"), "local-path");
+    assert!(cluster.names(&VOLUMES).is_empty(), "there is no consumer yet");
+    cluster.edit(&claim_key("data"), |claim| set(claim, "metadata.annotations", json!({SELECTED_NODE: "n1"})));
+    cluster.settle(&[&PersistentVolumeController]);
+    let stored = cluster.json(&claim_key("data"));
+    let name = format!("pvc-{}", stored.text("metadata.uid"));
+    assert_eq!((stored.text("spec.volumeName"), stored.text("status.phase")), (name.as_str(), "Bound"));
+    let volume = cluster.json(&volume_key(&name));
     assert_eq!(volume.text("spec.csi.volumeHandle"), name);
     assert_eq!(volume.text("spec.persistentVolumeReclaimPolicy"), "Delete");
     let term = &volume.list("spec.nodeAffinity.required.nodeSelectorTerms")[0];
     assert_eq!(term.list("matchExpressions")[0]["values"], json!(["host-1"]));
     let typed = serde_json::from_value(volume).unwrap();
-    for (host, reached) in [("host-1", true), ("host-2", false)] {
+    for (host, reachable) in [("host-1", true), ("host-2", false)] {
         let node = serde_json::from_value(json!({"metadata": {"labels": {"kubernetes.io/hostname": host}}})).unwrap();
-        assert_eq!(raftsman_api::volumes::is_reachable_from(&typed, &node), reached);
+        assert_eq!(raftsman_api::volumes::is_reachable_from(&typed, &node), reachable);
     }
-    // In use, it is not removed under its pod.
+    // A claim that is in use is not removed.
     cluster.put(json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "user", "namespace": "x"},
         "spec": {"nodeName": "n1", "containers": [], "volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]},
         "status": {"phase": "Running"},
     }));
-    let json = cluster.json(&at("data"));
+    let json = cluster.json(&claim_key("data"));
     cluster.delete(json, None, None);
-    cluster.settle(&[&Volumes]);
+    cluster.settle(&[&PersistentVolumeController]);
     assert_eq!((cluster.names(&CLAIMS).len(), cluster.names(&VOLUMES).len()), (1, 1));
     cluster.remove(&Key::new(&PODS, "x", "user"));
-    cluster.settle(&[&Volumes]);
+    cluster.settle(&[&PersistentVolumeController]);
     assert_eq!((cluster.names(&CLAIMS).len(), cluster.names(&VOLUMES).len()), (0, 0));
     assert_eq!(cluster.names(&NODES), ["n1"]);
 }
 
 #[test]
-fn what_a_directory_cannot_be_is_refused() {
-    for (path, value, why) in [
+fn local_path_rejects_unsupported_claims() {
+    for (path, value, expected) in [
         ("spec.accessModes", json!(["ReadWriteMany"]), "access mode ReadWriteMany is not supported"),
         ("spec.volumeMode", json!("Block"), "volumeMode Block is not supported"),
         ("spec.dataSource", json!({"kind": "PersistentVolumeClaim", "name": "a"}), "cannot clone or restore"),
@@ -144,12 +147,12 @@ fn what_a_directory_cannot_be_is_refused() {
         let mut cluster = Cluster::default();
         cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
         cluster.put(class("local-path", false));
-        let mut wrong = claim("data", Some("local-path"), "1Gi");
-        set(&mut wrong, "metadata.annotations", json!({SELECTED_NODE: "n1"}));
-        set(&mut wrong, path, value);
-        cluster.put(wrong);
-        let plan = cluster.step(&Volumes, &at("data"));
-        assert!(plan.to_string().contains(why), "{plan}");
+        let mut unsupported = claim("data", Some("local-path"), "1Gi");
+        set(&mut unsupported, "metadata.annotations", json!({SELECTED_NODE: "n1"}));
+        set(&mut unsupported, path, value);
+        cluster.put(unsupported);
+        let plan = cluster.step(&PersistentVolumeController, &claim_key("data"));
+        assert!(plan.to_string().contains(expected), "{plan}");
     }
 }
 
@@ -160,19 +163,19 @@ fn a_binding_that_was_left_half_done_is_finished() {
     cluster.put(volume("two", "1Gi", "Retain"));
     cluster.put(claim("data", Some("slow"), "1Gi"));
     let now = cluster.now();
-    let plan = Volumes.plan(&cluster.view(), &at("data"), &now);
+    let plan = PersistentVolumeController.plan(&cluster.view(), &claim_key("data"), &now);
     let chain = &plan.chains[0];
     assert_eq!(chain.len(), 2, "{plan}");
     cluster.execute(&chain[0]).unwrap();
-    cluster.settle(&[&Volumes]);
+    cluster.settle(&[&PersistentVolumeController]);
     let taken = chain[0].key().name().to_owned();
-    assert_eq!(cluster.json(&at("data")).text("spec.volumeName"), taken);
+    assert_eq!(cluster.json(&claim_key("data")).text("spec.volumeName"), taken);
     let free = if taken == "one" { "two" } else { "one" };
-    assert_eq!(phase(&cluster, &on(free)), "Available");
+    assert_eq!(phase(&cluster, &volume_key(free)), "Available");
 }
 
 #[test]
-fn a_claim_takes_a_volume_of_its_attributes_and_leaves_their_changes_to_the_resizer() {
+fn attributes_class_must_match_and_later_changes_are_left_to_the_resizer() {
     let mut cluster = Cluster::default();
     let with = |mut object: Value, class: &str| {
         set(&mut object, "spec.volumeAttributesClassName", class);
@@ -181,10 +184,10 @@ fn a_claim_takes_a_volume_of_its_attributes_and_leaves_their_changes_to_the_resi
     cluster.put(volume("plain", "1Gi", "Retain"));
     cluster.put(with(volume("gold", "2Gi", "Retain"), "gold"));
     cluster.put(with(claim("data", Some("slow"), "1Gi"), "gold"));
-    cluster.settle(&[&Volumes]);
-    assert_eq!(cluster.json(&at("data")).text("spec.volumeName"), "gold");
-    let changed = with(cluster.json(&on("gold")), "silver");
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(cluster.json(&claim_key("data")).text("spec.volumeName"), "gold");
+    let changed = with(cluster.json(&volume_key("gold")), "silver");
     cluster.put(changed);
-    cluster.settle(&[&Volumes]);
-    assert_eq!(cluster.json(&at("data")).text("status.currentVolumeAttributesClassName"), "gold");
+    cluster.settle(&[&PersistentVolumeController]);
+    assert_eq!(cluster.json(&claim_key("data")).text("status.currentVolumeAttributesClassName"), "gold");
 }

@@ -1,4 +1,4 @@
-//! One volume: whose it is, and what becomes of it when its claim is gone.
+//! Syncs a PersistentVolume: its phase, and reclaiming it when its claim is gone.
 
 use super::claim_of;
 use super::directory::{self, Reclaim};
@@ -16,63 +16,61 @@ use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// While no node is ready that could scrub a volume, they are looked at this often.
-const NO_NODE: Duration = Duration::from_secs(30);
+/// Retry delay while no ready node can recycle a volume.
+const NO_NODE_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// What a volume is to its claim.
 #[derive(PartialEq)]
-enum Held {
-    /// Nobody's.
-    Free,
+enum Binding {
+    Available,
     /// A claim names it, or is about to.
-    Kept,
+    Bound,
     /// Its claim is gone.
     Released,
     /// Its claim was bound to another volume.
     Superseded,
 }
 
-fn held(view: &View, object: &Object, volume: &PersistentVolume) -> Held {
+fn binding_of(view: &View, object: &Object, volume: &PersistentVolume) -> Binding {
     let reference = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
     let uid = reference.and_then(|reference| reference.uid.as_deref()).filter(|uid| !uid.is_empty());
     let (Some(key), Some(uid)) = (claim_of(volume), uid) else {
-        return Held::Free;
+        return Binding::Available;
     };
     match objects::get::<PersistentVolumeClaim>(view, &key) {
         Some((claim, typed)) if *claim.meta.uid == *uid => match super::volume_of(&typed) {
-            Some(other) if other != object.key => Held::Superseded,
-            _ => Held::Kept,
+            Some(other) if other != object.key => Binding::Superseded,
+            _ => Binding::Bound,
         },
-        _ => Held::Released,
+        _ => Binding::Released,
     }
 }
 
-/// Somebody outside has made it.
-fn is_provisioned(volume: &PersistentVolume) -> bool {
-    let by = volume.metadata.annotations.as_ref().and_then(|all| all.get(PROVISIONED_BY));
-    by.is_some_and(|by| !by.is_empty() && !by.starts_with("kubernetes.io/"))
+/// Whether a provisioner other than upstream's in-tree ones created the volume.
+fn is_dynamically_provisioned(volume: &PersistentVolume) -> bool {
+    let provisioner = volume.metadata.annotations.as_ref().and_then(|all| all.get(PROVISIONED_BY));
+    provisioner.is_some_and(|provisioner| !provisioner.is_empty() && !provisioner.starts_with("kubernetes.io/"))
 }
 
-/// A node can remove what is on it.
-fn can_be_scrubbed(volume: &PersistentVolume) -> bool {
+/// Whether a node can delete the volume's content.
+fn is_recyclable(volume: &PersistentVolume) -> bool {
     volume.spec.as_ref().is_some_and(|spec| spec.host_path.is_some() || spec.nfs.is_some())
 }
 
-/// A node that will not touch a volume again, as far as anybody can know: somebody has said that it is down.
+/// Whether the node is unready and tainted out of service, so that it will not touch a volume again.
 pub(super) fn is_down(node: &Node) -> bool {
     let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
     !is_ready(node) && taints.any(|taint| taint.key == OUT_OF_SERVICE)
 }
 
-/// The node that is to remove what is on a volume; `Some(None)`: one was told to, `None`: there is none.
-fn scrubber(view: &View, volume: &PersistentVolume) -> Option<Option<String>> {
+/// The node to recycle a volume. `Some(None)`: one is already assigned; `None`: none is available.
+fn choose_recycler(view: &View, volume: &PersistentVolume) -> Option<Option<String>> {
     let nodes = || {
         let all = view.list(&NODES, None).filter_map(|node| Some((node, objects::decode::<Node>(node)?)));
         all.filter(|(_, node)| is_ready(node) && is_reachable_from(volume, node))
     };
     let chosen = volume.metadata.annotations.as_ref().and_then(|all| all.get(SCRUBBED_BY));
     let chosen = chosen.and_then(|chosen| objects::get::<Node>(view, &Key::new(&NODES, "", chosen)));
-    // One that is silent may still be at it, and would go on when the volume is the next claim's already.
+    // An unresponsive node may still be scrubbing, and would continue after the next claim is bound.
     if chosen.is_some_and(|(_, node)| !is_down(&node)) {
         return Some(None);
     }
@@ -98,12 +96,14 @@ fn reclaim_directory(plan: &mut Plan, view: &View, object: &Object, volume: &Per
         Reclaim::Order(order) => return plan.push(annotate(object, DELETE_ORDER, Some(order))),
         Reclaim::Wait => return,
         Reclaim::Finish => None,
-        Reclaim::Abandon(why) => Some(objects::event(object, ("v1", "PersistentVolume"), false, "DirectoryKept", why)),
+        Reclaim::Abandon(warning_text) => {
+            Some(objects::event(object, ("v1", "PersistentVolume"), false, "DirectoryKept", warning_text))
+        }
     };
     if object.meta.deleting {
         plan.chain(unprotect(object, volume).into_iter().collect());
     } else {
-        plan.push(Action::delete_seen(object));
+        plan.push(Action::delete_if_unchanged(object));
     }
     plan.chain(warning.into_iter().collect());
 }
@@ -112,62 +112,62 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
     let spec = volume.spec.as_ref();
     let status = volume.status.clone().unwrap_or_default();
     let policy = spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()).unwrap_or("Retain");
-    let held = match held(view, object, volume) {
-        // Provisioned in vain, so it holds no data.
-        Held::Superseded if policy == "Delete" && is_provisioned(volume) => Held::Released,
-        held => held,
+    let binding = match binding_of(view, object, volume) {
+        // Provisioned but never used, so it holds no data.
+        Binding::Superseded if policy == "Delete" && is_dynamically_provisioned(volume) => Binding::Released,
+        binding => binding,
     };
-    let deletes_directory = held == Held::Released && policy == "Delete" && is_directory(volume);
+    let deletes_directory = binding == Binding::Released && policy == "Delete" && is_directory(volume);
     if !deletes_directory {
         if volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETE_ORDER)) {
             return plan.push(annotate(object, DELETE_ORDER, None));
         }
         // An order to recycle must not outlive the release that it was issued for.
-        if recycle_epoch(volume).is_some() && held != Held::Released {
+        if recycle_epoch(volume).is_some() && binding != Binding::Released {
             let annotations = json!({ SCRUBBED_BY: null, RECYCLE_EPOCH: null });
             return plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
         }
-        if let Some(action) = unprotect(object, volume).filter(|_| object.meta.deleting && held != Held::Kept) {
+        if let Some(action) = unprotect(object, volume).filter(|_| object.meta.deleting && binding != Binding::Bound) {
             return plan.push(action);
         }
     }
     // A terminating volume changes phase too: an external provisioner deletes its storage only once it is Released.
     let mut failure: Option<(&str, String)> = None;
-    let phase = match held {
-        Held::Free => "Available",
-        Held::Kept => "Bound",
+    let phase = match binding {
+        Binding::Available => "Available",
+        Binding::Bound => "Bound",
         // Its claim never used it: its data is not that claim's to reclaim.
-        Held::Superseded => {
+        Binding::Superseded => {
             return plan.push(Action::patch(object, json!({ "spec": { "claimRef": { "uid": null } } })));
         }
-        Held::Released if deletes_directory => {
+        Binding::Released if deletes_directory => {
             if status.phase.as_deref() == Some("Released") {
                 reclaim_directory(plan, view, object, volume);
             }
             "Released"
         }
-        Held::Released if object.meta.deleting => "Released",
-        Held::Released if policy == "Retain" => "Released",
-        // Who made it deletes it, when it is said to be released.
-        Held::Released if policy == "Delete" && is_provisioned(volume) => "Released",
-        Held::Released if policy == "Recycle" && can_be_scrubbed(volume) => {
+        Binding::Released if object.meta.deleting => "Released",
+        Binding::Released if policy == "Retain" => "Released",
+        // The provisioner deletes the volume once it is Released.
+        Binding::Released if policy == "Delete" && is_dynamically_provisioned(volume) => "Released",
+        Binding::Released if policy == "Recycle" && is_recyclable(volume) => {
             match (status.phase.as_deref(), recycle_epoch(volume)) {
-                // It could not be done: somebody has to look.
+                // Recycling failed and needs an administrator.
                 (Some("Failed"), _) => return,
                 (_, None) => return plan.push(annotate(object, RECYCLE_EPOCH, Some(view.epoch().to_string()))),
                 (_, Some(epoch)) if epoch != view.epoch() => {
                     failure = Some(("VolumeFailedRecycle", RECYCLE_PREDATES_RESTORE.to_owned()));
                 }
-                (Some("Released"), _) => match scrubber(view, volume) {
+                (Some("Released"), _) => match choose_recycler(view, volume) {
                     Some(Some(node)) => plan.push(annotate(object, SCRUBBED_BY, Some(node))),
                     Some(None) => {}
-                    None => plan.requeue(NO_NODE),
+                    None => plan.requeue(NO_NODE_RETRY_DELAY),
                 },
                 _ => {}
             }
             if failure.is_some() { "Failed" } else { "Released" }
         }
-        Held::Released => {
+        Binding::Released => {
             let message =
                 format!("reclaim policy {policy} is not supported for this type of volume: delete it by hand");
             failure = Some(("VolumeFailedDelete", message));

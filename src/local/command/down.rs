@@ -1,30 +1,29 @@
-//! `raftsman down`: nothing stays. One failure does not stop the rest.
+//! `raftsman down`: removes everything of a local cluster, and continues after errors.
 
-use crate::command::members::PLAN;
-use crate::command::which::ROOT;
-use crate::command::{Chosen, Place, members, preflight};
-use crate::host::{Cgroups, mount_points, real, unmount_below};
-use crate::net::{Links, Namespaces, Outward};
+use crate::command::cluster_dir::PLAN_FILE;
+use crate::command::selection::ROOT;
+use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, preflight};
+use crate::host::{Cgroups, mount_points, real_path, unmount_below};
+use crate::net::{Egress, Links, Namespaces};
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_api::config::promise_page;
+use raftsman_api::config::lease_page_path;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Which, and what stays.
+/// `raftsman down`.
 #[derive(Debug, Args)]
 pub struct DownOptions {
     #[command(flatten)]
-    chosen: Chosen,
-    /// Keep the directory with all state: `up` starts the same cluster again
+    chosen: ClusterFlags,
+    /// Keep the state directory, so that `up` starts the same cluster again
     #[arg(long)]
     keep_data: bool,
 }
 
-/// Stops and removes.
 pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
-    preflight::root()?;
-    let Place { name, dir } = &options.chosen.place()?;
+    preflight::require_root()?;
+    let ClusterLocation { name, dir } = &options.chosen.location()?;
     let is_default = *dir == Path::new(ROOT).join(name);
     let existed = holds_cluster(dir, is_default);
     if !existed && options.chosen.has_only_dir() {
@@ -32,48 +31,48 @@ pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
         raftsman_cli::outln!("There is no local cluster in {}; nothing was changed.", dir.display());
         return Ok(ExitCode::SUCCESS);
     }
-    let lock = if existed { Some(members::lock(dir)?) } else { None };
+    let lock = if existed { Some(cluster_dir::lock(dir)?) } else { None };
     let mut errors: Vec<String> = Vec::new();
-    // By what there is, not by the plan: a plan that is lost or broken must not keep anything alive.
+    // Clean up what exists rather than what the plan lists: a lost or corrupt plan must not leave anything running.
     let cgroups = Cgroups::at(&format!("raftsman/{name}"))?;
     let processes = cgroups.pids().len();
     errors.extend(cgroups.kill().err().map(|error| format!("{error:#}")));
     let state = if existed { own_entries(dir, is_default) } else { Vec::new() };
-    // A link leads out of the directory, to mounts that are not the cluster's.
+    // Skip symlinks: they lead to mounts that are not the cluster's.
     errors.extend(state.iter().filter(|entry| !entry.is_symlink()).flat_map(|entry| unmount_below(entry)));
 
-    let links = Links::here()?;
+    let links = Links::new()?;
     let namespaces = Namespaces::default();
     let mut removed = 0;
     for namespace in own_namespaces(name) {
         match namespaces.remove(&namespace) {
-            Ok(there) => removed += usize::from(there),
+            Ok(was_removed) => removed += usize::from(was_removed),
             Err(error) => errors.push(format!("{error:#}")),
         }
     }
-    errors.extend(namespaces.tidy().err().map(|error| format!("{error:#}")));
+    errors.extend(namespaces.clean_up().err().map(|error| format!("{error:#}")));
     for link in links.names(&format!("{name}-")).await? {
         if is_own(&link, name) {
             errors.extend(links.remove(&link).await.err().map(|error| error.to_string()));
         }
     }
-    errors.extend(Outward::default().close(name).err().map(|error| format!("{error:#}")));
+    errors.extend(Egress::default().close(name).err().map(|error| format!("{error:#}")));
     errors.extend(cgroups.remove());
     cgroups.remove_empty_parents();
-    state.iter().for_each(|entry| remove_promise(entry));
+    state.iter().for_each(|entry| remove_lease_page(entry));
     if existed && !options.keep_data {
         errors.extend(remove_state(dir, &state).err().map(|error| format!("{error:#}")));
     }
     drop(lock);
     if !errors.is_empty() {
-        bail!("cluster {name:?} is not gone entirely, try again: {}", errors.join("; "));
+        bail!("failed to remove cluster {name:?} completely, try again: {}", errors.join("; "));
     }
     if !existed && processes == 0 && removed == 0 {
         raftsman_cli::outln!("There is no local cluster {name:?}.");
     } else if options.keep_data {
-        raftsman_cli::outln!("Cluster {name:?} is down; its state stays in {}.", dir.display());
+        raftsman_cli::outln!("Cluster {name:?} is down; its state is kept in {}.", dir.display());
     } else {
-        raftsman_cli::outln!("Cluster {name:?} is gone.");
+        raftsman_cli::outln!("Cluster {name:?} was removed.");
     }
     if entries(dir).next().is_some() && !(existed && options.keep_data) {
         raftsman_cli::outln!("{} is kept: it holds files that are not known to be the cluster's.", dir.display());
@@ -88,16 +87,18 @@ fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
 /// Whether `up` creates or reads an entry of this name in a cluster's directory.
 fn is_cluster_entry(entry: &Path) -> bool {
     let name = entry.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    [PLAN, "admin.kubeconfig", "pki", "images"].contains(&name) || is_host(name.strip_suffix(".env").unwrap_or(name))
+    [PLAN_FILE, "admin.kubeconfig", "pki", "images"].contains(&name)
+        || is_host(name.strip_suffix(".env").unwrap_or(name))
 }
 
-/// Refuses a directory for a new cluster if `down` would take its owner's `pki` or `images` for the cluster's and delete them.
+/// Rejects a directory for a new cluster if `down` would mistake an existing `pki` or `images` for the cluster's and
+/// delete it.
 pub(super) fn check_unclaimed(dir: &Path) -> anyhow::Result<()> {
     let (pki, images) = (dir.join("pki"), dir.join("images"));
     let is_key = |entry: PathBuf| ["ca.crt", "ca.key", "sa.key"].iter().any(|name| entry.ends_with(name));
     let is_store = ["layers", "refs"].iter().all(|name| images.join(name).is_dir());
     let is_ours = [entries(&pki).all(is_key), is_store || entries(&images).next().is_none()];
-    // Of a link, `down` removes only the link.
+    // For a symlink, `down` removes only the link.
     match [pki, images].into_iter().zip(is_ours).find(|(path, is_ours)| !is_ours && !path.is_symlink()) {
         Some((path, _)) => bail!(
             "{} holds other files, which `raftsman down` would delete with the cluster; choose an empty directory with --dir",
@@ -110,24 +111,24 @@ pub(super) fn check_unclaimed(dir: &Path) -> anyhow::Result<()> {
 /// Whether a directory is a local cluster's: it has a readable plan. At the default location, the remains of an interrupted
 /// `up` or a broken plan count too. A real host's data directory, which may be there as well, does not.
 fn holds_cluster(dir: &Path, is_default: bool) -> bool {
-    let has_remains = || dir.join(PLAN).exists() || entries(dir).all(|entry| is_cluster_entry(&entry));
-    matches!(members::read(dir), Ok(Some(_))) || (is_default && dir.is_dir() && has_remains())
+    let has_remains = || dir.join(PLAN_FILE).exists() || entries(dir).all(|entry| is_cluster_entry(&entry));
+    matches!(cluster_dir::read(dir), Ok(Some(_))) || (is_default && dir.is_dir() && has_remains())
 }
 
-/// What belongs to the cluster, with the plan last so that an interrupted `down` can be repeated. A directory given by `--dir`,
-/// a link's target and a mounted disk may hold their owner's files too.
+/// The entries that belong to the cluster, with the plan last so that an interrupted `down` can be repeated. A `--dir`
+/// directory, a symlink's target and a mounted disk may also hold unrelated files.
 fn own_entries(dir: &Path, is_default: bool) -> Vec<PathBuf> {
     let is_dedicated = is_default && !dir.is_symlink() && !raftsman_runtime::is_mounted(dir);
     let mut own: Vec<PathBuf> = entries(dir).filter(|entry| is_dedicated || is_cluster_entry(entry)).collect();
-    own.sort_by_key(|entry| entry.ends_with(PLAN));
+    own.sort_by_key(|entry| entry.ends_with(PLAN_FILE));
     own
 }
 
-/// What a node keeps outside of its host's directory; nobody holds it any more.
-pub fn remove_promise(host: &Path) {
-    let page = promise_page(&host.join("node"));
+/// Removes a stopped node's fencing lease page, which lives outside the host's directory.
+pub fn remove_lease_page(host: &Path) {
+    let page = lease_page_path(&host.join("node"));
     let _ = std::fs::remove_file(&page);
-    // Stays while other nodes' are in it.
+    // Fails while the directory holds other nodes' pages.
     let _ = page.parent().map(std::fs::remove_dir);
 }
 
@@ -138,7 +139,7 @@ fn own_namespaces(name: &str) -> Vec<String> {
     names.filter(|entry| is_own(entry, name)).collect()
 }
 
-/// `NAME-br`, `NAME-m1`, `NAME-n12`: and not a host of a cluster whose name begins with ours.
+/// Matches `NAME-br`, `NAME-m1` and `NAME-n12`, but not the hosts of a cluster whose name starts with `NAME`.
 fn is_own(entry: &str, name: &str) -> bool {
     let Some(host) = entry.strip_prefix(name).and_then(|rest| rest.strip_prefix('-')) else {
         return false;
@@ -153,10 +154,10 @@ fn is_host(name: &str) -> bool {
 
 /// Removes the cluster's entries, and the directory if nothing else is in it.
 fn remove_state(dir: &Path, entries: &[PathBuf]) -> anyhow::Result<()> {
-    // A mount that could not be undone keeps its files: better a rest than someone's data.
+    // Never delete through a mount that could not be unmounted: leftovers are better than lost data.
     let mounts = mount_points();
-    let mut inside = entries.iter().filter(|entry| !entry.is_symlink()).map(|entry| real(entry));
-    if inside.any(|entry| mounts.iter().any(|at| at.starts_with(&entry))) {
+    let mut inside = entries.iter().filter(|entry| !entry.is_symlink()).map(|entry| real_path(entry));
+    if inside.any(|entry| mounts.iter().any(|mount| mount.starts_with(&entry))) {
         bail!("{} is kept: something is still mounted below it", dir.display());
     }
     for entry in entries {
@@ -178,14 +179,14 @@ mod tests {
     use crate::plan::{LocalCluster, choose_ranges};
 
     #[test]
-    fn a_directory_without_a_plan_is_no_cluster() {
+    fn directory_without_plan_is_not_a_cluster() {
         let top = tempfile::tempdir().unwrap();
         let dir = top.path();
         std::fs::create_dir(dir.join("pki")).unwrap();
         assert_eq!((holds_cluster(dir, true), holds_cluster(dir, false)), (true, false), "an interrupted `up`");
         std::fs::create_dir(dir.join("local-path")).unwrap();
         assert!(!holds_cluster(dir, true), "a real node's data");
-        std::fs::write(dir.join(PLAN), "name: the file of `pki init`").unwrap();
+        std::fs::write(dir.join(PLAN_FILE), "name: the file of `pki init`").unwrap();
         assert!(!holds_cluster(dir, false));
     }
 
@@ -203,12 +204,12 @@ mod tests {
     }
 
     #[test]
-    fn other_files_beside_a_cluster_stay() {
+    fn keeps_unrelated_files() {
         let top = tempfile::tempdir().unwrap();
         let dir = top.path().join("mine");
         let cluster = LocalCluster::plan("web", &dir, "c-1", choose_ranges(&[]).unwrap(), 1, 1).unwrap();
         for left in [Vec::new(), vec![dir.join("photos")]] {
-            members::write(&cluster).unwrap();
+            cluster_dir::write(&cluster).unwrap();
             left.iter().for_each(|other| std::fs::create_dir(other).unwrap());
             assert!(holds_cluster(&dir, false));
             remove_state(&dir, &own_entries(&dir, false)).unwrap();
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_goes() {
+    fn matches_only_own_links_and_namespaces() {
         for (entry, own) in [
             ("a-m1", true),
             ("a-n12", true),

@@ -1,55 +1,56 @@
-//! Makes what a host lacks: namespace, link, process. What is there stays.
+//! Idempotently creates a host's missing namespace, link and process.
 
 use crate::host::{HostProcess, unmount_below};
-use crate::net::{Links, Namespaces, Outward, enter};
+use crate::net::{Egress, Links, Namespaces, enter};
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
 use raftsman_api::config::{Ports, Role};
 use std::path::{Path, PathBuf};
 
-/// What was done.
+/// Counts of what was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Healed {
-    /// Namespaces that were made.
+    /// Namespaces created.
     pub namespaces: usize,
-    /// Processes that were started.
+    /// Processes started.
     pub processes: usize,
 }
 
-/// The program that hosts run: this very one, also when its file has been replaced meanwhile.
-pub fn raftsman() -> anyhow::Result<PathBuf> {
-    let exe = std::env::current_exe().context("find the raftsman program")?;
+/// The path of the running binary, which hosts execute. Works even if the file has since been replaced.
+pub fn binary_path() -> anyhow::Result<PathBuf> {
+    let exe = std::env::current_exe().context("failed to locate the raftsman binary")?;
     match exe.to_str().and_then(|path| path.strip_suffix(" (deleted)")) {
         Some(path) => Ok(PathBuf::from(path)),
         None => Ok(exe),
     }
 }
 
-/// The bridge, the way out, and these hosts' namespaces and links; how many namespaces were made. A host that is cut off stays so.
-pub async fn network<'a>(
+/// Ensures the bridge, the outbound route, and these hosts' namespaces and links. Returns the number of namespaces
+/// created. A disconnected host stays disconnected.
+pub async fn ensure_network<'a>(
     cluster: &LocalCluster,
     hosts: impl IntoIterator<Item = &'a LocalHost>,
     namespaces: &Namespaces,
     links: &Links,
 ) -> anyhow::Result<usize> {
     let bridge = links.ensure_bridge(cluster).await?;
-    Outward::default().open(cluster)?;
-    let mut made = 0;
+    Egress::default().open(cluster)?;
+    let mut created = 0;
     for host in hosts {
-        let name = cluster.link(host);
+        let name = cluster.link_name(host);
         if !namespaces.exists(&name) {
-            // What the host still runs has lost its network for good: it begins anew, like a machine that lost power.
+            // Surviving processes have lost their network for good, so restart the host as after a power loss.
             power_off(cluster, host, namespaces, links).await?;
         }
-        made += usize::from(namespaces.ensure(&name)?);
+        created += usize::from(namespaces.ensure(&name)?);
         let path = namespaces.path(&name);
         links.ensure_host(cluster, host, &path, bridge).await?;
-        sysctls(&path).with_context(|| format!("host {}", host.name))?;
+        set_sysctls(&path).with_context(|| format!("host {}", host.name))?;
     }
-    Ok(made)
+    Ok(created)
 }
 
-/// Takes away what a machine that lost power has no more: processes, mounts, link, namespace with its rules and routes.
+/// Simulates a power loss: removes the host's processes, mounts, link, and namespace with its rules and routes.
 pub async fn power_off(
     cluster: &LocalCluster,
     host: &LocalHost,
@@ -57,44 +58,45 @@ pub async fn power_off(
     links: &Links,
 ) -> anyhow::Result<()> {
     if host.role == Role::Node {
-        // Its kernel would go on forwarding new connections while its processes die, which no machine without power does.
-        links.remove(&cluster.link(host)).await?;
+        // Otherwise the kernel would keep forwarding new connections while the processes die, unlike a real power loss.
+        links.remove(&cluster.link_name(host)).await?;
     }
-    HostProcess::of(cluster, host, namespaces)?.kill_all()?;
+    HostProcess::new(cluster, host, namespaces)?.kill_all()?;
     let errors = unmount_below(&cluster.host_dir(host));
-    // The link first: a namespace goes some time after its last user, and a link's name would be taken until then.
-    links.remove(&cluster.link(host)).await?;
-    namespaces.remove(&cluster.link(host))?;
+    // Remove the link first: a namespace is destroyed some time after its last user, and the link's name stays in use
+    // until then.
+    links.remove(&cluster.link_name(host)).await?;
+    namespaces.remove(&cluster.link_name(host))?;
     if !errors.is_empty() {
         bail!("host {}: {}", host.name, errors.join("; "));
     }
     Ok(())
 }
 
-/// The process of one host; false if it runs.
-pub fn process(cluster: &LocalCluster, host: &LocalHost, namespaces: &Namespaces) -> anyhow::Result<bool> {
-    let raftsman = raftsman()?;
+/// Starts the host's process. Returns false if it is already running.
+pub fn ensure_process(cluster: &LocalCluster, host: &LocalHost, namespaces: &Namespaces) -> anyhow::Result<bool> {
+    let binary = binary_path()?;
     let config = cluster.host_dir(host).join("config.yaml");
-    let program = [&raftsman, Path::new("serve"), Path::new("--config"), &config as &Path]
-        .map(|word: &Path| word.to_string_lossy().into_owned());
-    let check = || ports_free(host, &namespaces.path(&cluster.link(host)));
-    HostProcess::of(cluster, host, namespaces)?.start(&raftsman, &program, check)
+    let command = [&binary, Path::new("serve"), Path::new("--config"), &config as &Path]
+        .map(|arg: &Path| arg.to_string_lossy().into_owned());
+    let check = || check_ports_free(host, &namespaces.path(&cluster.link_name(host)));
+    HostProcess::new(cluster, host, namespaces)?.start(&binary, &command, check)
 }
 
-/// In the namespace of the calling thread only, so it takes a thread.
-fn inside<T: Send + 'static>(
+/// Runs `work` on a new thread, because entering a network namespace affects only the calling thread.
+fn run_in_namespace<T: Send + 'static>(
     namespace: &Path,
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     let path = namespace.to_owned();
     match std::thread::spawn(move || enter(&path).and_then(|()| work())).join() {
         Ok(result) => result,
-        Err(_) => bail!("work in {} ended early", namespace.display()),
+        Err(_) => bail!("the thread in namespace {} panicked", namespace.display()),
     }
 }
 
-fn sysctls(namespace: &Path) -> anyhow::Result<()> {
-    inside(namespace, || {
+fn set_sysctls(namespace: &Path) -> anyhow::Result<()> {
+    run_in_namespace(namespace, || {
         let set = |name: &str, value: &str| {
             let path = format!("/proc/sys/net/{name}");
             std::fs::write(&path, value).with_context(|| format!("set {path} to {value}"))
@@ -103,14 +105,14 @@ fn sysctls(namespace: &Path) -> anyhow::Result<()> {
     })
 }
 
-/// Nothing else holds the host's ports in its namespace.
-fn ports_free(host: &LocalHost, namespace: &Path) -> anyhow::Result<()> {
+/// Fails if one of the host's ports is in use in its namespace.
+fn check_ports_free(host: &LocalHost, namespace: &Path) -> anyhow::Result<()> {
     let ports = Ports::default();
-    let wanted = if host.role == Role::Master { vec![ports.api, ports.peer] } else { vec![ports.node] };
+    let required = if host.role == Role::Master { vec![ports.api, ports.peer] } else { vec![ports.node] };
     let (name, address) = (host.name.clone(), host.address);
-    inside(namespace, move || {
-        for port in wanted {
-            crate::command::preflight::port_free(address, port).with_context(|| format!("host {name}"))?;
+    run_in_namespace(namespace, move || {
+        for port in required {
+            crate::command::preflight::check_port_free(address, port).with_context(|| format!("host {name}"))?;
         }
         Ok(())
     })

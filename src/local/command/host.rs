@@ -1,7 +1,7 @@
-//! `raftsman host`: what may happen to a machine, done to one host.
+//! `raftsman host`: lifecycle operations and fault injection for one host of a local cluster.
 
 use crate::command::progress::Progress;
-use crate::command::{Chosen, Place, heal, join, members, preflight, restart};
+use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, heal, join, preflight, restart};
 use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::LocalCluster;
@@ -11,149 +11,159 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// How long a master may take to join.
-const PATIENCE: Duration = Duration::from_secs(180);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// `raftsman host`.
 #[derive(Debug, Args)]
 pub struct HostOptions {
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ClusterFlags,
     #[command(subcommand)]
     command: HostCommand,
 }
 
-/// What happens.
+/// Host operations.
 #[derive(Debug, Subcommand)]
 enum HostCommand {
-    /// Ask the host's process to end (SIGTERM) and wait; its pods run on
-    Stop(One),
-    /// Start the host's process again; whatever else it lacks is made, too
-    Start(One),
-    /// Start processes again, with this very program; masters one after the other, the leader last, each when all are well
+    /// Stop the host's process (SIGTERM) and wait for it; its pods keep running
+    Stop(HostArg),
+    /// Start the host's process, creating its namespace and link if they are missing
+    Start(HostArg),
+    /// Restart processes with the current binary; masters one at a time once all are healthy, the leader last
     Restart(RestartOptions),
-    /// kill -9 everything that the host runs, pods too, and take its network away: the machine is lost
+    /// Simulate a lost machine: kill -9 all of the host's processes, including pods, and remove its network
     Kill(KillOptions),
-    /// Cut the host from the network: packets to and from it vanish without a reset
-    Cut(One),
-    /// Undo `cut`
-    Heal(One),
+    /// Disconnect the host from the network: its packets are dropped without a reset
+    Cut(HostArg),
+    /// Reconnect the host after `cut`
+    Heal(HostArg),
     /// Add a master, which joins the running cluster, or a node
     Add(AddOptions),
-    /// Take a host out of the cluster and off the machine, with all that it keeps
-    Remove(One),
-    /// Put a new, empty host in the place of a master, as if its machine were lost
-    Replace(One),
+    /// Remove a host from the cluster and this machine, and delete its data
+    Remove(HostArg),
+    /// Replace a master with a new, empty host, as if its machine were lost
+    Replace(HostArg),
 }
 
-/// Which host.
+/// The host to operate on.
 #[derive(Debug, Args)]
-struct One {
-    /// m1, m2, … or n1, n2, …
+struct HostArg {
+    /// Host name: m1, m2, … or n1, n2, …
     host: String,
 }
 
-/// Which hosts.
+/// The hosts to restart.
 #[derive(Debug, Args)]
 pub(super) struct RestartOptions {
-    /// m1, m2, … or n1, n2, …
+    /// Host name: m1, m2, … or n1, n2, …
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     pub(super) host: Option<String>,
-    /// All masters, then all nodes
+    /// Restart all masters, then all nodes
     #[arg(long)]
     pub(super) all: bool,
 }
 
-/// What kind of host.
+/// The kind of host to add.
 #[derive(Debug, Args)]
 struct AddOptions {
-    /// A node, not a master
+    /// Add a node instead of a master
     #[arg(long)]
     node: bool,
-    /// A master that only learns, until `raftsman members promote`
+    /// Add the master as a non-voting learner, until `raftsman members promote`
     #[arg(long, conflicts_with = "node")]
     learner: bool,
 }
 
-/// Which host, and how much of it.
+/// The host to kill.
 #[derive(Debug, Args)]
 struct KillOptions {
     #[command(flatten)]
-    host: One,
-    /// Only the host's own process (master or agent): its pods run on
+    host: HostArg,
+    /// Kill only the host's own process (master or agent); its pods keep running
     #[arg(long)]
     process: bool,
 }
 
-/// Does it. What it says names the cluster: which one is meant may have come from a variable that was set long ago.
+/// Runs `raftsman host`. The output names the cluster, which may have been selected by a forgotten environment
+/// variable.
 ///
 /// # Errors
-/// There is no such cluster or host, or it cannot be done.
+/// The cluster or host does not exist, or the operation fails.
 pub async fn run(options: &HostOptions) -> anyhow::Result<ExitCode> {
-    preflight::root()?;
-    let place = options.chosen.place()?;
-    let cluster = members::existing(&place)?;
+    preflight::require_root()?;
+    let place = options.chosen.location()?;
+    let cluster = cluster_dir::read_existing(&place)?;
     match &options.command {
         HostCommand::Restart(options) => restart::run(&cluster, options).await?,
         HostCommand::Add(options) => add(cluster, options).await?,
-        HostCommand::Remove(One { host }) => remove(cluster, host).await?,
-        HostCommand::Replace(One { host }) => replace(cluster, host).await?,
-        HostCommand::Stop(One { host }) => {
-            let ran = process(&cluster, host)?.stop()?;
-            say(&cluster, host, if ran { "stopped" } else { "was not running" });
+        HostCommand::Remove(HostArg { host }) => remove(cluster, host).await?,
+        HostCommand::Replace(HostArg { host }) => replace(cluster, host).await?,
+        HostCommand::Stop(HostArg { host }) => {
+            let was_running = process(&cluster, host)?.stop()?;
+            report(&cluster, host, if was_running { "stopped" } else { "was not running" });
         }
-        HostCommand::Start(One { host }) => {
-            let (named, namespaces) = (members::host(&cluster, host)?, Namespaces::default());
-            heal::network(&cluster, [named], &namespaces, &Links::here()?).await?;
-            let started = heal::process(&cluster, named, &namespaces)?;
-            say(&cluster, host, if started { "started" } else { "was running" });
+        HostCommand::Start(HostArg { host }) => {
+            let (local_host, namespaces) = (cluster_dir::host(&cluster, host)?, Namespaces::default());
+            heal::ensure_network(&cluster, [local_host], &namespaces, &Links::new()?).await?;
+            let started = heal::ensure_process(&cluster, local_host, &namespaces)?;
+            report(&cluster, host, if started { "started" } else { "was running" });
         }
-        HostCommand::Kill(KillOptions { host: One { host }, process: true }) => {
-            let ran = process(&cluster, host)?.kill_process()?;
-            say(&cluster, host, if ran { "has lost its process; its pods run on" } else { "was not running" });
+        HostCommand::Kill(KillOptions { host: HostArg { host }, process: true }) => {
+            let was_running = process(&cluster, host)?.kill_process()?;
+            report(
+                &cluster,
+                host,
+                if was_running { "had its process killed; its pods keep running" } else { "was not running" },
+            );
         }
-        HostCommand::Kill(KillOptions { host: One { host }, .. }) => {
-            heal::power_off(&cluster, members::host(&cluster, host)?, &Namespaces::default(), &Links::here()?).await?;
-            let back = undone(&place, "start", host);
-            say(&cluster, host, &format!("is killed with everything on it; {back} brings it back"));
+        HostCommand::Kill(KillOptions { host: HostArg { host }, .. }) => {
+            heal::power_off(&cluster, cluster_dir::host(&cluster, host)?, &Namespaces::default(), &Links::new()?)
+                .await?;
+            let undo = undo_command(&place, "start", host);
+            report(&cluster, host, &format!("was killed with all its pods; run {undo} to bring it back"));
         }
-        HostCommand::Cut(One { host }) => {
-            Links::here()?.connect(&cluster.link(members::host(&cluster, host)?), false).await?;
-            say(&cluster, host, &format!("is cut off; {} undoes it", undone(&place, "heal", host)));
+        HostCommand::Cut(HostArg { host }) => {
+            Links::new()?.set_connected(&cluster.link_name(cluster_dir::host(&cluster, host)?), false).await?;
+            report(
+                &cluster,
+                host,
+                &format!("is disconnected; run {} to reconnect it", undo_command(&place, "heal", host)),
+            );
         }
-        HostCommand::Heal(One { host }) => {
-            Links::here()?.connect(&cluster.link(members::host(&cluster, host)?), true).await?;
-            say(&cluster, host, "is connected");
+        HostCommand::Heal(HostArg { host }) => {
+            Links::new()?.set_connected(&cluster.link_name(cluster_dir::host(&cluster, host)?), true).await?;
+            report(&cluster, host, "is connected");
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
 fn process(cluster: &LocalCluster, host: &str) -> anyhow::Result<HostProcess> {
-    HostProcess::of(cluster, members::host(cluster, host)?, &Namespaces::default())
+    HostProcess::new(cluster, cluster_dir::host(cluster, host)?, &Namespaces::default())
 }
 
-fn say(cluster: &LocalCluster, host: &str, what: &str) {
-    raftsman_cli::outln!("{}", told(cluster, host, what));
+fn report(cluster: &LocalCluster, host: &str, status: &str) {
+    raftsman_cli::outln!("{}", format_status(cluster, host, status));
 }
 
-fn told(cluster: &LocalCluster, host: &str, what: &str) -> String {
-    format!("host {host} of cluster {:?} {what}", cluster.name)
+fn format_status(cluster: &LocalCluster, host: &str, status: &str) -> String {
+    format!("host {host} of cluster {:?} {status}", cluster.name)
 }
 
-fn undone(place: &Place, verb: &str, host: &str) -> String {
+fn undo_command(place: &ClusterLocation, verb: &str, host: &str) -> String {
     format!("`raftsman host {verb} {host}{}`", place.flags())
 }
 
 async fn add(mut cluster: LocalCluster, options: &AddOptions) -> anyhow::Result<()> {
-    let _lock = members::lock(&cluster.dir)?;
-    let before: Vec<String> = cluster.present().hosts.into_iter().map(|host| host.name).collect();
+    let _lock = cluster_dir::lock(&cluster.dir)?;
+    let before: Vec<String> = cluster.without_pending().hosts.into_iter().map(|host| host.name).collect();
     let count =
         |role| before.iter().filter(|name| cluster.host(name).is_some_and(|host| host.role == role)).count() as u8;
     let (masters, nodes) = (count(Role::Master), count(Role::Node));
     let (masters, nodes) = if options.node { (masters, nodes + 1) } else { (masters + 1, nodes) };
-    // What an earlier attempt has left is gone on with.
-    cluster.grow(masters.max(cluster.of(Role::Master).count() as u8), nodes)?;
-    members::write(&cluster)?;
+    // Resume masters that an earlier attempt left in the plan.
+    cluster.grow(masters.max(cluster.hosts_with_role(Role::Master).count() as u8), nodes)?;
+    cluster_dir::write(&cluster)?;
     let mut progress = Progress::new();
     if options.node {
         let Some(host) = cluster.hosts.iter().find(|host| !before.contains(&host.name) && host.role == Role::Node)
@@ -161,33 +171,33 @@ async fn add(mut cluster: LocalCluster, options: &AddOptions) -> anyhow::Result<
             return Ok(());
         };
         let namespaces = Namespaces::default();
-        heal::network(&cluster, [host], &namespaces, &Links::here()?).await?;
-        heal::process(&cluster, host, &namespaces)?;
-        say(&cluster, &host.name, "started");
+        heal::ensure_network(&cluster, [host], &namespaces, &Links::new()?).await?;
+        heal::ensure_process(&cluster, host, &namespaces)?;
+        report(&cluster, &host.name, "started");
         return Ok(());
     }
-    for name in cluster.expected() {
+    for name in cluster.pending_masters() {
         progress.begin("join");
-        let place = if options.learner { join::Place::Learner } else { join::Place::Voter };
-        join::master(&mut cluster, &name, place, PATIENCE, &progress).await?;
-        progress.done(&format!("{name} {}", if options.learner { "learns" } else { "votes" }));
+        let join_as = if options.learner { join::JoinAs::Learner } else { join::JoinAs::Voter };
+        join::join_master(&mut cluster, &name, join_as, JOIN_TIMEOUT, &progress).await?;
+        progress.done(&format!("{name} {}", if options.learner { "joined as a learner" } else { "joined as a voter" }));
     }
     Ok(())
 }
 
 async fn remove(mut cluster: LocalCluster, host: &str) -> anyhow::Result<()> {
-    let _lock = members::lock(&cluster.dir)?;
+    let _lock = cluster_dir::lock(&cluster.dir)?;
     join::remove(&mut cluster, host).await?;
-    say(&cluster, host, "is gone");
+    report(&cluster, host, "was removed");
     Ok(())
 }
 
 async fn replace(mut cluster: LocalCluster, host: &str) -> anyhow::Result<()> {
-    let _lock = members::lock(&cluster.dir)?;
+    let _lock = cluster_dir::lock(&cluster.dir)?;
     let mut progress = Progress::new();
     progress.begin("replace");
-    join::replace(&mut cluster, host, PATIENCE, &progress).await?;
-    progress.done(&format!("a new {host} votes in the place of the old"));
+    join::replace(&mut cluster, host, JOIN_TIMEOUT, &progress).await?;
+    progress.done(&format!("{host} was replaced; the new master is a voter"));
     Ok(())
 }
 
@@ -199,9 +209,9 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn what_is_done_to_a_host_names_its_cluster() {
+    fn host_status_names_cluster() {
         let ranges = choose_ranges(&[]).unwrap();
         let cluster = LocalCluster::plan("web", Path::new("/x"), "c", ranges, 1, 1).unwrap();
-        assert_eq!(told(&cluster, "n1", "is connected"), "host n1 of cluster \"web\" is connected");
+        assert_eq!(format_status(&cluster, "n1", "is connected"), "host n1 of cluster \"web\" is connected");
     }
 }

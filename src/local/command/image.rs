@@ -1,84 +1,85 @@
-//! `raftsman image`: the image store that the hosts of a local cluster share, or those of all nodes of another cluster.
+//! `raftsman image`: manages the shared image store of a local cluster, or the stores of all nodes of a remote cluster.
 
 mod remote;
 
 use crate::command::progress::Progress;
-use crate::command::{Chosen, members, preflight};
+use crate::command::{ClusterFlags, cluster_dir, preflight};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
-use raftsman_cli::output::Finish;
-use raftsman_runtime::border::{ImageInfo, Images};
+use raftsman_cli::output::ErrorReporter;
+use raftsman_runtime::interface::{ImageInfo, Images};
 use raftsman_runtime::{ImageStore, ImageStoreConfig};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// A shorter beginning of an id may be a name as well.
-const SHORTEST_ID: usize = 6;
+/// A shorter ID prefix could also be a name.
+const MIN_ID_PREFIX_LEN: usize = 6;
 
 /// `raftsman image`.
 #[derive(Debug, Args)]
 pub struct ImageOptions {
     #[command(flatten)]
-    chosen: Chosen,
-    /// The store's directory, on a real machine [default: the local cluster's]
+    chosen: ClusterFlags,
+    /// Image store directory, for use on a real machine [default: the local cluster's]
     #[arg(long, global = true, value_name = "DIR")]
     store: Option<PathBuf>,
     #[command(subcommand)]
     command: ImageCommand,
 }
 
-/// What to do with images.
+/// Image operations.
 #[derive(Debug, Subcommand)]
 enum ImageCommand {
-    /// Load images from OCI archives (also what `docker save` writes), plain or gzip
+    /// Load images from OCI or `docker save` archives, plain or gzipped
     Load(LoadOptions),
-    /// List them
+    /// List images
     #[command(visible_alias = "list")]
     Ls,
-    /// Give an image another name
+    /// Add a name to an image
     Tag {
-        /// A name or an id that `raftsman image ls` shows
+        /// Image name or ID, as shown by `raftsman image ls`
         image: String,
-        /// The other name: it is taken from the image that has it
-        // Not the cluster's, which `--name` says.
+        /// The new name; it is removed from any image that already has it
+        // Needs its own ID, because `--name` selects the cluster.
         #[arg(id = "other-name", value_name = "NAME")]
         name: String,
     },
-    /// Take names away, and with its last one the image; what containers use stays until they end
+    /// Remove image names, and an image with its last name; data in use stays until its containers exit
     #[command(visible_alias = "remove")]
     Rm {
-        /// Names or ids that `raftsman image ls` shows; by its id an image goes with all its names
+        /// Image names or IDs, as shown by `raftsman image ls`; an ID removes the image with all its names
         #[arg(required = true, value_name = "IMAGE")]
         images: Vec<String>,
     },
 }
 
-/// Which archives.
+/// The archives to load.
 #[derive(Debug, Args)]
 struct LoadOptions {
-    /// Archives
+    /// Image archives
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Another name for the one image that is loaded, which may have none
+    /// Additional name for the loaded image, which may be unnamed; requires exactly one image
     #[arg(long, value_name = "NAME")]
     tag: Option<String>,
-    /// Only for this node; all nodes of a local cluster share one store, so there it only checks that the node exists
+    /// Load only on this node; the nodes of a local cluster share one store, so there this only checks that the node
+    /// exists
     #[arg(long, value_name = "HOST")]
     node: Option<String>,
 }
 
-/// Runs it.
+/// Runs `raftsman image`.
 ///
 /// # Errors
-/// There is no such store, image or archive.
+/// The store, image or archive does not exist.
 pub async fn run(options: &ImageOptions) -> anyhow::Result<ExitCode> {
     if options.store.is_none()
-        && let Some(target) = options.chosen.elsewhere()?
+        && let Some(target) = options.chosen.remote_target()?
     {
         return remote::run(&target, &options.command).await;
     }
-    preflight::root()?;
-    let dir = directory(options)?;
+    preflight::require_root()?;
+    let dir = store_dir(options)?;
     let store = open(&dir)?;
     match &options.command {
         ImageCommand::Load(options) => {
@@ -91,51 +92,51 @@ pub async fn run(options: &ImageOptions) -> anyhow::Result<ExitCode> {
             }
             match (&options.tag, &loaded[..]) {
                 (None, _) => {}
-                (Some(name), [one]) => raftsman_cli::outln!("tagged {}", store.tag(one, name).await?),
-                (Some(name), several) => bail!(
-                    "--tag {name}: {} images were loaded: `raftsman image tag IMAGE {name}` says which is to have the name",
-                    several.len()
+                (Some(name), [image]) => raftsman_cli::outln!("tagged {}", store.tag(image, name).await?),
+                (Some(name), images) => bail!(
+                    "--tag {name}: {} images were loaded; choose one with `raftsman image tag IMAGE {name}`",
+                    images.len()
                 ),
             }
         }
         ImageCommand::Ls => raftsman_cli::out!("{}", table(store.list().await?)),
         ImageCommand::Tag { image, name } => {
-            let image = meant(&store.list().await?, image)?;
+            let image = resolve(&store.list().await?, image)?;
             raftsman_cli::outln!("tagged {}", store.tag(&image, name).await?);
         }
         ImageCommand::Rm { images } => {
-            let mut finish = Finish::default();
+            let mut finish = ErrorReporter::default();
             for image in images {
                 match remove(&store, image).await {
                     Ok(()) => raftsman_cli::outln!("removed {image}"),
-                    Err(error) => finish.error(&error),
+                    Err(error) => finish.report(&error),
                 }
             }
-            return Ok(finish.code());
+            return Ok(finish.exit_code());
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
 async fn remove(store: &ImageStore, image: &str) -> anyhow::Result<()> {
-    let image = meant(&store.list().await?, image)?;
+    let image = resolve(&store.list().await?, image)?;
     if !store.remove(&image).await? {
-        bail!("there is no image {image:?} here; `raftsman image ls` shows what there is");
+        bail!("image {image:?} not found; see `raftsman image ls`");
     }
     Ok(())
 }
 
-/// The digest of an image whose id is given as `ls` shows it, perhaps shorter; anything else is a name, and stands for itself.
-fn meant(images: &[ImageInfo], given: &str) -> anyhow::Result<String> {
-    let hex = given.strip_prefix("sha256:").unwrap_or(given);
-    if hex.len() < SHORTEST_ID || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Ok(given.to_owned());
+/// Resolves an ID prefix to the image's digest. Anything else is a name and is returned unchanged.
+fn resolve(images: &[ImageInfo], reference: &str) -> anyhow::Result<String> {
+    let hex = reference.strip_prefix("sha256:").unwrap_or(reference);
+    if hex.len() < MIN_ID_PREFIX_LEN || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(reference.to_owned());
     }
-    let of_id = |image: &&ImageInfo| image.id.trim_start_matches("sha256:").starts_with(hex);
-    match images.iter().filter(of_id).map(|image| &image.id).collect::<Vec<_>>()[..] {
-        [] => Ok(given.to_owned()),
-        [one] => Ok(one.clone()),
-        _ => bail!("{given}: several images have ids that begin so: write more of it"),
+    let has_prefix = |image: &&ImageInfo| image.id.trim_start_matches("sha256:").starts_with(hex);
+    match images.iter().filter(has_prefix).map(|image| &image.id).collect::<Vec<_>>()[..] {
+        [] => Ok(reference.to_owned()),
+        [id] => Ok(id.clone()),
+        _ => bail!("{reference}: ambiguous image ID; use a longer prefix"),
     }
 }
 
@@ -154,13 +155,13 @@ fn table(images: Vec<ImageInfo>) -> String {
     raftsman_cli::output::columns(&lines)
 }
 
-fn directory(options: &ImageOptions) -> anyhow::Result<PathBuf> {
+fn store_dir(options: &ImageOptions) -> anyhow::Result<PathBuf> {
     if let Some(dir) = &options.store {
         return Ok(dir.clone());
     }
-    let cluster = members::existing(&options.chosen.place()?)?;
+    let cluster = cluster_dir::read_existing(&options.chosen.location()?)?;
     if let ImageCommand::Load(LoadOptions { node: Some(node), .. }) = &options.command {
-        members::host(&cluster, node)?;
+        cluster_dir::host(&cluster, node)?;
     }
     Ok(cluster.image_dir())
 }
@@ -169,21 +170,21 @@ fn open(dir: &Path) -> anyhow::Result<ImageStore> {
     ImageStore::open(ImageStoreConfig::at(dir)).with_context(|| format!("image store {}", dir.display()))
 }
 
-/// The archives that were asked for, which must exist, and those that scripts/images.sh made, if it ran.
-pub fn archives(asked: &[PathBuf], made: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
-    if let Some(missing) = asked.iter().find(|file| !file.exists()) {
-        bail!("--image {}: there is no such file", missing.display());
+/// The requested archives, which must exist, plus any that scripts/images.sh has built.
+pub fn archives(requested: &[PathBuf], image_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
+    if let Some(missing) = requested.iter().find(|file| !file.exists()) {
+        bail!("--image {}: no such file", missing.display());
     }
     let home = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache/raftsman/images"));
-    let mut all = asked.to_vec();
-    if let Some(dir) = made.map(Path::to_owned).or(home) {
+    let mut all = requested.to_vec();
+    if let Some(dir) = image_dir.map(Path::to_owned).or(home) {
         let names = ["busybox", "mariadb", "python", "tomcat-sample"].map(|name| dir.join(format!("{name}.tar")));
         all.extend(names.into_iter().filter(|file| file.exists()));
     }
     Ok(all)
 }
 
-/// Loads archives; the names of what is there afterwards.
+/// Loads archives into the store and returns the image names.
 pub async fn load(dir: &Path, archives: &[PathBuf], progress: &Progress) -> anyhow::Result<Vec<String>> {
     let store = open(dir)?;
     let mut names = Vec::new();
@@ -205,13 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn images_are_shown_by_name_and_meant_by_name_or_id() {
+    fn lists_images_and_resolves_names_and_ids() {
         let nameless = format!("sha256:{:0<64}", "abcdef1");
         let all = vec![image("abcdef1", &[&nameless]), image("abcdef2", &["web:1", "web:2"])];
-        for (given, means) in
+        for (reference, expected) in
             [("web:1", Some("web:1")), ("abcdef", None), ("abcdef1", Some(&nameless)), ("cafe", Some("cafe"))]
         {
-            assert_eq!(meant(&all, given).ok().as_deref(), means, "{given}");
+            assert_eq!(resolve(&all, reference).ok().as_deref(), expected, "{reference}");
         }
         let golden = "\
 IMAGE    ID             SIZE

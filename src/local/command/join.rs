@@ -1,8 +1,8 @@
-//! Masters that join a running cluster, leave it, or take another's place: as they would on real machines.
+//! Adds, removes and replaces hosts of a running local cluster, by the same procedure as on real machines.
 
-use crate::command::down::remove_promise;
+use crate::command::cluster_dir;
+use crate::command::down::remove_lease_page;
 use crate::command::heal;
-use crate::command::members;
 use crate::command::progress::Progress;
 use crate::command::wait;
 use crate::host::{HostProcess, last_lines};
@@ -13,164 +13,163 @@ use http::Method;
 use raftsman_api::config::{HostConfig, Role};
 use raftsman_cli::connect::Cluster;
 use raftsman_cli::kubeconfig::Target;
-use raftsman_cli::members::{NewToken, PATH, Purpose, ask, create_token, rows};
+use raftsman_cli::members::{MEMBERS_PATH, NewToken, TokenPurpose, create_token, parse_members, request_change};
 use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Long enough for an election.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a master joins as.
+/// The role in which a master joins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
-    /// It votes.
+pub enum JoinAs {
     Voter,
-    /// It only learns.
     Learner,
-    /// It takes the vote of the one before it that had its name.
-    Former,
+    /// Takes over the vote of the previous member with the same name.
+    Replacement,
 }
 
-/// Has a planned host join as a master; waits until it has its place and is ready.
-pub async fn master(
+/// Joins a planned host as a master, and waits until it has its role and is ready.
+pub async fn join_master(
     cluster: &mut LocalCluster,
     name: &str,
-    place: Place,
-    patience: Duration,
+    join_as: JoinAs,
+    timeout: Duration,
     progress: &Progress,
 ) -> anyhow::Result<()> {
     let api = wait::client(cluster).await?;
-    let host = members::host(cluster, name)?.clone();
-    let (namespaces, links) = (Namespaces::default(), Links::here()?);
-    heal::network(cluster, [&host], &namespaces, &links).await?;
+    let host = cluster_dir::host(cluster, name)?.clone();
+    let (namespaces, links) = (Namespaces::default(), Links::new()?);
+    heal::ensure_network(cluster, [&host], &namespaces, &links).await?;
     let dir = cluster.host_dir(&host);
     let config = dir.join("config.yaml");
-    let process = HostProcess::of(cluster, &host, &namespaces)?;
+    let process = HostProcess::new(cluster, &host, &namespaces)?;
     if process.pid().is_none() && !config.exists() {
         let target = Target { kubeconfig: Some(cluster.kubeconfig()), ..Target::default() };
         let new = NewToken {
-            purpose: Purpose::Master,
-            replaces: (place == Place::Former).then(|| name.to_owned()),
+            purpose: TokenPurpose::Master,
+            replaces: (join_as == JoinAs::Replacement).then(|| name.to_owned()),
             description: format!("host {name} of the local cluster {}", cluster.name),
             ..NewToken::default()
         };
         let token = create_token(&api, &target, &new).await?;
-        let server = server(&api).await?;
+        let server = ready_server(&api).await?;
         let address = host.address.to_string();
-        let mut program =
+        let mut command =
             vec!["serve", "--join", &server, "--token", &token.token, "--name", name, "--address", &address];
         let data = dir.to_string_lossy();
-        program.extend(["--data-dir", &data]);
-        program.extend((place == Place::Learner).then_some("--learner"));
-        let program: Vec<String> = program.into_iter().map(str::to_owned).collect();
-        start(&process, &dir, &program)?;
+        command.extend(["--data-dir", &data]);
+        command.extend((join_as == JoinAs::Learner).then_some("--learner"));
+        let command: Vec<String> = command.into_iter().map(str::to_owned).collect();
+        start_process(&process, &dir, &command)?;
     } else {
-        heal::process(cluster, &host, &namespaces)?;
+        heal::ensure_process(cluster, &host, &namespaces)?;
     }
-    has(place, cluster, &api, &host, &process, patience, progress).await?;
-    let id = own_id(&config)?;
-    cluster.joined(name, id);
-    members::write(cluster)
+    wait_until_joined(join_as, cluster, &api, &host, &process, timeout, progress).await?;
+    let id = read_member_id(&config)?;
+    cluster.mark_joined(name, id);
+    cluster_dir::write(cluster)
 }
 
 /// Starts the host's process with these arguments, in a directory that may be new.
-fn start(process: &HostProcess, dir: &Path, arguments: &[String]) -> anyhow::Result<()> {
+fn start_process(process: &HostProcess, dir: &Path, arguments: &[String]) -> anyhow::Result<()> {
     std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-    let raftsman = heal::raftsman()?;
-    let mut program = vec![raftsman.to_string_lossy().into_owned()];
-    program.extend_from_slice(arguments);
-    process.start(&raftsman, &program, || Ok(())).map(drop)
+    let binary = heal::binary_path()?;
+    let mut command = vec![binary.to_string_lossy().into_owned()];
+    command.extend_from_slice(arguments);
+    process.start(&binary, &command, || Ok(())).map(drop)
 }
 
-/// `host:port` of a master that answers.
-async fn server(api: &Cluster) -> anyhow::Result<String> {
+/// `host:port` of a ready master.
+async fn ready_server(api: &Cluster) -> anyhow::Result<String> {
     let servers: Vec<String> =
         api.masters().servers().filter_map(|server| server.authority().map(ToString::to_string)).collect();
-    let seen = raftsman_cli::masters::ask(api, 0..servers.len()).await;
-    if let Some((server, _)) = servers.into_iter().zip(&seen).find(|(_, seen)| seen.is_ready()) {
+    let probes = raftsman_cli::masters::probe_masters(api, 0..servers.len()).await;
+    if let Some((server, _)) = servers.into_iter().zip(&probes).find(|(_, probes)| probes.is_ready()) {
         return Ok(server);
     }
-    bail!("no master is ready; `raftsman up` heals what is down")
+    bail!("no master is ready; run `raftsman up` to start those that are down")
 }
 
-/// Waits until the master has its place and is ready.
-async fn has(
-    place: Place,
+/// Waits until the master has its role and is ready.
+async fn wait_until_joined(
+    join_as: JoinAs,
     cluster: &LocalCluster,
     api: &Cluster,
     host: &LocalHost,
     process: &HostProcess,
-    patience: Duration,
+    timeout: Duration,
     progress: &Progress,
 ) -> anyhow::Result<()> {
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
-        let mut state = "joins".to_owned();
-        let address = std::net::SocketAddr::new(host.address.into(), cluster.file().ports.peer).to_string();
-        if let Ok(answer) = api.read(PATH).await
-            && let Some(row) = rows(&answer).into_iter().find(|row| row.name == host.name && row.address == address)
+        let mut state = "is joining".to_owned();
+        let address = std::net::SocketAddr::new(host.address.into(), cluster.cluster_file().ports.peer).to_string();
+        if let Ok(response) = api.read(MEMBERS_PATH).await
+            && let Some(row) =
+                parse_members(&response).into_iter().find(|row| row.name == host.name && row.address == address)
         {
-            if (row.voter || place == Place::Learner) && row.ready == Some(true) {
+            if (row.voter || join_as == JoinAs::Learner) && row.ready == Some(true) {
                 return Ok(());
             }
             state = match (row.voter, row.lag) {
-                (true, _) => "gets ready".to_owned(),
-                (false, Some(lag)) => format!("lacks {lag} entries"),
-                (false, None) => "catches up".to_owned(),
+                (true, _) => "is not ready yet".to_owned(),
+                (false, Some(lag)) => format!("is {lag} entries behind"),
+                (false, None) => "is catching up".to_owned(),
             };
         }
         progress.update(&format!("{} {state}", host.name));
         if process.pid().is_none() {
-            bail!("host {} has ended: {}", host.name, last_lines(&process.log(), 3));
+            bail!("host {} exited: {}", host.name, last_lines(&process.log_path(), 3));
         }
-        if begun.elapsed() > patience {
+        if start.elapsed() > timeout {
             bail!(
                 "master {} is not ready after {} s ({state}); its log is {}",
                 host.name,
-                patience.as_secs(),
-                process.log().display()
+                timeout.as_secs(),
+                process.log_path().display()
             );
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The id that the cluster gave it.
-fn own_id(config: &Path) -> anyhow::Result<u64> {
+/// The member ID that the cluster assigned to the host.
+fn read_member_id(config: &Path) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string(config).with_context(|| config.display().to_string())?;
     let config: HostConfig = serde_yaml::from_str(&text).with_context(|| config.display().to_string())?;
     config.own_master().map(|master| master.id).context("the host's configuration does not list it as a master")
 }
 
-/// Takes a host out of the cluster and off the machine.
+/// Removes a host from the cluster and from this machine.
 pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()> {
-    let host = members::host(cluster, name)?.clone();
+    let host = cluster_dir::host(cluster, name)?.clone();
     let api = wait::client(cluster).await?;
     if host.role == Role::Master {
         remove_unfinished_replacement(cluster, name).await?;
-        let answer = api.read(PATH).await?;
-        if let Some(row) = rows(&answer).into_iter().find(|row| row.name == name) {
-            ask(&api, &json!({ "change": "remove", "member": row.id })).await?;
+        let response = api.read(MEMBERS_PATH).await?;
+        if let Some(row) = parse_members(&response).into_iter().find(|row| row.name == name) {
+            request_change(&api, &json!({ "change": "remove", "member": row.id })).await?;
         }
     }
-    gone(cluster, &host).await?;
+    power_off_and_erase(cluster, &host).await?;
     remove_all(&cluster.host_dir(&host))?;
     if host.role == Role::Node {
         match raftsman_cli::pki::revoke_node(&api, name).await {
             // Masters of earlier versions have no revocation.
-            Err(failure) if failure.code() != Some(404) => return Err(failure.into()),
+            Err(error) if error.code() != Some(404) => return Err(error.into()),
             _ => {}
         }
         match api.write(Method::DELETE, &format!("/api/v1/nodes/{name}"), "application/json", &json!({})).await {
-            Err(failure) if failure.code() != Some(404) => return Err(failure.into()),
+            Err(error) if error.code() != Some(404) => return Err(error.into()),
             _ => {}
         }
         delete_pods(&api, name).await?;
     }
     cluster.remove(name);
-    members::write(cluster)
+    cluster_dir::write(cluster)
 }
 
 /// Deletes the pods of a node that was powered off and erased. The pod garbage collector cannot know that, and waits for a
@@ -183,43 +182,45 @@ async fn delete_pods(api: &Cluster, node: &str) -> anyhow::Result<()> {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
         let options = json!({ "gracePeriodSeconds": 0, "preconditions": { "uid": metadata["uid"] } });
         match api.write(Method::DELETE, &path, "application/json", &options).await {
-            Err(failure) if !matches!(failure.code(), Some(404 | 409)) => return Err(failure.into()),
+            Err(error) if !matches!(error.code(), Some(404 | 409)) => return Err(error.into()),
             _ => {}
         }
     }
     Ok(())
 }
 
-/// Puts a new host, of the same name, in the place of a master whose machine is lost.
+/// Replaces a master, as if its machine were lost, with a new host of the same name.
 pub async fn replace(
     cluster: &mut LocalCluster,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
     progress: &Progress,
 ) -> anyhow::Result<()> {
-    let host = members::host(cluster, name)?.clone();
+    let host = cluster_dir::host(cluster, name)?.clone();
     if host.role != Role::Master {
         bail!(
-            "host {name} is no master; `raftsman host remove {name}` and `raftsman host add --node` do it for a node"
+            "host {name} is not a master; to replace a node, run `raftsman host remove {name}` and `raftsman host add --node`"
         );
     }
-    if cluster.of(Role::Master).count() < 2 {
-        bail!("host {name} is the only master: there is none that could let another in");
+    if cluster.hosts_with_role(Role::Master).count() < 2 {
+        bail!("host {name} is the only master, so no master could admit its replacement");
     }
     await_majority_without(cluster, name).await?;
-    gone(cluster, &host).await?;
+    power_off_and_erase(cluster, &host).await?;
     remove_unfinished_replacement(cluster, name).await?;
-    cluster.expect(name);
-    master(cluster, name, Place::Former, patience, progress).await
+    cluster.mark_pending(name);
+    join_master(cluster, name, JoinAs::Replacement, timeout, progress).await
 }
 
 /// Removes the learner that an interrupted replacement has left beside the voter of its name.
 async fn remove_unfinished_replacement(cluster: &LocalCluster, name: &str) -> anyhow::Result<()> {
     let api = wait::client(cluster).await?;
-    let (voters, learners): (Vec<_>, Vec<_>) =
-        rows(&api.read(PATH).await?).into_iter().filter(|row| row.name == name).partition(|row| row.voter);
+    let (voters, learners): (Vec<_>, Vec<_>) = parse_members(&api.read(MEMBERS_PATH).await?)
+        .into_iter()
+        .filter(|row| row.name == name)
+        .partition(|row| row.voter);
     for learner in learners.iter().filter(|_| !voters.is_empty()) {
-        ask(&api, &json!({ "change": "remove", "member": learner.id })).await?;
+        request_change(&api, &json!({ "change": "remove", "member": learner.id })).await?;
     }
     Ok(())
 }
@@ -229,7 +230,7 @@ async fn await_majority_without(cluster: &LocalCluster, name: &str) -> anyhow::R
     let api = wait::client(cluster).await?;
     let deadline = Instant::now() + MAJORITY_TIMEOUT;
     loop {
-        let members = api.read(PATH).await.map(|list| rows(&list)).unwrap_or_default();
+        let members = api.read(MEMBERS_PATH).await.map(|list| parse_members(&list)).unwrap_or_default();
         let voters = || members.iter().filter(|row| row.voter);
         if voters().filter(|row| row.name != name && row.ready == Some(true)).count() > voters().count() / 2 {
             return Ok(());
@@ -239,20 +240,18 @@ async fn await_majority_without(cluster: &LocalCluster, name: &str) -> anyhow::R
                 "host {name} was not replaced and keeps its data: the other masters have no majority without it; `raftsman up` starts those that are down"
             );
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Nothing of what the host keeps stays.
-async fn gone(cluster: &LocalCluster, host: &LocalHost) -> anyhow::Result<()> {
-    heal::power_off(cluster, host, &Namespaces::default(), &Links::here()?).await?;
-    remove_promise(&cluster.host_dir(host));
-    empty(&cluster.host_dir(host))
+async fn power_off_and_erase(cluster: &LocalCluster, host: &LocalHost) -> anyhow::Result<()> {
+    heal::power_off(cluster, host, &Namespaces::default(), &Links::new()?).await?;
+    remove_lease_page(&cluster.host_dir(host));
+    erase_dir(&cluster.host_dir(host))
 }
 
-/// Takes a directory away with all that is in it. One that is elsewhere, by a link, is a disk of the host's own: that loses all
-/// that is on it and stays the host's.
-fn empty(dir: &Path) -> anyhow::Result<()> {
+/// Removes a directory recursively. A symlink points to the host's own disk, which is emptied but stays linked.
+fn erase_dir(dir: &Path) -> anyhow::Result<()> {
     if !dir.is_symlink() {
         return remove_all(dir);
     }
@@ -262,7 +261,7 @@ fn empty(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Takes away what is there: a file, a link (not what it leads to), a directory with all that is in it.
+/// Removes a file, a symlink (not its target) or a directory tree, if it exists.
 fn remove_all(path: &Path) -> anyhow::Result<()> {
     let removed = match path.symlink_metadata() {
         Ok(found) if found.is_dir() => std::fs::remove_dir_all(path),
@@ -283,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_of_its_own_is_emptied_and_stays_the_hosts() {
+    fn linked_disk_is_emptied_and_stays_linked() {
         let top = tempfile::tempdir().unwrap();
         let (disk, elsewhere) = (top.path().join("disk"), top.path().join("elsewhere"));
         std::fs::create_dir_all(disk.join("store/log")).unwrap();
@@ -293,13 +292,13 @@ mod tests {
         std::os::unix::fs::symlink(&elsewhere, disk.join("link")).unwrap();
         let host = top.path().join("m1");
         std::os::unix::fs::symlink(&disk, &host).unwrap();
-        empty(&host).unwrap();
+        erase_dir(&host).unwrap();
         assert!(host.is_symlink() && std::fs::read_dir(&disk).unwrap().next().is_none());
         assert!(elsewhere.join("kept").exists());
         remove_all(&host).unwrap();
         assert!(!host.is_symlink() && disk.exists());
-        empty(&elsewhere).unwrap();
+        erase_dir(&elsewhere).unwrap();
         assert!(!elsewhere.exists());
-        empty(&elsewhere).unwrap();
+        erase_dir(&elsewhere).unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! `raftsman kubeconfig`.
 
-use crate::command::{Chosen, members};
+use crate::command::{ClusterFlags, cluster_dir};
 use anyhow::Context;
 use clap::Args;
 use raftsman_cli::kubeconfig::merged;
@@ -9,25 +9,24 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Which, and how.
+/// `raftsman kubeconfig`.
 #[derive(Debug, Args)]
 pub struct KubeconfigOptions {
     #[command(flatten)]
-    chosen: Chosen,
-    /// Print the file's path only
+    chosen: ClusterFlags,
+    /// Print only the path of the kubeconfig
     #[arg(long)]
     path: bool,
-    /// Write it to this file instead (mode 0600)
+    /// Write the kubeconfig to this file instead (mode 0600)
     #[arg(long, value_name = "FILE")]
     raw: Option<PathBuf>,
-    /// Add it to ~/.kube/config instead, beside other clusters, and make it the current one there
+    /// Merge the kubeconfig into ~/.kube/config instead, and make it the current context
     #[arg(long, conflicts_with_all = ["path", "raw"])]
     merge: bool,
 }
 
-/// Prints or writes.
 pub fn run(options: &KubeconfigOptions) -> anyhow::Result<ExitCode> {
-    let cluster = members::existing(&options.chosen.place_to_be()?)?;
+    let cluster = cluster_dir::read_existing(&options.chosen.location_or_default()?)?;
     let file = cluster.kubeconfig();
     if options.path {
         raftsman_cli::outln!("{}", file.display());
@@ -35,8 +34,8 @@ pub fn run(options: &KubeconfigOptions) -> anyhow::Result<ExitCode> {
     }
     let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
     if options.merge {
-        let home = std::env::var_os("HOME").map(PathBuf::from).context("--merge: HOME says of no home directory")?;
-        add(&home.join(".kube/config"), &text)?;
+        let home = std::env::var_os("HOME").map(PathBuf::from).context("--merge: HOME is not set")?;
+        merge_into(&home.join(".kube/config"), &text)?;
         return Ok(ExitCode::SUCCESS);
     }
     match &options.raw {
@@ -46,18 +45,18 @@ pub fn run(options: &KubeconfigOptions) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Adds a kubeconfig to a file that may have others.
-fn add(file: &Path, text: &str) -> anyhow::Result<()> {
-    // A link stays one.
+/// Merges a kubeconfig into a file that may list other clusters.
+fn merge_into(file: &Path, text: &str) -> anyhow::Result<()> {
+    // Write through a symlink instead of replacing it.
     let file = std::fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-    let about = || file.display().to_string();
-    let there = match std::fs::read_to_string(&file) {
-        Ok(there) => serde_yaml::from_str(&there).with_context(about)?,
+    let context = || file.display().to_string();
+    let existing = match std::fs::read_to_string(&file) {
+        Ok(existing) => serde_yaml::from_str(&existing).with_context(context)?,
         Err(error) if error.kind() == ErrorKind::NotFound => Value::Null,
-        Err(error) => return Err(error).with_context(about),
+        Err(error) => return Err(error).with_context(context),
     };
     let ours: Value = serde_yaml::from_str(text)?;
-    let all = serde_yaml::to_string(&merged(there, &ours))?;
+    let all = serde_yaml::to_string(&merged(existing, &ours))?;
     raftsman_pki::write_private(&file, &all)?;
     raftsman_cli::outln!(
         "{}: the current context is {}",
@@ -73,15 +72,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_is_added_to_a_file_and_another_stays() {
+    fn merge_keeps_other_clusters() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join(".kube/config");
         for name in ["one", "two"] {
-            add(&file, &format!("{{current-context: {name}, clusters: [{{name: {name}}}]}}")).unwrap();
+            merge_into(&file, &format!("{{current-context: {name}, clusters: [{{name: {name}}}]}}")).unwrap();
         }
         let all: Value = serde_yaml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
         assert_eq!((all["clusters"].as_array().unwrap().len(), &all["current-context"]), (2, &Value::from("two")));
         std::fs::write(&file, "clusters: [").unwrap();
-        assert!(add(&file, "{}").is_err(), "what cannot be read is not replaced");
+        assert!(merge_into(&file, "{}").is_err(), "an unparsable file is not overwritten");
     }
 }

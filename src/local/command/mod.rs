@@ -1,8 +1,9 @@
-//! The commands.
+//! Subcommands for local clusters.
 
 mod backend;
 mod candidates;
 mod chaos;
+pub mod cluster_dir;
 pub mod down;
 pub mod heal;
 mod host;
@@ -10,16 +11,15 @@ mod image;
 pub mod join;
 mod kernel;
 mod kubeconfig;
-pub mod members;
 mod preflight;
 mod progress;
 mod restart;
 mod restore;
 mod sample;
+mod selection;
 mod status;
 mod up;
 mod wait;
-mod which;
 
 use clap::Subcommand;
 use std::process::ExitCode;
@@ -28,35 +28,35 @@ pub use candidates::candidates;
 pub use chaos::ChaosOptions;
 pub use host::HostOptions;
 pub use image::ImageOptions;
+pub use selection::{ClusterFlags, ClusterLocation, NameFlags, Selection};
 pub use up::UpOptions;
-pub use which::{Chosen, Meaning, Place, Which};
 
-/// A whole cluster on this machine.
+/// Manage a local cluster on this machine.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start a cluster on this machine, or heal what is down of it
+    /// Start a local cluster, or restart the parts of it that are down
     Up(UpOptions),
-    /// Stop it and remove every trace
+    /// Stop a local cluster and remove all its state
     Down(down::DownOptions),
-    /// Show masters, nodes and pods; of a cluster that is not on this machine: its masters
+    /// Show masters, nodes and pods; for a remote cluster, its masters
     Status(status::StatusOptions),
     /// Print the admin kubeconfig
     Kubeconfig(kubeconfig::KubeconfigOptions),
-    /// Do to one host what may happen to it
+    /// Stop, start, kill, disconnect, add or remove a host of a local cluster
     Host(HostOptions),
-    /// Break things on a running cluster, and see whether an application survives
+    /// Inject faults into a running cluster and check that an application survives
     Chaos(ChaosOptions),
-    /// Images of all nodes
+    /// Manage container images on all nodes
     Image(ImageOptions),
-    /// Become a host's process (used by `up`)
+    /// Run a host's process (used internally by `up`)
     #[command(name = crate::host::LAUNCH, hide = true)]
     HostLaunch(crate::host::Launch),
 }
 
-/// Runs a command. Needs a tokio runtime with I/O and time, and several threads.
+/// Runs a command. Needs a multi-threaded Tokio runtime with I/O and time enabled.
 ///
 /// # Errors
-/// What was wrong, with which host, and what to do.
+/// The message names the problem, the host and the remedy.
 pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Up(options) => up::run(&options).await,

@@ -1,11 +1,11 @@
-//! What `up` says while it works: one line per step, rewritten in place where a terminal is attached.
+//! Progress output of `up`: one line per step, updated in place on a terminal.
 
 use std::io::{IsTerminal, Write};
 use std::time::Instant;
 
-/// Lines of progress on standard error.
+/// Prints progress to standard error.
 pub struct Progress {
-    terminal: bool,
+    is_terminal: bool,
     start: Instant,
     step: Option<String>,
 }
@@ -13,48 +13,48 @@ pub struct Progress {
 impl Progress {
     /// Starts the clock.
     pub fn new() -> Self {
-        Self { terminal: std::io::stderr().is_terminal(), start: Instant::now(), step: None }
+        Self { is_terminal: std::io::stderr().is_terminal(), start: Instant::now(), step: None }
     }
 
-    /// A step begins.
-    pub fn begin(&mut self, what: &str) {
-        self.step = Some(what.to_owned());
+    /// Begins a step.
+    pub fn begin(&mut self, step: &str) {
+        self.step = Some(step.to_owned());
         self.draw("", false);
     }
 
-    /// How it stands.
+    /// Shows the state of the current step; only on a terminal.
     pub fn update(&self, state: &str) {
-        if self.terminal {
+        if self.is_terminal {
             self.draw(state, false);
         }
     }
 
-    /// It is done.
+    /// Finishes the current step.
     pub fn done(&mut self, state: &str) {
         self.draw(state, true);
         self.step = None;
     }
 
-    /// A line of its own.
+    /// Prints a separate line.
     pub fn note(&self, text: &str) {
         eprintln!("      {text}");
     }
 
-    fn draw(&self, state: &str, end: bool) {
+    fn draw(&self, state: &str, is_done: bool) {
         let Some(step) = &self.step else { return };
         let seconds = self.start.elapsed().as_secs_f32();
-        let between = if state.is_empty() { "" } else { ": " };
-        let mark = match (self.terminal, end) {
+        let separator = if state.is_empty() { "" } else { ": " };
+        let mark = match (self.is_terminal, is_done) {
             (true, true) => "\x1b[32m✓\x1b[0m",
             (false, true) => "ok",
             _ => "..",
         };
         let mut out = std::io::stderr().lock();
-        // Nobody reads it any more: nothing is lost.
-        let _ = if self.terminal {
-            write!(out, "\r\x1b[K{seconds:5.1} {mark} {step}{between}{state}{}", if end { "\n" } else { "" })
-        } else if end {
-            writeln!(out, "{seconds:5.1} {mark} {step}{between}{state}")
+        // Ignore write errors: they mean that the reader is gone.
+        let _ = if self.is_terminal {
+            write!(out, "\r\x1b[K{seconds:5.1} {mark} {step}{separator}{state}{}", if is_done { "\n" } else { "" })
+        } else if is_done {
+            writeln!(out, "{seconds:5.1} {mark} {step}{separator}{state}")
         } else {
             Ok(())
         };

@@ -3,8 +3,10 @@
 use crate::command::heal::{self, Healed};
 use crate::command::progress::Progress;
 use crate::command::restore::Backup;
-use crate::command::{Chosen, Place, backend, down, image, join, members, preflight, restart, sample, status, wait};
-use crate::net::{Links, Namespaces, Outward};
+use crate::command::{
+    ClusterFlags, ClusterLocation, backend, cluster_dir, down, image, join, preflight, restart, sample, status, wait,
+};
+use crate::net::{Egress, Links, Namespaces};
 use crate::plan::{LocalCluster, choose_ranges};
 use anyhow::{Context, bail};
 use clap::Args;
@@ -13,95 +15,97 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// How large, where, and what runs on it.
+/// Size, location and contents of the cluster.
 #[derive(Debug, Args)]
 pub struct UpOptions {
     #[command(flatten)]
-    chosen: Chosen,
-    /// Masters: an odd number; more than a running cluster has join it [default: 3, or what the cluster has]
+    chosen: ClusterFlags,
+    /// Number of masters, which must be odd; additional masters join a running cluster [default: 3, or the current
+    /// number]
     #[arg(long, value_name = "N")]
     masters: Option<u8>,
-    /// Nodes [default: 3, or what the cluster has]
+    /// Number of nodes [default: 3, or the current number]
     #[arg(long, value_name = "N")]
     nodes: Option<u8>,
-    /// Simulated nodes beside them, for capacity planning: their pods are only said to run, and there may be thousands
+    /// Number of additional simulated nodes, for capacity planning; their pods are only reported as running, so
+    /// thousands are possible
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=100_000))]
     simulated_nodes: Option<u32>,
-    /// Hosts, pods and Services have addresses of IPv4 and of IPv6; only for a new cluster
+    /// Give hosts, pods and Services both IPv4 and IPv6 addresses; only for a new cluster
     #[arg(long)]
     dual_stack: bool,
-    /// How nodes reach each other's pods: host-gw, vxlan, wireguard or tunnel; a running cluster moves over [default: host-gw, or
-    /// what the cluster has]
+    /// Pod network backend: host-gw, vxlan, wireguard or tunnel; a running cluster is migrated [default: host-gw, or
+    /// the current backend]
     #[arg(long, value_name = "NAME")]
     backend: Option<BackendName>,
     /// Load these image archives
     #[arg(long = "image", value_name = "FILE")]
     images: Vec<PathBuf>,
-    /// Where scripts/images.sh has put its archives [default: ~/.cache/raftsman/images]
+    /// Directory of the archives built by scripts/images.sh [default: ~/.cache/raftsman/images]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_IMAGES")]
     image_dir: Option<PathBuf>,
-    /// Mirrors, credentials and certificates of registries for all nodes, as in the `registries.yaml` of k3s. Nodes that run already
-    /// take them when they start again
+    /// Registry mirrors, credentials and certificates for all nodes, in the format of k3s' `registries.yaml`. Running
+    /// nodes apply them when they restart
     #[arg(long, value_name = "FILE")]
     registries: Option<PathBuf>,
-    /// Begin with what a backup holds; the cluster must not exist yet
+    /// Create the cluster from this backup; the cluster must not exist yet
     #[arg(long, value_name = "FILE", conflicts_with = "dual_stack")]
     restore: Option<PathBuf>,
     #[command(flatten)]
     passphrase: raftsman_cli::backup::PassphraseOptions,
-    /// Deploy the sample, also to a cluster that has been there before; a new one gets it anyway, but not a restored one
+    /// Deploy the sample, even to an existing or restored cluster; a new cluster gets it by default
     #[arg(long, conflicts_with = "no_sample")]
     sample: bool,
     /// Do not deploy the sample
     #[arg(long)]
     no_sample: bool,
-    /// Give up when the cluster is not ready after so many seconds
+    /// Fail if the cluster is not ready after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 180)]
     timeout: u64,
 }
 
 impl UpOptions {
-    /// Whether the sample is to be deployed. `due`: it would be without a word.
-    fn wants_sample(&self, due: bool) -> bool {
-        self.sample || (due && !self.no_sample)
+    /// Whether to deploy the sample. `by_default` applies if neither flag is given.
+    fn wants_sample(&self, by_default: bool) -> bool {
+        self.sample || (by_default && !self.no_sample)
     }
 }
 
-/// Starts or heals.
+/// Starts a new cluster, or repairs an existing one.
 pub async fn run(options: &UpOptions) -> anyhow::Result<ExitCode> {
-    preflight::root()?;
-    let place = options.chosen.place_to_be()?;
-    let dir = &place.dir;
+    preflight::require_root()?;
+    let location = options.chosen.location_or_default()?;
+    let dir = &location.dir;
     preflight::check(dir)?;
     let mut progress = Progress::new();
-    let patience = Duration::from_secs(options.timeout);
+    let timeout = Duration::from_secs(options.timeout);
 
-    if !dir.join(members::PLAN).exists() {
+    if !dir.join(cluster_dir::PLAN_FILE).exists() {
         down::check_unclaimed(dir)?;
     }
-    let _lock = members::lock(dir)?;
-    let links = Links::here()?;
+    let _lock = cluster_dir::lock(dir)?;
+    let links = Links::new()?;
     progress.begin("plan");
     if let Some(name) = options.backend {
-        backend::can(name).await?;
+        backend::check_support(name).await?;
     }
     let backup = options.restore.as_ref().map(|file| Backup::open(file, &options.passphrase)).transpose()?;
-    let known = members::read(dir)?;
-    let had = known.as_ref().map(|cluster| cluster.network.backend);
-    let mut cluster = match known {
-        Some(cluster) => again(options, cluster, &links).await?,
-        None => new(options, &place, &links, backup.as_ref(), &progress).await?,
+    let existing = cluster_dir::read(dir)?;
+    let previous_backend = existing.as_ref().map(|cluster| cluster.network.backend);
+    let mut cluster = match existing {
+        Some(cluster) => update_plan(options, cluster, &links).await?,
+        None => create_plan(options, &location, &links, backup.as_ref(), &progress).await?,
     };
     if let Some(backup) = backup
         && let Err(error) = backup.restore(&cluster)
     {
-        // There is no such cluster, and nobody to hold its addresses.
-        links.remove(&cluster.bridge()).await?;
+        // The cluster no longer exists, so release its addresses.
+        links.remove(&cluster.bridge_name()).await?;
         return Err(error);
     }
-    // Masters that are to join do so when the others are ready.
-    let present = cluster.present();
-    let (masters, nodes) = (present.of(Role::Master).count(), present.of(Role::Node).count());
+    // New masters join once the existing ones are ready.
+    let present = cluster.without_pending();
+    let (masters, nodes) = (present.hosts_with_role(Role::Master).count(), present.hosts_with_role(Role::Node).count());
     progress.done(&format!(
         "cluster {:?}, {masters} masters and {nodes} nodes on {}, pods {}, services {}",
         cluster.name, cluster.subnet, cluster.network.pod_cidr, cluster.network.service_cidr
@@ -110,21 +114,21 @@ pub async fn run(options: &UpOptions) -> anyhow::Result<ExitCode> {
     progress.begin("network");
     let namespaces = Namespaces::default();
     let mut healed =
-        Healed { namespaces: heal::network(&present, &present.hosts, &namespaces, &links).await?, processes: 0 };
+        Healed { namespaces: heal::ensure_network(&present, &present.hosts, &namespaces, &links).await?, processes: 0 };
     for host in &present.hosts {
-        if links.is_cut(&cluster.link(host)).await? {
-            links.connect(&cluster.link(host), true).await?;
-            progress.note(&format!("host {} was cut off, and is connected again", host.name));
+        if links.is_cut(&cluster.link_name(host)).await? {
+            links.set_connected(&cluster.link_name(host), true).await?;
+            progress.note(&format!("host {} was disconnected and has been reconnected", host.name));
         }
     }
-    progress.done(&format!("bridge {}, {} namespaces made", cluster.bridge(), healed.namespaces));
-    if let Some(obstacle) = Outward::default().obstacle(&cluster)? {
+    progress.done(&format!("bridge {}, {} namespaces created", cluster.bridge_name(), healed.namespaces));
+    if let Some(obstacle) = Egress::default().firewall_warning(&cluster)? {
         progress.note(&obstacle);
     }
 
     progress.begin("processes");
     for host in &present.hosts {
-        healed.processes += usize::from(heal::process(&cluster, host, &namespaces)?);
+        healed.processes += usize::from(heal::ensure_process(&cluster, host, &namespaces)?);
         progress.update(&host.name);
     }
     let running = present.hosts.len() - healed.processes;
@@ -132,12 +136,15 @@ pub async fn run(options: &UpOptions) -> anyhow::Result<ExitCode> {
 
     let api = wait::client(&present).await?;
     progress.begin("masters");
-    wait::masters(&present, &api, &namespaces, patience, &progress).await?;
+    wait::masters(&present, &api, &namespaces, timeout, &progress).await?;
     progress.done(&format!("{masters} ready"));
-    for name in cluster.expected() {
+    for name in cluster.pending_masters() {
         progress.begin("join");
-        join::master(&mut cluster, &name, join::Place::Voter, patience, &progress).await?;
-        progress.done(&format!("{name} votes: {} masters", cluster.present().of(Role::Master).count()));
+        join::join_master(&mut cluster, &name, join::JoinAs::Voter, timeout, &progress).await?;
+        progress.done(&format!(
+            "{name} joined as a voter: {} masters",
+            cluster.without_pending().hosts_with_role(Role::Master).count()
+        ));
     }
     let api = wait::client(&cluster).await?;
 
@@ -147,95 +154,95 @@ pub async fn run(options: &UpOptions) -> anyhow::Result<ExitCode> {
     progress.done(&if loaded.is_empty() { "none loaded".to_owned() } else { loaded.join(", ") });
 
     progress.begin("nodes");
-    wait::nodes(&cluster, &api, &namespaces, patience, &progress).await?;
+    wait::nodes(&cluster, &api, &namespaces, timeout, &progress).await?;
     progress.done(&format!("{nodes} ready"));
     if let Some(name) = options.backend.filter(|_| nodes > 0) {
         progress.begin("backend");
-        if had.is_some_and(|had| had != Some(name)) {
-            restart::masters(&cluster, &api, |line| progress.update(line)).await?;
+        if previous_backend.is_some_and(|previous_backend| previous_backend != Some(name)) {
+            restart::restart_masters(&cluster, &api, |line| progress.update(line)).await?;
         }
-        backend::all_use(&cluster, &api, name, patience, &progress).await?;
-        progress.done(&format!("nodes reach each other's pods by {name}"));
+        backend::wait_for_switch(&cluster, &api, name, timeout, &progress).await?;
+        progress.done(&format!("the pod network uses {name}"));
     }
 
     if let Some(count) = options.simulated_nodes {
         progress.begin("simulation");
-        let done = raftsman_cli::simulate::nodes(&api, count, &Default::default()).await?;
-        progress.done(&done.told(count));
+        let done = raftsman_cli::simulate::scale_nodes(&api, count, &Default::default()).await?;
+        progress.done(&done.summary(count));
     }
 
-    let mut shown = None;
+    let mut running_sample = None;
     if cluster.sample && nodes > 0 {
         if sample::has_images(&loaded) {
-            shown = Some(sample::deploy(&cluster, &api, patience, &mut progress).await?);
+            running_sample = Some(sample::deploy(&cluster, &api, timeout, &mut progress).await?);
             cluster.sample = false;
-            members::write(&cluster)?;
+            cluster_dir::write(&cluster)?;
         } else {
             progress.note(
-                "the sample is not deployed: its images are not here; scripts/images.sh of the sources makes them, then `raftsman up` again",
+                "the sample was not deployed because its images are missing; build them with scripts/images.sh from the source tree, then run `raftsman up` again",
             );
         }
     } else if !options.no_sample && nodes > 0 {
-        shown = sample::visited(&cluster, &api, &mut progress).await;
+        running_sample = sample::check_existing(&cluster, &api, &mut progress).await;
     }
     raftsman_cli::outln!();
-    status::look(&cluster, &api, &namespaces, &links).await?.0.print(false);
-    next_steps(&cluster, &place.flags(), shown.as_ref());
+    status::collect_report(&cluster, &api, &namespaces, &links).await?.0.print(false);
+    next_steps(&cluster, &location.flags(), running_sample.as_ref());
     Ok(ExitCode::SUCCESS)
 }
 
-/// The plan of a cluster that is there, as it is to be from now on.
-async fn again(options: &UpOptions, mut cluster: LocalCluster, links: &Links) -> anyhow::Result<LocalCluster> {
+/// Applies the options to the plan of an existing cluster, and saves it.
+async fn update_plan(options: &UpOptions, mut cluster: LocalCluster, links: &Links) -> anyhow::Result<LocalCluster> {
     if options.restore.is_some() {
         bail!(
-            "--restore: there is a cluster {:?} already ({}); restore under another --name, or `raftsman down` first",
+            "--restore: cluster {:?} already exists ({}); restore under another --name, or run `raftsman down` first",
             cluster.name,
             cluster.dir.display()
         );
     }
     if options.dual_stack && cluster.second_subnet.is_none() {
         bail!(
-            "--dual-stack: cluster {:?} has addresses of IPv4 only, and keeps them: give another --name, or `raftsman down` first",
+            "--dual-stack: cluster {:?} is IPv4-only and cannot be converted; use another --name, or run `raftsman down` first",
             cluster.name
         );
     }
-    cluster.check()?;
+    cluster.validate()?;
     cluster.sample = options.wants_sample(cluster.sample);
     if let Some(file) = &options.registries {
-        cluster.registries = registries(file)?;
+        cluster.registries = read_registries(file)?;
     }
     cluster.network.backend = options.backend.or(cluster.network.backend);
-    let count = |role| cluster.of(role).count() as u8;
+    let count = |role| cluster.hosts_with_role(role).count() as u8;
     let masters = options.masters.unwrap_or(count(Role::Master));
     let nodes = options.nodes.unwrap_or(count(Role::Node));
     cluster.resize(masters, nodes)?;
-    if !links.has(&cluster.bridge()).await? {
-        cluster.fits(&links.used().await?)?;
+    if !links.exists(&cluster.bridge_name()).await? {
+        cluster.check_subnets_free(&links.used_ranges().await?)?;
     }
-    members::write(&cluster)?;
+    cluster_dir::write(&cluster)?;
     Ok(cluster)
 }
 
-/// The plan of a new cluster, whose ranges are in use from now on.
-async fn new(
+/// Plans a new cluster and claims its address ranges.
+async fn create_plan(
     options: &UpOptions,
-    Place { name, dir }: &Place,
+    ClusterLocation { name, dir }: &ClusterLocation,
     links: &Links,
     backup: Option<&Backup>,
     progress: &Progress,
 ) -> anyhow::Result<LocalCluster> {
     if options.dual_stack {
-        preflight::ipv6()?;
+        preflight::check_ipv6()?;
     }
-    // Held until the ranges can be seen: on this machine's links, and by the plan.
+    // Held until other commands can see the ranges, on this machine's links and in the plan.
     let _lock =
-        members::ranges_lock(|| progress.note("another `raftsman up` is choosing its address ranges; waiting"))?;
-    let (machine, others) = (links.used().await?, others(dir));
+        cluster_dir::lock_ranges(|| progress.note("another `raftsman up` is choosing its address ranges; waiting"))?;
+    let (machine, others) = (links.used_ranges().await?, sibling_clusters(dir));
     let ranges = match backup {
         None => {
             let used: Vec<_> = others.iter().flat_map(LocalCluster::ranges).chain(machine).collect();
             let ranges = choose_ranges(&used)?;
-            if options.dual_stack { ranges.dual(&used)? } else { ranges }
+            if options.dual_stack { ranges.with_ipv6(&used)? } else { ranges }
         }
         Some(backup) => backup.ranges(&machine, &others)?,
     };
@@ -243,35 +250,35 @@ async fn new(
     let (masters, nodes) = (options.masters.unwrap_or(3), options.nodes.unwrap_or(3));
     let mut cluster = LocalCluster::plan(name, dir, &id, ranges, masters, nodes)?;
     cluster.network.backend = options.backend;
-    cluster.registries = options.registries.as_deref().map(registries).transpose()?.unwrap_or_default();
-    // A backup holds what is to run.
+    cluster.registries = options.registries.as_deref().map(read_registries).transpose()?.unwrap_or_default();
+    // A restored cluster gets its workloads from the backup.
     cluster.sample = options.wants_sample(backup.is_none());
     let Some(backup) = backup else {
-        members::write(&cluster)?;
+        cluster_dir::write(&cluster)?;
         links.ensure_bridge(&cluster).await?;
         return Ok(cluster);
     };
     backup.write(&cluster)?;
     if let Err(error) = links.ensure_bridge(&cluster).await {
-        members::forget(&cluster)?;
+        cluster_dir::remove_plan(&cluster)?;
         return Err(error.into());
     }
     Ok(cluster)
 }
 
-fn registries(file: &Path) -> anyhow::Result<Registries> {
-    let about = || format!("--registries {}", file.display());
-    let registries: Option<Registries> = raftsman_cli::cluster::configuration(file).with_context(about)?;
+fn read_registries(file: &Path) -> anyhow::Result<Registries> {
+    let context = || format!("--registries {}", file.display());
+    let registries: Option<Registries> = raftsman_cli::cluster::read_config_file(file).with_context(context)?;
     let registries = registries.unwrap_or_default();
-    match registries.problems()[..] {
+    match registries.validate()[..] {
         [] => Ok(registries),
-        ref problems => bail!("{}: {}", about(), problems.join("; ")),
+        ref problems => bail!("{}: {}", context(), problems.join("; ")),
     }
 }
 
-/// Clusters in neighbouring directories, also those that are not running. A broken one is no reason to stop.
-fn others(dir: &Path) -> Vec<LocalCluster> {
-    let mut all = dir.parent().map(members::within).unwrap_or_default();
+/// Clusters in sibling directories, running or not. Unreadable plans are skipped.
+fn sibling_clusters(dir: &Path) -> Vec<LocalCluster> {
+    let mut all = dir.parent().map(cluster_dir::list_in).unwrap_or_default();
     all.retain(|other| other.dir != dir);
     all
 }
@@ -293,11 +300,11 @@ fn next_steps(cluster: &LocalCluster, flags: &str, sample: Option<&sample::Sampl
     raftsman_cli::outln!("Try:");
     raftsman_cli::outln!("  export KUBECONFIG={}", file.display());
     raftsman_cli::outln!("  raftsman get pods -o wide        # or: kubectl get pods -o wide");
-    let (what, then) = match cluster.of(Role::Master).count() {
-        0 | 1 => ("restart", "pods run on without their master"),
-        _ => ("kill", "a master dies, the cluster does not"),
+    let (verb, explanation) = match cluster.hosts_with_role(Role::Master).count() {
+        0 | 1 => ("restart", "pods keep running without their master"),
+        _ => ("kill", "the cluster survives the loss of a master"),
     };
-    raftsman_cli::outln!("  raftsman host {what} m1{flags} && raftsman status{flags}   # {then}");
+    raftsman_cli::outln!("  raftsman host {verb} m1{flags} && raftsman status{flags}   # {explanation}");
 }
 
 #[cfg(test)]
@@ -306,17 +313,17 @@ mod tests {
     use super::*;
 
     #[derive(Debug, clap::Parser)]
-    struct Line {
+    struct Cli {
         #[command(flatten)]
         options: UpOptions,
     }
 
     #[test]
-    fn a_sample_that_was_deployed_comes_back_only_if_it_is_asked_for() {
+    fn sample_is_redeployed_only_on_request() {
         for (flags, new, deployed) in
             [(&["up"][..], true, false), (&["up", "--no-sample"], false, false), (&["up", "--sample"], true, true)]
         {
-            let options = <Line as clap::Parser>::try_parse_from(flags).unwrap().options;
+            let options = <Cli as clap::Parser>::try_parse_from(flags).unwrap().options;
             assert_eq!((options.wants_sample(true), options.wants_sample(false)), (new, deployed), "{flags:?}");
         }
     }

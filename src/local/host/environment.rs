@@ -1,20 +1,21 @@
-//! Variables for one host's process, whoever starts it: `up`, `host start`, `restart`, `replace`, `add`.
+//! Extra environment variables for a host's process, applied by `up` and by `host start`, `restart`, `replace` and
+//! `add`.
 //!
-//! They are in the file `HOST.env` beside the host's directory (`/var/lib/raftsman/NAME/m1.env`), so that a host that is replaced
-//! keeps them; it is read at every start and need not be there. Lines are `KEY=VALUE`, the value as it stands to the end of the
-//! line; empty lines and those that begin with `#` say nothing.
+//! They are read at every start from the optional file `HOST.env` next to the host's directory
+//! (`/var/lib/raftsman/NAME/m1.env`), so a replaced host keeps them. Lines are `KEY=VALUE`, with the value taken
+//! verbatim to the end of the line. Empty lines and lines starting with `#` are ignored.
 
 use anyhow::{Context, bail};
 use std::path::{Path, PathBuf};
 
-/// The file of the host that has this directory.
+/// The environment file of the host with this directory.
 pub fn environment_file(dir: &Path) -> PathBuf {
     let mut path = dir.as_os_str().to_owned();
     path.push(".env");
     PathBuf::from(path)
 }
 
-/// The variables in a file; none if it is not there.
+/// Reads the variables; a missing file has none.
 pub(super) fn read(file: &Path) -> anyhow::Result<Vec<(String, String)>> {
     match std::fs::read_to_string(file) {
         Ok(text) => parse(&text).with_context(|| file.display().to_string()),
@@ -24,20 +25,23 @@ pub(super) fn read(file: &Path) -> anyhow::Result<Vec<(String, String)>> {
 }
 
 fn parse(text: &str) -> anyhow::Result<Vec<(String, String)>> {
-    let mut all = Vec::new();
-    for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#')) {
+    let mut variables = Vec::new();
+    for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'))
+    {
         match line.split_once('=') {
-            Some((key, value)) if is_name(key) && !value.contains('\0') => all.push((key.to_owned(), value.to_owned())),
-            _ => bail!("line {}: {line:?} is not KEY=VALUE", at + 1),
+            Some((key, value)) if is_valid_name(key) && !value.contains('\0') => {
+                variables.push((key.to_owned(), value.to_owned()))
+            }
+            _ => bail!("line {}: {line:?} is not KEY=VALUE", index + 1),
         }
     }
-    Ok(all)
+    Ok(variables)
 }
 
-/// As shells have them.
-fn is_name(key: &str) -> bool {
-    let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    !key.is_empty() && key.bytes().all(inner) && !key.starts_with(|first: char| first.is_ascii_digit())
+/// Whether `key` is a valid shell variable name.
+fn is_valid_name(key: &str) -> bool {
+    let is_name_char = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    !key.is_empty() && key.bytes().all(is_name_char) && !key.starts_with(|first: char| first.is_ascii_digit())
 }
 
 #[cfg(test)]
@@ -46,13 +50,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_variables() {
+    fn parses_key_value_lines() {
         assert_eq!(environment_file(Path::new("/x/m1")), Path::new("/x/m1.env"));
-        let all = parse("# why\nA=1\n\nB_2= x=y \nC=\n").unwrap();
+        let variables = parse("# why\nA=1\n\nB_2= x=y \nC=\n").unwrap();
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-        assert_eq!(all, [pair("A", "1"), pair("B_2", " x=y "), pair("C", "")]);
-        for odd in ["A", "=1", "A B=1", "1A=1"] {
-            let error = parse(&format!("X=1\n{odd}")).unwrap_err().to_string();
+        assert_eq!(variables, [pair("A", "1"), pair("B_2", " x=y "), pair("C", "")]);
+        for invalid in ["A", "=1", "A B=1", "1A=1"] {
+            let error = parse(&format!("X=1\n{invalid}")).unwrap_err().to_string();
             assert!(error.starts_with("line 2: "), "{error}");
         }
         assert!(read(Path::new("/nonexistent/m1.env")).unwrap().is_empty());

@@ -1,7 +1,7 @@
-//! The last step before a host's process runs: a moment in its skin.
+//! `raftsman host-launch`: sets up a host's process and execs it.
 //!
-//! `raftsman host-launch` joins the host's cgroup and namespace, leaves the terminal's session, raises limits, and becomes
-//! the program; its pid stays.
+//! Joins the host's cgroup and network namespace, leaves the terminal's session, raises limits, and execs the binary,
+//! keeping the pid.
 
 use crate::host::environment;
 use crate::net::enter;
@@ -13,56 +13,56 @@ use std::path::{Path, PathBuf};
 
 /// Name of the subcommand.
 pub const LAUNCH: &str = "host-launch";
-const FILES: u64 = 1_048_576;
+const NOFILE_LIMIT: u64 = 1_048_576;
 
-/// Where it joins and what it becomes.
+/// `raftsman host-launch`.
 #[derive(Debug, Args)]
 pub struct Launch {
-    /// The network namespace
+    /// Path of the network namespace to enter
     #[arg(long)]
     netns: PathBuf,
-    /// Files to write the pid to
+    /// cgroup files to write the pid to
     #[arg(long)]
     cgroup: Vec<PathBuf>,
-    /// Variables of its environment, if the file is there
+    /// File of environment variables; ignored if missing
     #[arg(long)]
     environment: Option<PathBuf>,
-    /// The program and its arguments
+    /// The command to execute, with its arguments
     #[arg(last = true, required = true)]
     program: Vec<String>,
 }
 
 impl Launch {
-    /// The arguments for a child of ours.
+    /// The arguments that run `host-launch` as a child process.
     pub fn arguments(
         netns: PathBuf,
         cgroup: &[PathBuf],
         environment: &Path,
         program: &[String],
     ) -> Vec<std::ffi::OsString> {
-        let mut all = vec![LAUNCH.into(), "--netns".into(), netns.into_os_string()];
-        all.extend(["--environment".into(), environment.into()]);
+        let mut args = vec![LAUNCH.into(), "--netns".into(), netns.into_os_string()];
+        args.extend(["--environment".into(), environment.into()]);
         for file in cgroup {
-            all.extend(["--cgroup".into(), file.clone().into_os_string()]);
+            args.extend(["--cgroup".into(), file.clone().into_os_string()]);
         }
-        all.push("--".into());
-        all.extend(program.iter().map(std::ffi::OsString::from));
-        all
+        args.push("--".into());
+        args.extend(program.iter().map(std::ffi::OsString::from));
+        args
     }
 
-    /// Becomes the program; comes back only with an error.
+    /// Execs the command; returns only on error.
     pub fn run(self) -> anyhow::Result<std::convert::Infallible> {
         for file in &self.cgroup {
             std::fs::write(file, std::process::id().to_string())
                 .with_context(|| format!("join cgroup {}", file.display()))?;
         }
-        // Of this thread only, and it is this thread that becomes the program.
+        // Affects only this thread, which is the one that calls exec.
         enter(&self.netns)?;
         redirect_dns();
-        // Already a leader of its session: as good.
+        // Fails if the process already leads a session, which is fine.
         let _ = nix::unistd::setsid();
         raise_limits();
-        let Some((program, arguments)) = self.program.split_first() else { bail!("no program is given") };
+        let Some((program, arguments)) = self.program.split_first() else { bail!("no command given") };
         let environment = self.environment.as_deref().map(environment::read).transpose()?.unwrap_or_default();
         let error = std::process::Command::new(program).args(arguments).envs(environment).exec();
         Err(error).with_context(|| format!("run {program}"))
@@ -79,12 +79,12 @@ fn redirect_dns() {
     }
 }
 
-/// Open files: as many as we may.
+/// Raises the limit of open files as far as permitted.
 fn raise_limits() {
     let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else {
         return;
     };
-    if setrlimit(Resource::RLIMIT_NOFILE, FILES.max(hard), FILES.max(hard)).is_err() {
+    if setrlimit(Resource::RLIMIT_NOFILE, NOFILE_LIMIT.max(hard), NOFILE_LIMIT.max(hard)).is_err() {
         // Raising the hard limit needs a capability; the soft one does not.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
     }

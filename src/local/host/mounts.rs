@@ -1,4 +1,4 @@
-//! Mounts below a directory.
+//! Lists and unmounts the mounts below a directory.
 
 use nix::mount::{MntFlags, umount2};
 use std::path::{Path, PathBuf};
@@ -9,28 +9,32 @@ pub fn mount_points() -> Vec<PathBuf> {
     table.lines().filter_map(|line| line.split(' ').nth(4)).map(|path| PathBuf::from(unescape(path))).collect()
 }
 
-/// The path without links, as [`mount_points`] has it; what does not exist of it stays as it is.
-pub fn real(path: &Path) -> PathBuf {
-    let found = path.ancestors().find_map(|above| Some((above, std::fs::canonicalize(above).ok()?)));
-    found.and_then(|(above, real)| Some(real.join(path.strip_prefix(above).ok()?))).unwrap_or_else(|| path.to_owned())
+/// Resolves symlinks, to match [`mount_points`]. Components that do not exist are kept unchanged.
+pub fn real_path(path: &Path) -> PathBuf {
+    let found = path.ancestors().find_map(|ancestor| Some((ancestor, std::fs::canonicalize(ancestor).ok()?)));
+    found
+        .and_then(|(ancestor, real)| Some(real.join(path.strip_prefix(ancestor).ok()?)))
+        .unwrap_or_else(|| path.to_owned())
 }
 
-/// Unmounts everything below a directory, the newest first, and goes on when one fails.
+/// Unmounts everything below a directory, newest first. Continues after errors and returns them.
 pub fn unmount_below(dir: &Path) -> Vec<String> {
-    // A link to a disk: whoever linked it mounted it.
-    let linked = dir.is_symlink();
-    let (dir, mut errors) = (real(dir), Vec::new());
-    // What is mounted over another mount shows only after the upper one is gone.
+    // If the directory is a symlink to a disk, that mount belongs to the user.
+    let is_symlink = dir.is_symlink();
+    let (dir, mut errors) = (real_path(dir), Vec::new());
+    // Repeat, because a covered mount is reachable only once the one above it is gone.
     for _ in 0..8 {
-        let below: Vec<PathBuf> =
-            mount_points().into_iter().filter(|at| at.starts_with(&dir) && !(linked && *at == dir)).collect();
+        let below: Vec<PathBuf> = mount_points()
+            .into_iter()
+            .filter(|mount_point| mount_point.starts_with(&dir) && !(is_symlink && *mount_point == dir))
+            .collect();
         if below.is_empty() {
             return Vec::new();
         }
         errors.clear();
-        for at in below.iter().rev() {
-            if let Err(error) = umount2(at, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
-                errors.push(format!("unmount {}: {}", at.display(), error.desc()));
+        for mount_point in below.iter().rev() {
+            if let Err(error) = umount2(mount_point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+                errors.push(format!("unmount {}: {}", mount_point.display(), error.desc()));
             }
         }
     }
@@ -64,27 +68,27 @@ mod tests {
     use nix::mount::{MsFlags, mount};
 
     #[test]
-    fn what_is_mounted_behind_a_link_is_unmounted() {
+    fn unmounts_below_symlinked_directory() {
         let dir = tempfile::tempdir().unwrap();
         let (home, link) = (dir.path().join("home"), dir.path().join("link"));
         std::fs::create_dir_all(home.join("a")).unwrap();
         std::os::unix::fs::symlink("home", &link).unwrap();
         let none = None::<&str>;
-        // The disk that the link leads to is not ours to unmount.
+        // The disk that the symlink points to must stay mounted.
         mount(Some(&home), &home, none, MsFlags::MS_BIND, none).unwrap();
         mount(Some(&link.join("a")), &link.join("a"), none, MsFlags::MS_BIND, none).unwrap();
-        let mounted = || mount_points().contains(&real(&link.join("a")));
+        let mounted = || mount_points().contains(&real_path(&link.join("a")));
         assert!(mounted());
         assert_eq!(unmount_below(&link), Vec::<String>::new());
         assert!(!mounted());
-        assert!(mount_points().contains(&real(&home)));
+        assert!(mount_points().contains(&real_path(&home)));
         assert_eq!(unmount_below(&home), Vec::<String>::new());
-        assert!(!mount_points().contains(&real(&home)));
-        assert_eq!(real(&link.join("none/x")), real(&home).join("none/x"));
+        assert!(!mount_points().contains(&real_path(&home)));
+        assert_eq!(real_path(&link.join("none/x")), real_path(&home).join("none/x"));
     }
 
     #[test]
-    fn odd_names_are_read() {
+    fn unescapes_mountinfo_paths() {
         assert_eq!(unescape("/a\\040b\\134c"), "/a b\\c");
         assert!(mount_points().contains(&PathBuf::from("/proc")));
     }

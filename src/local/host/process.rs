@@ -1,4 +1,4 @@
-//! The process of a host: started, found again, asked to stop, killed.
+//! A host's process: start, find by pid file, stop and kill.
 
 use crate::host::environment::environment_file;
 use crate::host::{Cgroups, Launch};
@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-/// The leaf of the host's cgroup in which its own process lives.
+/// The leaf of the host's cgroup that holds the host's own process.
 const LEAF: &str = "host";
-const STOP_PATIENCE: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What a host's process is, whether it runs or not.
+/// A handle to a host's process, which need not be running.
 #[derive(Debug, Clone)]
 pub struct HostProcess {
     name: String,
@@ -27,140 +27,139 @@ pub struct HostProcess {
 }
 
 impl HostProcess {
-    /// Of a host of a cluster.
-    pub fn of(cluster: &LocalCluster, host: &LocalHost, namespaces: &Namespaces) -> anyhow::Result<Self> {
+    pub fn new(cluster: &LocalCluster, host: &LocalHost, namespaces: &Namespaces) -> anyhow::Result<Self> {
         Ok(Self {
             name: host.name.clone(),
             dir: cluster.host_dir(host),
-            netns: namespaces.path(&cluster.link(host)),
+            netns: namespaces.path(&cluster.link_name(host)),
             cgroups: Cgroups::at(&cluster.host_cgroup(host))?,
         })
     }
 
-    /// The host's cgroups.
     pub fn cgroups(&self) -> &Cgroups {
         &self.cgroups
     }
 
-    /// Where its output goes.
-    pub fn log(&self) -> PathBuf {
+    /// The file that receives the process's output.
+    pub fn log_path(&self) -> PathBuf {
         self.dir.join("log")
     }
 
-    /// Its pid, if it runs. A pid that now belongs to something else does not count.
+    /// The pid, if the process is running. A pid reused by another process does not count.
     pub fn pid(&self) -> Option<i32> {
-        let runs =
-            |pid: &i32| self.cgroups.pids().contains(pid) && !Stat::of(*pid).is_some_and(|stat| stat.is_zombie());
-        self.written().filter(runs)
+        let is_running =
+            |pid: &i32| self.cgroups.pids().contains(pid) && !Stat::read(*pid).is_some_and(|stat| stat.is_zombie());
+        self.recorded_pid().filter(is_running)
     }
 
-    /// The pid that was written down when it was started.
-    fn written(&self) -> Option<i32> {
+    /// The pid in the pid file.
+    fn recorded_pid(&self) -> Option<i32> {
         std::fs::read_to_string(self.dir.join("pid")).ok()?.trim().parse().ok()
     }
 
-    /// Whether it runs. One that was killed lets go of its ports and files before it is gone: that is waited for.
-    fn runs(&self) -> anyhow::Result<bool> {
-        let Some(pid) = self.written() else { return Ok(false) };
-        let begin = Instant::now();
-        // Its cgroup does not list it any more while its last threads still hold them.
-        while Stat::of(pid).is_some_and(|stat| !stat.is_over()) {
-            if !is_ending(pid) {
+    /// Whether the process is running. If it is exiting, waits until it has released its ports and files.
+    fn is_running(&self) -> anyhow::Result<bool> {
+        let Some(pid) = self.recorded_pid() else { return Ok(false) };
+        let start = Instant::now();
+        // The cgroup stops listing the process while its last threads still hold ports and files.
+        while Stat::read(pid).is_some_and(|stat| !stat.has_exited()) {
+            if !is_exiting(pid) {
                 return Ok(self.cgroups.pids().contains(&pid));
             }
-            if begin.elapsed() > STOP_PATIENCE {
-                bail!("host {}: process {pid} was killed and does not end; its disk may hang", self.name);
+            if start.elapsed() > STOP_TIMEOUT {
+                bail!("host {}: process {pid} was killed but does not exit; its disk may be hung", self.name);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(false)
     }
 
-    /// Starts it, unless it runs: false. `raftsman` is the program that becomes `program`, of which `check` says that it can.
+    /// Starts the process; returns false if it is already running. `launcher` is the binary that execs `command`, and
+    /// `check` runs first.
     pub fn start(
         &self,
-        raftsman: &Path,
-        program: &[String],
+        launcher: &Path,
+        command: &[String],
         check: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<bool> {
-        let what = || format!("start host {}", self.name);
-        // One start at a time: who comes second finds the pid of the first. Whoever ends the host does not wait for this.
-        let dir = File::open(&self.dir).with_context(what)?;
-        let _lock = Flock::lock(dir, FlockArg::LockExclusive).map_err(|(_, errno)| errno).with_context(what)?;
-        if self.runs()? {
+        let context = || format!("start host {}", self.name);
+        // Serialize starts, so that a second caller finds the first one's pid. Stop and kill do not take this lock.
+        let dir = File::open(&self.dir).with_context(context)?;
+        let _lock = Flock::lock(dir, FlockArg::LockExclusive).map_err(|(_, errno)| errno).with_context(context)?;
+        if self.is_running()? {
             return Ok(false);
         }
         check()?;
-        let leaf = self.cgroups.make_leaf(LEAF).with_context(what)?;
-        let log = OpenOptions::new().create(true).append(true).open(self.log()).with_context(what)?;
-        let mut child = std::process::Command::new(raftsman)
-            .args(Launch::arguments(self.netns.clone(), &leaf, &environment_file(&self.dir), program))
+        let leaf = self.cgroups.create_leaf(LEAF).with_context(context)?;
+        let log = OpenOptions::new().create(true).append(true).open(self.log_path()).with_context(context)?;
+        let mut child = std::process::Command::new(launcher)
+            .args(Launch::arguments(self.netns.clone(), &leaf, &environment_file(&self.dir), command))
             .stdin(Stdio::null())
-            .stdout(log.try_clone().with_context(what)?)
+            .stdout(log.try_clone().with_context(context)?)
             .stderr(log)
             .current_dir("/")
-            // A host needs no program but this one: not nft, iptables, ip, mount or any other.
+            // A host must not depend on other binaries such as nft, iptables, ip or mount.
             .env("PATH", "/nonexistent")
             .spawn()
-            .with_context(what)?;
+            .with_context(context)?;
         let pid = child.id() as i32;
-        std::fs::write(self.dir.join("pid"), format!("{pid}\n")).with_context(what)?;
-        // Reaped by a thread as long as we live; by init afterwards.
+        std::fs::write(self.dir.join("pid"), format!("{pid}\n")).with_context(context)?;
+        // A thread reaps the child while this process lives; init does afterwards.
         std::thread::spawn(move || child.wait());
-        // It is the host's process as soon as it has joined the host's cgroup.
-        let begin = Instant::now();
+        // The start is complete once the process has joined the host's cgroup.
+        let start = Instant::now();
         while self.pid().is_none() {
-            if !Path::new(&format!("/proc/{pid}")).exists() || begin.elapsed() > Duration::from_secs(5) {
-                bail!("host {} did not start: {}", self.name, last_lines(&self.log(), 3));
+            if !Path::new(&format!("/proc/{pid}")).exists() || start.elapsed() > Duration::from_secs(5) {
+                bail!("host {} did not start: {}", self.name, last_lines(&self.log_path(), 3));
             }
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(true)
     }
 
-    /// Asks the process to end and waits; its pods stay. False if it did not run.
+    /// Sends SIGTERM and waits for the exit; pods keep running. Returns false if the process was not running.
     pub fn stop(&self) -> anyhow::Result<bool> {
         let Some(pid) = self.pid() else {
             return Ok(false);
         };
         kill(Pid::from_raw(pid), Signal::SIGTERM).with_context(|| format!("stop host {}", self.name))?;
-        let begin = Instant::now();
+        let start = Instant::now();
         while self.pid().is_some() {
-            if begin.elapsed() > STOP_PATIENCE {
+            if start.elapsed() > STOP_TIMEOUT {
                 bail!(
-                    "host {} has not ended {} s after SIGTERM; `raftsman host kill --process {}` ends it",
+                    "host {} has not exited {} s after SIGTERM; force it with `raftsman host kill --process {}`",
                     self.name,
-                    STOP_PATIENCE.as_secs(),
+                    STOP_TIMEOUT.as_secs(),
                     self.name
                 );
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        // Who has stopped a host expects its ports to be free.
-        self.runs()?;
+        // Callers expect the ports to be free after a stop.
+        self.is_running()?;
         Ok(true)
     }
 
-    /// kill -9 of the process alone. False if it did not run.
+    /// Sends SIGKILL to the host's own process only. Returns false if it was not running.
     pub fn kill_process(&self) -> anyhow::Result<bool> {
         let Some(pid) = self.pid() else {
             return Ok(false);
         };
         kill(Pid::from_raw(pid), Signal::SIGKILL).with_context(|| format!("kill host {}", self.name))?;
-        let begin = Instant::now();
-        while self.pid().is_some() && begin.elapsed() < Duration::from_secs(5) {
+        let start = Instant::now();
+        while self.pid().is_some() && start.elapsed() < Duration::from_secs(5) {
             std::thread::sleep(Duration::from_millis(1));
         }
         Ok(true)
     }
 
-    /// kill -9 of everything that the host runs, pods included: the machine has lost power.
+    /// Sends SIGKILL to all the host's processes, including pods, as in a power loss.
     pub fn kill_all(&self) -> anyhow::Result<()> {
         self.cgroups.kill().with_context(|| format!("kill host {}", self.name))
     }
 }
 
-/// What /proc/PID/stat says of a process (proc_pid_stat(5)).
+/// Fields of /proc/PID/stat; see proc_pid_stat(5).
 struct Stat {
     state: char,
     flags: u32,
@@ -168,9 +167,9 @@ struct Stat {
 }
 
 impl Stat {
-    fn of(pid: i32) -> Option<Self> {
+    fn read(pid: i32) -> Option<Self> {
         let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name before may hold anything, also blanks and brackets.
+        // The preceding command name may contain anything, including spaces and parentheses.
         let mut fields = text.rsplit_once(") ")?.1.split(' ');
         let state = fields.next()?.chars().next()?;
         Some(Self { state, flags: fields.nth(5)?.parse().ok()?, threads: fields.nth(10)?.parse().ok()? })
@@ -180,33 +179,33 @@ impl Stat {
         matches!(self.state, 'Z' | 'X')
     }
 
-    /// It holds nothing any more. The first thread may be a zombie long before the others have ended.
-    fn is_over(&self) -> bool {
+    /// Whether the process has released all resources. The main thread may be a zombie long before the others exit.
+    fn has_exited(&self) -> bool {
         self.is_zombie() && self.threads <= 1
     }
 }
 
-/// It was killed, or ends by itself: whatever it does still, it does not come back.
-fn is_ending(pid: i32) -> bool {
-    /// PF_EXITING of the kernel's sched.h.
-    const EXITING: u32 = 0x4;
-    const KILL: u64 = 1 << (Signal::SIGKILL as u32 - 1);
+/// Whether the process was killed or is exiting, and so will not resume.
+fn is_exiting(pid: i32) -> bool {
+    /// From the kernel's sched.h.
+    const PF_EXITING: u32 = 0x4;
+    const SIGKILL_MASK: u64 = 1 << (Signal::SIGKILL as u32 - 1);
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let pending = status.lines().filter_map(|line| line.strip_prefix("SigPnd:").or(line.strip_prefix("ShdPnd:")));
-    let killed = pending.filter_map(|set| u64::from_str_radix(set.trim(), 16).ok()).any(|set| set & KILL != 0);
-    killed || Stat::of(pid).is_none_or(|stat| stat.is_zombie() || stat.flags & EXITING != 0)
+    let killed = pending.filter_map(|set| u64::from_str_radix(set.trim(), 16).ok()).any(|set| set & SIGKILL_MASK != 0);
+    killed || Stat::read(pid).is_none_or(|stat| stat.is_zombie() || stat.flags & PF_EXITING != 0)
 }
 
-/// The end of a log, for an error.
-pub fn last_lines(log: &Path, count: usize) -> String {
-    let text = std::fs::read(log).unwrap_or_default();
+/// The last lines of a log, for an error message.
+pub fn last_lines(path: &Path, count: usize) -> String {
+    let text = std::fs::read(path).unwrap_or_default();
     let tail = String::from_utf8_lossy(&text[text.len().saturating_sub(8192)..]).into_owned();
     let lines: Vec<&str> = tail.lines().filter(|line| !line.trim().is_empty()).collect();
     let last = &lines[lines.len().saturating_sub(count)..];
     if last.is_empty() {
-        format!("{} is empty", log.display())
+        format!("{} is empty", path.display())
     } else {
-        format!("{}: {}", log.display(), last.join(" | "))
+        format!("{}: {}", path.display(), last.join(" | "))
     }
 }
 
@@ -216,17 +215,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_was_killed_ends_and_who_sleeps_does_not() {
+    fn killed_process_is_exiting_and_stopped_one_is_not() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let pid = child.id() as i32;
-        assert!(!is_ending(pid));
-        // Stopped, it dies of nothing but this.
+        assert!(!is_exiting(pid));
+        // Once stopped, only SIGKILL can end it.
         kill(Pid::from_raw(pid), Signal::SIGSTOP).unwrap();
-        assert!(!is_ending(pid));
+        assert!(!is_exiting(pid));
         child.kill().unwrap();
-        // Not reaped yet: at whatever point of its end it is.
-        assert!(is_ending(pid));
+        // Not reaped yet, so it may be at any stage of exiting.
+        assert!(is_exiting(pid));
         child.wait().unwrap();
-        assert!(is_ending(pid), "nobody is there");
+        assert!(is_exiting(pid), "the process no longer exists");
     }
 }

@@ -1,4 +1,4 @@
-//! An interface that passes nothing for a while.
+//! Temporarily drops all traffic of an interface, with nftables.
 
 use crate::net::netfilter::{CREATE, FAMILY_NETDEV, Message, NEW_CHAIN, NEW_TABLE, commit_in, nested, number, text};
 use anyhow::Context;
@@ -15,23 +15,24 @@ const HOOKS: [(&str, u32); 2] = [("ingress", 0), ("egress", 1)];
 const DROP: u32 = 0;
 const ACCEPT: u32 = 1;
 
-/// It ends when this is dropped or its process dies, however that dies: no machine stays cut off.
+/// Guard for a disconnected interface. Traffic resumes when it is dropped or its process dies for any reason, so no
+/// machine stays disconnected.
 pub struct Cut {
     _owner: Socket,
 }
 
 impl Cut {
-    /// Of the interface that has this address. Its routes and addresses stay, as when a cable is pulled.
+    /// Disconnects the interface that has this address. Its routes and addresses remain, as when a cable is pulled.
     pub fn at(address: IpAddr) -> anyhow::Result<Self> {
-        Self::with(address, DROP)
+        Self::with_policy(address, DROP)
     }
 
-    /// Whether that could be done; nothing is held back.
-    pub fn possible_at(address: IpAddr) -> anyhow::Result<()> {
-        Self::with(address, ACCEPT).map(drop)
+    /// Checks that the interface could be disconnected, without dropping any traffic.
+    pub fn check_possible(address: IpAddr) -> anyhow::Result<()> {
+        Self::with_policy(address, ACCEPT).map(drop)
     }
 
-    fn with(address: IpAddr, policy: u32) -> anyhow::Result<Self> {
+    fn with_policy(address: IpAddr, policy: u32) -> anyhow::Result<Self> {
         let interface = interface_of(address)?;
         let message =
             |kind, rest: &[Vec<u8>]| Message { kind, flags: CREATE, body: [text(1, TABLE), rest.concat()].concat() };
@@ -41,18 +42,18 @@ impl Cut {
         });
         let messages = [&[message(NEW_TABLE, &[number(2, OWNED)])][..], &chains].concat();
         let owner = commit_in(FAMILY_NETDEV, &messages).with_context(|| {
-            format!("interface {interface} cannot be cut off: that takes root, Linux 5.16 or newer, and no other fault under way")
+            format!("failed to disconnect interface {interface}: this requires root, Linux 5.16 or newer, and no other fault in progress")
         })?;
         Ok(Self { _owner: owner })
     }
 }
 
 fn interface_of(address: IpAddr) -> anyhow::Result<String> {
-    let has = |interface: &InterfaceAddress| {
+    let has_address = |interface: &InterfaceAddress| {
         let Some(own) = interface.address else { return false };
-        let first = own.as_sockaddr_in().map(|own| IpAddr::V4(own.ip()));
-        first.or_else(|| own.as_sockaddr_in6().map(|own| IpAddr::V6(own.ip()))) == Some(address)
+        let v4 = own.as_sockaddr_in().map(|own| IpAddr::V4(own.ip()));
+        v4.or_else(|| own.as_sockaddr_in6().map(|own| IpAddr::V6(own.ip()))) == Some(address)
     };
-    let found = getifaddrs().context("list interfaces")?.find(has);
+    let found = getifaddrs().context("list interfaces")?.find(has_address);
     Ok(found.with_context(|| format!("no interface of this machine has the address {address}"))?.interface_name)
 }

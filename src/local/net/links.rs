@@ -1,4 +1,4 @@
-//! The bridge, and a veth from it into every host's namespace.
+//! The cluster's bridge, and a veth pair from it into each host's namespace.
 
 use crate::net::namespace::enter;
 use crate::plan::{LocalCluster, LocalHost};
@@ -14,24 +14,22 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-/// The host's end of its link.
-const INSIDE: &str = "eth0";
-/// Prefix length of the bridge's range of IPv6.
-const SECOND_LENGTH: u8 = 64;
+/// The name of the host's end of the veth pair.
+const HOST_INTERFACE: &str = "eth0";
+/// Prefix length of the bridge's IPv6 range.
+const IPV6_PREFIX_LEN: u8 = 64;
 
-/// The kernel refused something.
+/// A failed netlink operation.
 #[derive(Debug, thiserror::Error)]
-#[error("{what}: {reason}")]
+#[error("{operation}: {reason}")]
 pub struct LinksError {
-    /// What.
-    pub what: String,
-    /// Why.
+    pub operation: String,
     pub reason: String,
 }
 
-fn failed(what: String) -> impl FnOnce(rtnetlink::Error) -> LinksError {
+fn failed(operation: String) -> impl FnOnce(rtnetlink::Error) -> LinksError {
     move |error| LinksError {
-        what,
+        operation,
         reason: match &error {
             rtnetlink::Error::NetlinkError(message) => message.to_io().to_string(),
             other => other.to_string(),
@@ -43,8 +41,8 @@ fn is_errno(error: &rtnetlink::Error, errno: i32) -> bool {
     matches!(error, rtnetlink::Error::NetlinkError(message) if message.raw_code() == -errno)
 }
 
-/// A locally administered hardware address that belongs to the address: a host that comes back has the one that its
-/// neighbours remember.
+/// A locally administered MAC address derived from the IP address, so that a recreated host matches its neighbours' ARP
+/// caches.
 fn mac(ip: Ipv4Addr) -> Vec<u8> {
     [0x02, 0x52].into_iter().chain(ip.octets()).collect()
 }
@@ -62,18 +60,18 @@ impl Drop for Links {
 }
 
 impl Links {
-    /// In this process's namespace.
-    pub fn here() -> Result<Self, LinksError> {
-        let socket = |error: std::io::Error| LinksError { what: "netlink".to_owned(), reason: error.to_string() };
+    /// Connects in the current namespace.
+    pub fn new() -> Result<Self, LinksError> {
+        let socket = |error: std::io::Error| LinksError { operation: "netlink".to_owned(), reason: error.to_string() };
         let (connection, handle, _) = rtnetlink::new_connection().map_err(socket)?;
         Ok(Self { handle, task: tokio::spawn(connection) })
     }
 
-    /// In a pinned namespace: the socket is opened by a thread that enters it, and stays there.
-    pub async fn inside(namespace: &Path) -> Result<Self, LinksError> {
+    /// Connects in a pinned namespace. A thread enters it to open the socket, which stays bound to that namespace.
+    pub async fn in_namespace(namespace: &Path) -> Result<Self, LinksError> {
         let path = namespace.to_owned();
-        let what = format!("netlink in {}", namespace.display());
-        let refused = |reason: String| LinksError { what: what.clone(), reason };
+        let operation = format!("netlink in {}", namespace.display());
+        let link_error = |reason: String| LinksError { operation: operation.clone(), reason };
         let runtime = tokio::runtime::Handle::current();
         let (sender, receiver) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || {
@@ -81,16 +79,16 @@ impl Links {
             let opened = enter(&path)
                 .map_err(|error| format!("{error:#}"))
                 .and_then(|()| rtnetlink::new_connection().map_err(|error| error.to_string()));
-            // The receiver may have been given up.
+            // The receiver may have been dropped.
             let _ = sender.send(opened);
         });
-        let opened = receiver.await.map_err(|error| refused(error.to_string()))?;
-        let (connection, handle, _) = opened.map_err(refused)?;
+        let opened = receiver.await.map_err(|error| link_error(error.to_string()))?;
+        let (connection, handle, _) = opened.map_err(link_error)?;
         Ok(Self { handle, task: tokio::spawn(connection) })
     }
 
-    /// Ranges of this machine's routes and addresses.
-    pub async fn used(&self) -> Result<Vec<IpNet>, LinksError> {
+    /// The destinations of this machine's routes.
+    pub async fn used_ranges(&self) -> Result<Vec<IpNet>, LinksError> {
         let destination = |route: &RouteMessage| {
             let to = route.attributes.iter().find_map(|attribute| match attribute {
                 RouteAttribute::Destination(RouteAddress::Inet(ip)) => Some(IpAddr::V4(*ip)),
@@ -113,47 +111,49 @@ impl Links {
         match self.handle.link().get().match_name(name.to_owned()).execute().try_next().await {
             Ok(found) => Ok(found),
             Err(error) if is_errno(&error, libc::ENODEV) => Ok(None),
-            Err(error) => Err(failed(format!("look for interface {name}"))(error)),
+            Err(error) => Err(failed(format!("look up interface {name}"))(error)),
         }
     }
 
-    async fn set(&self, message: LinkMessage, what: String) -> Result<(), LinksError> {
-        self.handle.link().set(message).execute().await.map_err(failed(what))
+    async fn set(&self, message: LinkMessage, operation: String) -> Result<(), LinksError> {
+        self.handle.link().set(message).execute().await.map_err(failed(operation))
     }
 
-    async fn address(&self, index: u32, name: &str, ip: Ipv4Addr, length: u8) -> Result<(), LinksError> {
-        let request = self.handle.address().add(index, IpAddr::V4(ip), length).replace();
-        request.execute().await.map_err(failed(format!("give interface {name} address {ip}/{length}")))
+    async fn add_ipv4(&self, index: u32, name: &str, ip: Ipv4Addr, prefix_len: u8) -> Result<(), LinksError> {
+        let request = self.handle.address().add(index, IpAddr::V4(ip), prefix_len).replace();
+        request.execute().await.map_err(failed(format!("add to interface {name} the address {ip}/{prefix_len}")))
     }
 
-    /// An address of IPv6, usable at once: nobody else gives any on the bridge.
-    async fn second(&self, index: u32, name: &str, ip: Option<Ipv6Addr>) -> Result<(), LinksError> {
+    /// Adds an IPv6 address without duplicate address detection: nothing else assigns addresses on the bridge.
+    async fn add_ipv6(&self, index: u32, name: &str, ip: Option<Ipv6Addr>) -> Result<(), LinksError> {
         let Some(ip) = ip else { return Ok(()) };
-        let mut request = self.handle.address().add(index, IpAddr::V6(ip), SECOND_LENGTH).replace();
+        let mut request = self.handle.address().add(index, IpAddr::V6(ip), IPV6_PREFIX_LEN).replace();
         request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
-        request.execute().await.map_err(failed(format!("give interface {name} address {ip}/{SECOND_LENGTH}")))
+        request.execute().await.map_err(failed(format!("add to interface {name} the address {ip}/{IPV6_PREFIX_LEN}")))
     }
 
-    /// The bridge, up, with the machine's own addresses.
+    /// Ensures that the bridge exists, is up and has the machine's addresses. Returns its index.
     pub async fn ensure_bridge(&self, cluster: &LocalCluster) -> Result<u32, LinksError> {
-        let name = cluster.bridge();
+        let name = cluster.bridge_name();
         if self.find(&name).await?.is_none() {
-            // Its own: else it would change with the ports, and hosts would go on sending to the old one.
+            // Set a fixed MAC address. Otherwise it would change with the ports, and hosts would keep sending to the
+            // old one.
             let message = LinkBridge::new(&name).address(mac(cluster.gateway())).build();
             let request = self.handle.link().add(message);
-            request.execute().await.map_err(failed(format!("make bridge {name}")))?;
+            request.execute().await.map_err(failed(format!("create bridge {name}")))?;
         }
         let index = self.find(&name).await?.map(|link| link.header.index).ok_or_else(|| LinksError {
-            what: format!("make bridge {name}"),
-            reason: "it is not there afterwards".to_owned(),
+            operation: format!("create bridge {name}"),
+            reason: "not found after creation".to_owned(),
         })?;
         self.set(LinkUnspec::new_with_index(index).up().build(), format!("bring up bridge {name}")).await?;
-        self.address(index, &name, cluster.gateway(), cluster.subnet.prefix_len()).await?;
-        self.second(index, &name, cluster.second(cluster.gateway())).await?;
+        self.add_ipv4(index, &name, cluster.gateway(), cluster.subnet.prefix_len()).await?;
+        self.add_ipv6(index, &name, cluster.ipv6_for(cluster.gateway())).await?;
         Ok(index)
     }
 
-    /// The host's link, whole and in the bridge. A host that is cut stays cut.
+    /// Ensures that the host's veth pair exists, is configured and is attached to the bridge. A disconnected host stays
+    /// disconnected.
     pub async fn ensure_host(
         &self,
         cluster: &LocalCluster,
@@ -161,38 +161,46 @@ impl Links {
         namespace: &Path,
         bridge: u32,
     ) -> Result<(), LinksError> {
-        let inside = Self::inside(namespace).await?;
-        let outer = cluster.link(host);
-        let mut fresh = false;
-        let here = self.find(&outer).await?;
-        if here.is_none() || inside.find(INSIDE).await?.is_none() {
-            if let Some(half) = here {
-                self.delete(half.header.index, &outer).await?;
+        let inside = Self::in_namespace(namespace).await?;
+        let outer = cluster.link_name(host);
+        let mut created = false;
+        let existing = self.find(&outer).await?;
+        if existing.is_none() || inside.find(HOST_INTERFACE).await?.is_none() {
+            if let Some(stale) = existing {
+                self.delete(stale.header.index, &outer).await?;
             }
-            self.veth(&outer, namespace, host.address).await?;
-            fresh = true;
+            self.create_veth(&outer, namespace, host.address).await?;
+            created = true;
         }
         let Some(link) = self.find(&outer).await? else {
-            return Err(LinksError { what: format!("make interface {outer}"), reason: "it is gone again".to_owned() });
+            return Err(LinksError {
+                operation: format!("create interface {outer}"),
+                reason: "not found after creation".to_owned(),
+            });
         };
         let mut message = LinkUnspec::new_with_index(link.header.index).controller(bridge);
-        if fresh {
+        if created {
             message = message.up();
         }
-        self.set(message.build(), format!("put interface {outer} into the bridge")).await?;
+        self.set(message.build(), format!("attach interface {outer} to the bridge")).await?;
         inside.configure(host.address, cluster.subnet.prefix_len(), cluster.gateway()).await?;
-        let Some(link) = inside.find(INSIDE).await? else {
-            return Err(LinksError { what: format!("interface {INSIDE}"), reason: "is gone again".to_owned() });
+        let Some(link) = inside.find(HOST_INTERFACE).await? else {
+            return Err(LinksError {
+                operation: format!("interface {HOST_INTERFACE}"),
+                reason: "not found after configuration".to_owned(),
+            });
         };
-        inside.second(link.header.index, INSIDE, cluster.second(host.address)).await
+        inside.add_ipv6(link.header.index, HOST_INTERFACE, cluster.ipv6_for(host.address)).await
     }
 
-    async fn veth(&self, outer: &str, namespace: &Path, ip: Ipv4Addr) -> Result<(), LinksError> {
-        let what = format!("make interface {outer}");
-        let file = File::open(namespace)
-            .map_err(|error| LinksError { what: what.clone(), reason: format!("{}: {error}", namespace.display()) })?;
+    async fn create_veth(&self, outer: &str, namespace: &Path, ip: Ipv4Addr) -> Result<(), LinksError> {
+        let operation = format!("create interface {outer}");
+        let file = File::open(namespace).map_err(|error| LinksError {
+            operation: operation.clone(),
+            reason: format!("{}: {error}", namespace.display()),
+        })?;
         let mut peer = LinkMessage::default();
-        peer.attributes.push(LinkAttribute::IfName(INSIDE.to_owned()));
+        peer.attributes.push(LinkAttribute::IfName(HOST_INTERFACE.to_owned()));
         peer.attributes.push(LinkAttribute::NetNsFd(file.as_raw_fd()));
         peer.attributes.push(LinkAttribute::Address(mac(ip)));
         let mut link = LinkMessage::default();
@@ -201,51 +209,50 @@ impl Links {
             LinkInfo::Kind(InfoKind::Veth),
             LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer))),
         ]));
-        self.handle.link().add(link).execute().await.map_err(failed(what))
+        self.handle.link().add(link).execute().await.map_err(failed(operation))
     }
 
-    /// Inside a host's namespace: loopback, address, default route.
-    async fn configure(&self, ip: Ipv4Addr, length: u8, gateway: Ipv4Addr) -> Result<(), LinksError> {
-        for name in ["lo", INSIDE] {
+    /// Configures loopback, address and default route inside a host's namespace.
+    async fn configure(&self, ip: Ipv4Addr, prefix_len: u8, gateway: Ipv4Addr) -> Result<(), LinksError> {
+        for name in ["lo", HOST_INTERFACE] {
             let Some(link) = self.find(name).await? else {
-                return Err(LinksError { what: format!("interface {name}"), reason: "is not there".to_owned() });
+                return Err(LinksError { operation: format!("interface {name}"), reason: "not found".to_owned() });
             };
             let index = link.header.index;
             self.set(LinkUnspec::new_with_index(index).up().build(), format!("bring up interface {name}")).await?;
-            if name == INSIDE {
-                self.address(index, name, ip, length).await?;
+            if name == HOST_INTERFACE {
+                self.add_ipv4(index, name, ip, prefix_len).await?;
             }
         }
         let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).build();
         let request = self.handle.route().add(route).replace();
-        request.execute().await.map_err(failed(format!("default route by {gateway}")))
+        request.execute().await.map_err(failed(format!("add default route via {gateway}")))
     }
 
-    /// Takes the host's end of the bridge down or up: down, every packet to and from it vanishes without a reset.
-    pub async fn connect(&self, name: &str, connected: bool) -> Result<(), LinksError> {
+    /// Sets the host's bridge port up or down. While it is down, all packets are dropped without a reset.
+    pub async fn set_connected(&self, name: &str, connected: bool) -> Result<(), LinksError> {
         let Some(link) = self.find(name).await? else {
             return Err(LinksError {
-                what: format!("interface {name}"),
-                reason: "is not there; try `raftsman up`".to_owned(),
+                operation: format!("interface {name}"),
+                reason: "not found; try `raftsman up`".to_owned(),
             });
         };
         let message = LinkUnspec::new_with_index(link.header.index);
         let message = if connected { message.up() } else { message.down() };
-        let word = if connected { "up" } else { "down" };
-        self.set(message.build(), format!("bring interface {name} {word}")).await
+        let state = if connected { "up" } else { "down" };
+        self.set(message.build(), format!("bring interface {name} {state}")).await
     }
 
-    /// It is there and down: the host is cut.
+    /// Whether the interface exists and is down, which means that the host is disconnected.
     pub async fn is_cut(&self, name: &str) -> Result<bool, LinksError> {
         Ok(self.find(name).await?.is_some_and(|link| !link.header.flags.contains(LinkFlags::Up)))
     }
 
-    /// It is there.
-    pub async fn has(&self, name: &str) -> Result<bool, LinksError> {
+    pub async fn exists(&self, name: &str) -> Result<bool, LinksError> {
         Ok(self.find(name).await?.is_some())
     }
 
-    /// Removes an interface; true if it was there.
+    /// Removes an interface; returns whether it existed.
     pub async fn remove(&self, name: &str) -> Result<bool, LinksError> {
         let Some(link) = self.find(name).await? else {
             return Ok(false);
@@ -254,7 +261,7 @@ impl Links {
         Ok(true)
     }
 
-    /// Names of all interfaces that begin like this.
+    /// The names of all interfaces with this prefix.
     pub async fn names(&self, prefix: &str) -> Result<Vec<String>, LinksError> {
         let all: Vec<LinkMessage> =
             self.handle.link().get().execute().try_collect().await.map_err(failed("list interfaces".to_owned()))?;

@@ -1,12 +1,12 @@
-//! Namespaces, the bridge, the hosts' links and their way out: made, repaired, cut and removed over netlink.
+//! Networking of local clusters over netlink: namespaces, the bridge, the hosts' veth links and NAT for egress.
 
 mod cut;
+mod egress;
 mod links;
 mod namespace;
 pub(crate) mod netfilter;
-mod outward;
 
 pub use cut::Cut;
+pub use egress::Egress;
 pub use links::{Links, LinksError};
 pub use namespace::{Namespaces, enter};
-pub use outward::Outward;

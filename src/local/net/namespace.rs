@@ -1,9 +1,9 @@
-//! Network namespaces, pinned where `ip netns` shows them.
+//! Network namespaces, pinned where `ip netns` finds them.
 //!
-//! `ip netns add` makes `/run/netns` a shared mount by binding it over itself, which hides what was bound there before. So we
-//! do the same first, if nobody has yet.
+//! `ip netns add` makes `/run/netns` a shared mount by bind-mounting it over itself, which hides earlier mounts there.
+//! This module therefore does the same first, unless it has been done.
 
-use crate::host::{mount_points, real};
+use crate::host::{mount_points, real_path};
 use anyhow::{Context, bail};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -24,24 +24,24 @@ impl Default for Namespaces {
     }
 }
 
-/// Moves the calling thread.
+/// Moves the calling thread into the namespace at `path`.
 pub fn enter(path: &Path) -> anyhow::Result<()> {
     let file = File::open(path).with_context(|| format!("network namespace {}", path.display()))?;
     setns(file, CloneFlags::CLONE_NEWNET).with_context(|| format!("enter network namespace {}", path.display()))
 }
 
 impl Namespaces {
-    /// Where one is pinned.
+    /// The path at which a namespace is pinned.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
-    /// It is pinned.
+    /// Whether the namespace is pinned.
     pub fn exists(&self, name: &str) -> bool {
         is_mount_point(&self.path(name))
     }
 
-    /// Makes and pins one; true if it was not there.
+    /// Creates and pins a namespace; returns false if it already exists.
     pub fn ensure(&self, name: &str) -> anyhow::Result<bool> {
         if self.exists(name) {
             return Ok(false);
@@ -50,41 +50,41 @@ impl Namespaces {
         let path = self.path(name);
         File::create(&path).with_context(|| format!("{}", path.display()))?;
         let target = path.clone();
-        // A thread of its own: it leaves our namespace, and ends.
-        let made = std::thread::spawn(move || -> nix::Result<()> {
+        // Use a short-lived thread, because `unshare` moves it out of the current namespace.
+        let created = std::thread::spawn(move || -> nix::Result<()> {
             unshare(CloneFlags::CLONE_NEWNET)?;
             let own = format!("/proc/self/task/{}/ns/net", nix::unistd::gettid());
             mount(Some(own.as_str()), &target, NONE, MsFlags::MS_BIND, NONE)
         })
         .join();
-        match made {
+        match created {
             Ok(Ok(())) => Ok(true),
             Ok(Err(error)) => {
                 let _ = std::fs::remove_file(&path);
-                Err(error).with_context(|| format!("make network namespace {name}"))
+                Err(error).with_context(|| format!("create network namespace {name}"))
             }
-            Err(_) => bail!("make network namespace {name}: the thread ended early"),
+            Err(_) => bail!("create network namespace {name}: the thread panicked"),
         }
     }
 
-    /// Lets one go; true if it was there.
+    /// Unpins a namespace; returns whether it existed.
     pub fn remove(&self, name: &str) -> anyhow::Result<bool> {
         let path = self.path(name);
-        let mut there = false;
-        // Bound more than once is unbound more than once.
+        let mut existed = false;
+        // It may be bind-mounted more than once.
         while is_mount_point(&path) {
             umount2(&path, MntFlags::MNT_DETACH).with_context(|| format!("unmount {}", path.display()))?;
-            there = true;
+            existed = true;
         }
         match std::fs::remove_file(&path) {
             Ok(()) => Ok(true),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(there),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(existed),
             Err(error) => Err(error).with_context(|| format!("remove {}", path.display())),
         }
     }
 
-    /// Undoes what the first namespace needed, when it was the last and we had done it.
-    pub fn tidy(&self) -> anyhow::Result<()> {
+    /// Undoes the directory's bind mount once the last namespace is gone, if raftsman created that mount.
+    pub fn clean_up(&self) -> anyhow::Result<()> {
         let marker = self.marker();
         let empty = std::fs::read_dir(&self.dir).is_ok_and(|mut entries| entries.next().is_none());
         if empty && marker.exists() && is_mount_point(&self.dir) {
@@ -101,16 +101,16 @@ impl Namespaces {
     }
 
     fn prepare(&self) -> anyhow::Result<()> {
-        let what = || format!("prepare {} for namespaces", self.dir.display());
-        std::fs::create_dir_all(&self.dir).with_context(what)?;
+        let context = || format!("prepare {} for namespaces", self.dir.display());
+        std::fs::create_dir_all(&self.dir).with_context(context)?;
         if !is_mount_point(&self.dir) {
-            mount(Some(&self.dir), &self.dir, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE).with_context(what)?;
-            File::create(self.marker()).with_context(what)?;
+            mount(Some(&self.dir), &self.dir, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE).with_context(context)?;
+            File::create(self.marker()).with_context(context)?;
         }
-        mount(NONE, &self.dir, NONE, MsFlags::MS_SHARED | MsFlags::MS_REC, NONE).with_context(what)
+        mount(NONE, &self.dir, NONE, MsFlags::MS_SHARED | MsFlags::MS_REC, NONE).with_context(context)
     }
 }
 
 fn is_mount_point(path: &Path) -> bool {
-    mount_points().iter().any(|mounted| *mounted == real(path))
+    mount_points().iter().any(|mounted| *mounted == real_path(path))
 }

@@ -1,67 +1,59 @@
-//! Why a local cluster cannot be as it was asked for.
+//! Errors from planning a local cluster.
 
 use ipnet::IpNet;
 
-/// What cannot be planned.
+/// Why a local cluster cannot be planned as requested.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// A cluster's name.
     #[error("--name {0:?}: use 1 to 10 characters of a-z, 0-9 and -, beginning and ending with a letter or digit")]
-    Name(String),
-    /// A number of hosts.
+    InvalidName(String),
     #[error("--{what} {given}: {rule}")]
-    Number {
-        /// Of which.
+    InvalidCount {
+        /// `masters` or `nodes`.
         what: &'static str,
-        /// What was asked.
         given: u8,
-        /// What is possible.
+        /// The allowed values.
         rule: String,
     },
-    /// The addresses of a cluster that was down are somebody else's by now.
+    /// The host range of a stopped cluster has since been taken.
     #[error(
-        "cluster {name:?} has its hosts in {subnet}, and this machine uses {other} by now: free that (see `ip route`), or remove \
-         the cluster with `raftsman down` and begin anew"
+        "cluster {name:?} has its hosts in {subnet}, but this machine now uses {other}: free that range (see `ip route`), or remove the cluster with `raftsman down` and recreate it"
     )]
-    Taken {
-        /// Whose.
+    SubnetInUse {
         name: String,
-        /// Its hosts' range.
+        /// The host range.
         subnet: IpNet,
-        /// What it overlaps.
+        /// The range that overlaps it.
         other: IpNet,
     },
-    /// Hosts would have addresses of pods or Services.
+    /// The host range overlaps the pod or Service range.
     #[error(
-        "cluster {name:?} has its hosts in {subnet}, and {what} in {range}: they must not overlap. Remove it with `raftsman down` \
-         and begin anew"
+        "cluster {name:?} has its hosts in {subnet}, and {what} in {range}: they must not overlap. Remove it with `raftsman down` and recreate it"
     )]
     Overlap {
-        /// Whose.
         name: String,
-        /// Its hosts' range.
+        /// The host range.
         subnet: IpNet,
         /// Pods or Services.
         what: &'static str,
-        /// Theirs.
+        /// The pod or Service range.
         range: IpNet,
     },
-    /// What a backup holds has addresses that are somebody else's here.
-    #[error("the backup's {what} have addresses of {range}, and {other} is in use: {remedy}")]
-    Kept {
+    /// A range of the backup is already in use on this machine.
+    #[error("the backup's {what} use {range}, but {other} is in use: {remedy}")]
+    BackupRangeInUse {
         /// Pods or Services.
         what: &'static str,
-        /// Theirs.
+        /// The backup's range.
         range: IpNet,
-        /// What overlaps it.
+        /// The range that overlaps it.
         other: IpNet,
-        /// By whom, and what to do.
+        /// The owner of that range, and what to do.
         remedy: String,
     },
-    /// No addresses.
     #[error("no free address range: {what} is all in use on this machine; see `ip route`")]
-    Ranges {
-        /// Which.
+    NoFreeRange {
+        /// The ranges that were searched.
         what: String,
     },
 }

@@ -1,7 +1,7 @@
 //! Hosts, addresses, names and paths of a local cluster.
 
-use crate::plan::ranges::alike;
-use crate::plan::{PlanError, Ranges, overlapped};
+use crate::plan::ranges::decimal_as_hex;
+use crate::plan::{PlanError, Ranges, find_overlap};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use raftsman_api::config::{
     AddressPool, AddressRange, HostConfig, KubeletConfig, NetworkConfig, PerFamily, Pki, Registries, Role,
@@ -13,90 +13,86 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 /// Interface names (`NAME-HOST`) have at most 15 characters.
-const LONGEST_NAME: usize = 10;
-/// Most masters of a local cluster.
+const MAX_NAME_LEN: usize = 10;
+/// Maximum number of masters.
 pub const MAX_MASTERS: u8 = 7;
-/// Most nodes of a local cluster.
+/// Maximum number of nodes.
 pub const MAX_NODES: u8 = 99;
-/// The bridge's addresses that Services of type LoadBalancer are given, by their last numbers: above all hosts.
-const BALANCED: (u8, u8) = (200, 250);
+/// First and last final octet of the LoadBalancer address pool, above all host addresses.
+const LOAD_BALANCER_OCTETS: (u8, u8) = (200, 250);
 
-/// A cluster's name.
+/// Validates a cluster name.
 ///
 /// # Errors
-/// It does not fit an interface's name.
+/// It is not a DNS label, or is too long for an interface name.
 pub fn check_name(name: &str) -> Result<(), PlanError> {
-    if name.len() > LONGEST_NAME || !raftsman_cli::cluster::is_dns_label(name) {
-        return Err(PlanError::Name(name.to_owned()));
+    if name.len() > MAX_NAME_LEN || !raftsman_cli::cluster::is_dns_label(name) {
+        return Err(PlanError::InvalidName(name.to_owned()));
     }
     Ok(())
 }
 
-fn letter(role: Role) -> char {
+fn name_prefix(role: Role) -> char {
     if role == Role::Master { 'm' } else { 'n' }
 }
 
-/// A majority of an even number is no smaller than that of the next odd one.
-fn odd(masters: u8) -> Result<(), PlanError> {
+/// An even number of masters tolerates no more failures than one master fewer.
+fn check_odd(masters: u8) -> Result<(), PlanError> {
     if masters % 2 == 1 {
         return Ok(());
     }
     let (fewer, survives) = (masters - 1, masters / 2 - 1);
     let rule =
         format!("an even number survives the loss of {survives}, as {fewer} would: use {fewer} or {}", masters + 1);
-    Err(PlanError::Number { what: "masters", given: masters, rule })
+    Err(PlanError::InvalidCount { what: "masters", given: masters, rule })
 }
 
-/// One host.
+/// A host of a local cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LocalHost {
     /// m1, m2, …, n1, n2, ….
     pub name: String,
-    /// What it is.
     pub role: Role,
-    /// Its address.
     pub address: Ipv4Addr,
     /// A master's member id; absent until it has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
-    /// It joined the running cluster, or is to: its configuration and keys are of its own making.
+    /// The host joined or will join the running cluster, and so generates its own configuration and keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub joins: bool,
 }
 
-/// A cluster.
+/// The plan of a local cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct LocalCluster {
-    /// Its name.
     pub name: String,
-    /// Its id.
     pub cluster_id: String,
-    /// Its directory.
+    /// The state directory.
     pub dir: PathBuf,
-    /// The bridge's range.
+    /// The bridge's IPv4 range.
     pub subnet: Ipv4Net,
-    /// Its range of IPv6, if hosts, pods and Services have addresses of both families.
+    /// The bridge's IPv6 range, in a dual-stack cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_subnet: Option<Ipv6Net>,
     /// Ranges of pods and services.
     pub network: NetworkConfig,
     /// Masters, then nodes.
     pub hosts: Vec<LocalHost>,
-    /// Where its nodes get images from.
+    /// Registry configuration of the nodes.
     #[serde(default, skip_serializing_if = "Registries::is_empty")]
     pub registries: Registries,
-    /// The sample is to be deployed, and was not yet.
+    /// Whether the sample has yet to be deployed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sample: bool,
 }
 
 impl LocalCluster {
-    /// A new one.
+    /// Plans a new cluster.
     ///
     /// # Errors
-    /// The name or the numbers do not do.
+    /// The name or a host count is invalid.
     pub fn plan(
         name: &str,
         dir: &Path,
@@ -107,17 +103,14 @@ impl LocalCluster {
     ) -> Result<Self, PlanError> {
         check_name(name)?;
         if masters == 0 || masters > MAX_MASTERS {
-            let rule = format!("1 to {MAX_MASTERS}; an odd number, 3 survives the loss of one");
-            return Err(PlanError::Number { what: "masters", given: masters, rule });
+            let rule = format!("must be an odd number from 1 to {MAX_MASTERS}; 3 survives the loss of one");
+            return Err(PlanError::InvalidCount { what: "masters", given: masters, rule });
         }
-        odd(masters)?;
-        let second = ranges.second;
+        check_odd(masters)?;
+        let ipv6 = ranges.ipv6;
         let network = NetworkConfig {
-            pod_cidr: PerFamily { first: ranges.pods.into(), second: second.map(|second| second.pods.into()) },
-            service_cidr: PerFamily {
-                first: ranges.services.into(),
-                second: second.map(|second| second.services.into()),
-            },
+            pod_cidr: PerFamily { first: ranges.pods.into(), second: ipv6.map(|ipv6| ipv6.pods.into()) },
+            service_cidr: PerFamily { first: ranges.services.into(), second: ipv6.map(|ipv6| ipv6.services.into()) },
             ..NetworkConfig::default()
         };
         let mut cluster = Self {
@@ -125,15 +118,15 @@ impl LocalCluster {
             cluster_id: cluster_id.to_owned(),
             dir: dir.to_owned(),
             subnet: ranges.hosts,
-            second_subnet: second.map(|second| second.hosts),
+            second_subnet: ipv6.map(|ipv6| ipv6.hosts),
             network,
             hosts: Vec::new(),
             registries: Registries::default(),
             sample: false,
         };
-        let pool = cluster.pool();
+        let pool = cluster.load_balancer_pool();
         cluster.network.load_balancer.pools.push(pool);
-        cluster.check()?;
+        cluster.validate()?;
         for n in 1..=masters {
             cluster.add(Role::Master, n, Some(n.into()));
         }
@@ -141,54 +134,60 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// As [`LocalCluster::grow`], to a number of masters that is to stay.
+    /// Like [`LocalCluster::grow`], but for a final size, which must have an odd number of masters.
     ///
     /// # Errors
-    /// As there, or it is even and there are not so many already.
+    /// As for `grow`, or the number of masters would grow to an even one.
     pub fn resize(&mut self, masters: u8, nodes: u8) -> Result<(), PlanError> {
-        if self.of(Role::Master).count() < usize::from(masters) && masters <= MAX_MASTERS {
-            odd(masters)?;
+        if self.hosts_with_role(Role::Master).count() < usize::from(masters) && masters <= MAX_MASTERS {
+            check_odd(masters)?;
         }
         self.grow(masters, nodes)
     }
 
-    /// Adds hosts until there are so many; those that exist stay as they are. Masters that come now are to join.
+    /// Adds hosts up to the given counts; existing hosts are unchanged. New masters are marked as pending joins.
     ///
     /// # Errors
-    /// Some would have to go, or there are too many.
+    /// A count is below the current one or above the maximum.
     pub fn grow(&mut self, masters: u8, nodes: u8) -> Result<(), PlanError> {
-        let have_masters = self.of(Role::Master).count() as u8;
+        let master_count = self.hosts_with_role(Role::Master).count() as u8;
         if masters > MAX_MASTERS {
-            return Err(PlanError::Number { what: "masters", given: masters, rule: format!("1 to {MAX_MASTERS}") });
+            return Err(PlanError::InvalidCount {
+                what: "masters",
+                given: masters,
+                rule: format!("1 to {MAX_MASTERS}"),
+            });
         }
-        if masters < have_masters {
+        if masters < master_count {
             let rule = format!(
-                "cluster {:?} has {have_masters}, and `up` removes none: `raftsman host remove HOST` does",
+                "cluster {:?} has {master_count}, and `up` does not remove hosts: use `raftsman host remove HOST`",
                 self.name
             );
-            return Err(PlanError::Number { what: "masters", given: masters, rule });
+            return Err(PlanError::InvalidCount { what: "masters", given: masters, rule });
         }
-        let have = self.of(Role::Node).count() as u8;
+        let node_count = self.hosts_with_role(Role::Node).count() as u8;
         if nodes > MAX_NODES {
-            return Err(PlanError::Number { what: "nodes", given: nodes, rule: format!("0 to {MAX_NODES}") });
+            return Err(PlanError::InvalidCount { what: "nodes", given: nodes, rule: format!("0 to {MAX_NODES}") });
         }
-        if nodes < have {
-            let rule =
-                format!("cluster {:?} has {have}, and `up` removes none: `raftsman host remove HOST` does", self.name);
-            return Err(PlanError::Number { what: "nodes", given: nodes, rule });
+        if nodes < node_count {
+            let rule = format!(
+                "cluster {:?} has {node_count}, and `up` does not remove hosts: use `raftsman host remove HOST`",
+                self.name
+            );
+            return Err(PlanError::InvalidCount { what: "nodes", given: nodes, rule });
         }
-        for _ in have_masters..masters {
-            self.add(Role::Master, self.free(Role::Master), None);
+        for _ in master_count..masters {
+            self.add(Role::Master, self.first_free_number(Role::Master), None);
         }
-        for _ in have..nodes {
-            self.add(Role::Node, self.free(Role::Node), None);
+        for _ in node_count..nodes {
+            self.add(Role::Node, self.first_free_number(Role::Node), None);
         }
         Ok(())
     }
 
-    /// The first number that no host of the role has.
-    fn free(&self, role: Role) -> u8 {
-        let taken = |n: &u8| self.host(&format!("{}{n}", letter(role))).is_some();
+    /// The lowest host number that is unused for this role.
+    fn first_free_number(&self, role: Role) -> u8 {
+        let taken = |n: &u8| self.host(&format!("{}{n}", name_prefix(role))).is_some();
         (1..u8::MAX).find(|n| !taken(n)).unwrap_or(u8::MAX)
     }
 
@@ -197,59 +196,56 @@ impl LocalCluster {
         let [a, b, c, _] = self.subnet.network().octets();
         let address = Ipv4Addr::new(a, b, c, base + n);
         let joins = role == Role::Master && id.is_none();
-        let host = LocalHost { name: format!("{}{n}", letter(role)), role, address, id, joins };
+        let host = LocalHost { name: format!("{}{n}", name_prefix(role)), role, address, id, joins };
         // Masters first.
-        let at = if role == Role::Master { self.of(Role::Master).count() } else { self.hosts.len() };
-        self.hosts.insert(at, host);
+        let index = if role == Role::Master { self.hosts_with_role(Role::Master).count() } else { self.hosts.len() };
+        self.hosts.insert(index, host);
     }
 
-    /// A master has joined, with this id.
-    pub fn joined(&mut self, name: &str, id: u64) {
+    /// Records that a master has joined with this member ID.
+    pub fn mark_joined(&mut self, name: &str, id: u64) {
         if let Some(host) = self.hosts.iter_mut().find(|host| host.name == name) {
             host.id = Some(id);
             host.joins = true;
         }
     }
 
-    /// A host of this name, new and empty, is to join as a master.
-    pub fn expect(&mut self, name: &str) {
+    /// Marks a host as a new, empty master that has yet to join.
+    pub fn mark_pending(&mut self, name: &str) {
         if let Some(host) = self.hosts.iter_mut().find(|host| host.name == name) {
             host.id = None;
             host.joins = true;
         }
     }
 
-    /// A host is no more.
     pub fn remove(&mut self, name: &str) {
         self.hosts.retain(|host| host.name != name);
     }
 
     /// Masters that have not joined yet.
-    pub fn expected(&self) -> Vec<String> {
-        self.of(Role::Master).filter(|host| host.id.is_none()).map(|host| host.name.clone()).collect()
+    pub fn pending_masters(&self) -> Vec<String> {
+        self.hosts_with_role(Role::Master).filter(|host| host.id.is_none()).map(|host| host.name.clone()).collect()
     }
 
     /// The cluster without the masters that have not joined yet.
-    pub fn present(&self) -> Self {
-        let there = |host: &&LocalHost| host.role == Role::Node || host.id.is_some();
-        Self { hosts: self.hosts.iter().filter(there).cloned().collect(), ..self.clone() }
+    pub fn without_pending(&self) -> Self {
+        let is_present = |host: &&LocalHost| host.role == Role::Node || host.id.is_some();
+        Self { hosts: self.hosts.iter().filter(is_present).cloned().collect(), ..self.clone() }
     }
 
-    /// The hosts of a role.
-    pub fn of(&self, role: Role) -> impl Iterator<Item = &LocalHost> {
+    pub fn hosts_with_role(&self, role: Role) -> impl Iterator<Item = &LocalHost> {
         self.hosts.iter().filter(move |host| host.role == role)
     }
 
-    /// A host by its name.
     pub fn host(&self, name: &str) -> Option<&LocalHost> {
         self.hosts.iter().find(|host| host.name == name)
     }
 
-    /// Hosts have addresses of their own.
+    /// Checks that the host ranges do not overlap the pod or Service ranges.
     ///
     /// # Errors
-    /// With whose they share.
-    pub fn check(&self) -> Result<(), PlanError> {
+    /// The overlapping range.
+    pub fn validate(&self) -> Result<(), PlanError> {
         let overlap = |subnet: IpNet| {
             let pods = self.network.pod_cidr.iter().map(|range| ("its pods", *range));
             let mut ranges = pods.chain(self.network.service_cidr.iter().map(|range| ("its Services", *range)));
@@ -259,14 +255,14 @@ impl LocalCluster {
         self.subnets().find_map(overlap).map_or(Ok(()), Err)
     }
 
-    /// Its hosts' range is free on a machine that uses these, its own bridge not among them.
+    /// Checks that the host ranges do not overlap `used`, which must exclude the cluster's own bridge.
     ///
     /// # Errors
-    /// With what it overlaps.
-    pub fn fits(&self, used: &[IpNet]) -> Result<(), PlanError> {
+    /// The overlapping range.
+    pub fn check_subnets_free(&self, used: &[IpNet]) -> Result<(), PlanError> {
         let taken = |subnet: IpNet| {
-            let other = overlapped(subnet, used)?;
-            Some(PlanError::Taken { name: self.name.clone(), subnet, other })
+            let other = find_overlap(subnet, used)?;
+            Some(PlanError::SubnetInUse { name: self.name.clone(), subnet, other })
         };
         self.subnets().find_map(taken).map_or(Ok(()), Err)
     }
@@ -276,7 +272,7 @@ impl LocalCluster {
         std::iter::once(IpNet::V4(self.subnet)).chain(self.second_subnet.map(IpNet::V6))
     }
 
-    /// Every range that it takes.
+    /// All ranges that the cluster occupies.
     pub fn ranges(&self) -> Vec<IpNet> {
         self.subnets().chain(self.network.pod_cidr.iter().chain(self.network.service_cidr.iter()).copied()).collect()
     }
@@ -287,38 +283,37 @@ impl LocalCluster {
         Ipv4Addr::new(a, b, c, 1)
     }
 
-    /// An address of IPv6 that reads like this one of the bridge's range, if the cluster has both families.
-    pub fn second(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
+    /// In a dual-stack cluster, the IPv6 address whose last group reads like the last octet of `address`.
+    pub fn ipv6_for(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
         let [.., last] = address.octets();
         let network = self.second_subnet?.network();
-        Some(Ipv6Addr::from(u128::from(network) | u128::from(alike(last))))
+        Some(Ipv6Addr::from(u128::from(network) | u128::from(decimal_as_hex(last))))
     }
 
-    /// The control plane's virtual address.
+    /// The control plane's virtual IP.
     pub fn vip(&self) -> Ipv4Addr {
         let [a, b, c, _] = self.subnet.network().octets();
         Ipv4Addr::new(a, b, c, 10)
     }
 
-    /// Addresses of the bridge that no host ever has, for Services of type LoadBalancer.
-    fn pool(&self) -> AddressPool {
+    /// The pool for LoadBalancer Services: bridge addresses that no host uses.
+    fn load_balancer_pool(&self) -> AddressPool {
         let [a, b, c, _] = self.subnet.network().octets();
-        let (first, last) = BALANCED;
+        let (first, last) = LOAD_BALANCER_OCTETS;
         let (first, last) = (Ipv4Addr::new(a, b, c, first), Ipv4Addr::new(a, b, c, last));
-        let second = self.second(first).zip(self.second(last));
+        let ipv6 = self.ipv6_for(first).zip(self.ipv6_for(last));
         let ranges = std::iter::once((IpAddr::V4(first), IpAddr::V4(last)))
-            .chain(second.map(|(first, last)| (IpAddr::V6(first), IpAddr::V6(last))));
+            .chain(ipv6.map(|(first, last)| (IpAddr::V6(first), IpAddr::V6(last))));
         let addresses = ranges.map(|(first, last)| AddressRange::Span(first, last)).collect();
         AddressPool { name: String::new(), addresses }
     }
 
-    /// The bridge's name.
-    pub fn bridge(&self) -> String {
+    pub fn bridge_name(&self) -> String {
         format!("{}-br", self.name)
     }
 
-    /// `NAME-HOST`: the namespace, and the host's interface on the bridge.
-    pub fn link(&self, host: &LocalHost) -> String {
+    /// `NAME-HOST`: the name of both the host's namespace and its interface on the bridge.
+    pub fn link_name(&self, host: &LocalHost) -> String {
         format!("{}-{}", self.name, host.name)
     }
 
@@ -327,32 +322,32 @@ impl LocalCluster {
         self.dir.join(&host.name)
     }
 
-    /// Below which cgroup everything of the cluster lives, from the root of each hierarchy.
+    /// The cluster's parent cgroup, relative to the root of each hierarchy.
     pub fn cgroup(&self) -> String {
         format!("raftsman/{}", self.name)
     }
 
-    /// Below which cgroup everything of the host lives.
+    /// The host's parent cgroup.
     pub fn host_cgroup(&self, host: &LocalHost) -> String {
         format!("{}/{}", self.cgroup(), host.name)
     }
 
-    /// The images that all hosts share.
+    /// The image store that all hosts share.
     pub fn image_dir(&self) -> PathBuf {
         self.dir.join("images")
     }
 
-    /// The admin's kubeconfig.
+    /// The path of the admin kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.dir.join("admin.kubeconfig")
     }
 
-    /// As a cluster file.
-    pub fn file(&self) -> ClusterFile {
+    /// The equivalent cluster file.
+    pub fn cluster_file(&self) -> ClusterFile {
         let entry = |host: &LocalHost| HostEntry {
             name: host.name.clone(),
             address: host.address.into(),
-            second_address: self.second(host.address).map(IpAddr::V6),
+            second_address: self.ipv6_for(host.address).map(IpAddr::V6),
             roles: vec![host.role],
             id: host.id,
             labels: std::collections::BTreeMap::new(),
@@ -361,7 +356,7 @@ impl LocalCluster {
         ClusterFile {
             store_quota: None,
             cluster: self.name.clone(),
-            hosts: self.present().hosts.iter().map(entry).collect(),
+            hosts: self.without_pending().hosts.iter().map(entry).collect(),
             data_dir: self.dir.clone(),
             config_dir: self.dir.clone(),
             vip: Some(self.vip().into()),
@@ -378,7 +373,7 @@ impl LocalCluster {
 
     /// A host's configuration file.
     pub fn config(&self, host: &LocalHost) -> HostConfig {
-        let file = self.file();
+        let file = self.cluster_file();
         let dir = self.host_dir(host);
         let entry = file.hosts.iter().find(|entry| entry.name == host.name);
         HostConfig {
@@ -387,7 +382,7 @@ impl LocalCluster {
             name: host.name.clone(),
             roles: entry.map(|entry| entry.roles.clone()).unwrap_or_default(),
             address: host.address.into(),
-            second_address: self.second(host.address).map(IpAddr::V6),
+            second_address: self.ipv6_for(host.address).map(IpAddr::V6),
             data_dir: dir.clone(),
             pki: Pki { dir: dir.join("pki") },
             masters: file.masters(),
@@ -407,10 +402,10 @@ impl LocalCluster {
             // A registry on this machine, reached over the bridge, needs no certificate.
             insecure_registries: vec![self.gateway().to_string()],
             registries: Some(&self.registries).filter(|_| host.role == Role::Node).cloned().unwrap_or_default(),
-            // Processes may only live in leaves (cgroup v2): the agent in one, its pods below another.
+            // cgroup v2 allows processes only in leaves: the agent is in one, its pods below another.
             cgroup_parent: Some(format!("/{}/pods", self.host_cgroup(host))),
             pod_pids_limit: None,
-            // The disk is that of a machine which is there for other things too.
+            // No disk-based eviction or image GC: the disk is shared with the rest of the machine.
             kubelet: KubeletConfig {
                 eviction_hard: Some([("memory.available".to_owned(), "100Mi".to_owned())].into()),
                 image_gc_high_threshold_percent: Some(100),
@@ -425,18 +420,18 @@ impl LocalCluster {
         }
     }
 
-    /// What a host's certificate says.
+    /// The identity in a host's certificate.
     pub fn profile(&self, host: &LocalHost) -> HostProfile {
         HostProfile {
             name: host.name.clone(),
             roles: vec![host.role],
             addresses: std::iter::once(host.address.into())
                 .chain((host.role == Role::Master).then(|| self.vip().into()))
-                .chain(self.second(host.address).map(IpAddr::V6))
+                .chain(self.ipv6_for(host.address).map(IpAddr::V6))
                 .collect(),
-            kubernetes: self.network.kubernetes_ip(),
+            kubernetes_service_ip: self.network.kubernetes_ip(),
             domain: self.network.domain.clone(),
-            extra: Vec::new(),
+            extra_sans: Vec::new(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a local cluster consists of: pure, made once, kept in `cluster.yaml`.
+//! The plan of a local cluster: computed once, without I/O, and stored in `cluster.yaml`.
 
 mod error;
 mod layout;
@@ -6,7 +6,7 @@ mod ranges;
 
 pub use error::PlanError;
 pub use layout::{LocalCluster, LocalHost, MAX_MASTERS, MAX_NODES, check_name};
-pub use ranges::{Ranges, SecondRanges, choose_ranges, overlapped};
+pub use ranges::{Ipv6Ranges, Ranges, choose_ranges, find_overlap};
 
 #[cfg(test)]
 mod plan_tests;

@@ -1,4 +1,4 @@
-//! Backups that the leader makes by itself, as its host's configuration says (`backup`).
+//! Scheduled backups, written by the leader according to its host's `backup` configuration.
 
 mod name;
 mod plan;

@@ -1,56 +1,53 @@
-//! Names of scheduled backups: by them alone it is known which files are this cluster's, and how old they are.
+//! File names of scheduled backups. The name alone identifies a file's cluster and age.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-/// In UTC, to the second: names sort by age.
-const TIME: &str = "%Y%m%dT%H%M%SZ";
+/// UTC to the second, so that names sort by age.
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
-/// What follows the time.
-const END: &str = ".backup";
+const EXTENSION: &str = ".backup";
 
 /// The names of one cluster's backups: `raftsman-CLUSTER-20260131T235959Z.backup`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Names {
-    begin: String,
+pub(super) struct BackupNames {
+    prefix: String,
 }
 
-/// A file that a schedule has made.
+/// A file written by the schedule, with its start time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Made {
-    /// A backup, begun then.
-    Whole(Timestamp),
-    /// What a process left that was ended while it wrote.
-    Part(Timestamp),
+pub(super) enum BackupFile {
+    Complete(Timestamp),
+    /// Left behind by a process that was killed while writing.
+    Partial(Timestamp),
 }
 
-impl Names {
-    /// Of a cluster of this name.
-    pub(super) fn of(cluster: &str) -> Self {
-        let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
-        Self { begin: format!("raftsman-{}-", cluster.chars().map(plain).collect::<String>()) }
+impl BackupNames {
+    pub(super) fn new(cluster: &str) -> Self {
+        let sanitize = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
+        Self { prefix: format!("raftsman-{}-", cluster.chars().map(sanitize).collect::<String>()) }
     }
 
-    /// Of a backup that is begun now.
+    /// The name of a backup started at `time`.
     pub(super) fn at(&self, time: Timestamp) -> String {
-        format!("{}{}{END}", self.begin, time.strftime(TIME))
+        format!("{}{}{EXTENSION}", self.prefix, time.strftime(TIME_FORMAT))
     }
 
-    /// What a file is, if a schedule of this cluster made it.
-    pub(super) fn read(&self, name: &str) -> Option<Made> {
-        let (time, rest) = name.strip_prefix(&self.begin)?.split_once(END)?;
-        let time = DateTime::strptime(TIME, time).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
-        // Other spellings of the same time are not ours.
+    /// Returns `None` unless this cluster's schedule wrote the file.
+    pub(super) fn parse(&self, name: &str) -> Option<BackupFile> {
+        let (time, rest) = name.strip_prefix(&self.prefix)?.split_once(EXTENSION)?;
+        let time = DateTime::strptime(TIME_FORMAT, time).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp();
+        // Reject non-canonical spellings of the time.
         if self.at(time) != name[..name.len() - rest.len()] {
             return None;
         }
-        // As the writer of backups names what it has not finished.
-        let process = rest.strip_prefix('.').and_then(|rest| rest.strip_suffix(".part"));
-        let is_part = process.is_some_and(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit()));
+        // The backup writer names unfinished files `NAME.PID.part`.
+        let pid = rest.strip_prefix('.').and_then(|rest| rest.strip_suffix(".part"));
+        let is_partial = pid.is_some_and(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit()));
         match rest {
-            "" => Some(Made::Whole(time)),
-            _ => is_part.then_some(Made::Part(time)),
+            "" => Some(BackupFile::Complete(time)),
+            _ => is_partial.then_some(BackupFile::Partial(time)),
         }
     }
 }
@@ -61,14 +58,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_says_whose_a_file_is_and_how_old() {
-        let names = Names::of("prod.eu");
+    fn name_identifies_cluster_and_time() {
+        let names = BackupNames::new("prod.eu");
         let time: Timestamp = "2026-01-31T23:59:59Z".parse().unwrap();
         let name = names.at(time);
         assert_eq!(name, "raftsman-prod_eu-20260131T235959Z.backup");
-        assert_eq!(names.read(&name), Some(Made::Whole(time)));
-        assert_eq!(names.read(&format!("{name}.4711.part")), Some(Made::Part(time)));
-        assert_eq!(Names::of("prod").read(&name), None);
+        assert_eq!(names.parse(&name), Some(BackupFile::Complete(time)));
+        assert_eq!(names.parse(&format!("{name}.4711.part")), Some(BackupFile::Partial(time)));
+        assert_eq!(BackupNames::new("prod").parse(&name), None);
         for other in [
             "raftsman-prod_eu-.backup",
             "raftsman-prod_eu-20260131T235959Z.backup.gz",
@@ -79,7 +76,7 @@ mod tests {
             "raftsman-prod_eu-20260131T235959Z",
             "notes",
         ] {
-            assert_eq!(names.read(other), None, "{other}");
+            assert_eq!(names.parse(other), None, "{other}");
         }
     }
 }

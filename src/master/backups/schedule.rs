@@ -1,65 +1,63 @@
-//! Carries the schedule out while this master leads.
+//! Runs the backup schedule while this master is the leader.
 
-use super::name::Names;
-use super::plan::{Plan, Rule, plan};
-use crate::duties::DutyStatus;
+use super::name::BackupNames;
+use super::plan::{Plan, Policy, plan};
+use crate::leader::LeaderStatus;
 use jiff::Timestamp;
 use raftsman_api::config::BackupConfig;
 use raftsman_apiserver::BackupSource;
-use raftsman_backup::{Passphrase, Written, write_file, write_view};
+use raftsman_backup::{Passphrase, WrittenBackup, write_file, write_view};
 use raftsman_controllers::Clock;
 use raftsman_state::View;
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// The directory is looked at so often at least: files come and go, and clocks are set.
-const LOOK: Duration = Duration::from_secs(60);
+/// Maximum time between directory scans, because files and the clock can change.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// One master's scheduled backups.
 #[derive(Debug, Clone)]
 pub struct ScheduledBackups {
     config: BackupConfig,
     source: BackupSource,
-    names: Names,
-    status: Arc<DutyStatus>,
+    names: BackupNames,
+    status: Arc<LeaderStatus>,
 }
 
 impl ScheduledBackups {
-    /// Of this master's cluster, as its configuration says.
     pub fn new(config: BackupConfig, source: BackupSource) -> Self {
-        let names = Names::of(&source.cluster);
+        let names = BackupNames::new(&source.cluster);
         Self { config, source, names, status: Arc::default() }
     }
 
     /// Shows failures in `raftsman status`.
-    pub(crate) fn reporting_to(self, status: Arc<DutyStatus>) -> Self {
+    pub(crate) fn reporting_to(self, status: Arc<LeaderStatus>) -> Self {
         Self { status, ..self }
     }
 
-    /// Runs until the leadership is over. One that is being written then is finished: it is as good as any.
-    pub async fn run(self, store: Arc<dyn Store>, clock: Arc<dyn Clock>, over: CancellationToken) {
+    /// Runs until leadership ends. A backup in progress is still completed, since it remains valid.
+    pub async fn run(self, store: Arc<dyn Store>, clock: Arc<dyn Clock>, cancel: CancellationToken) {
         loop {
-            let result = self.turn(&store, clock.time()).await;
+            let result = self.run_once(&store, clock.time()).await;
             self.status.report("the scheduled backup", result.as_ref().err().cloned());
             let wait = match result {
-                Ok(wait) => wait.min(LOOK),
+                Ok(wait) => wait.min(POLL_INTERVAL),
                 Err(reason) => {
-                    tracing::error!(directory = %self.config.dir.display(), reason, "no scheduled backup was made; trying again");
-                    LOOK
+                    tracing::error!(directory = %self.config.dir.display(), reason, "scheduled backup failed; retrying");
+                    POLL_INTERVAL
                 }
             };
             tokio::select! {
-                () = over.cancelled() => return,
+                () = cancel.cancelled() => return,
                 () = tokio::time::sleep(wait) => {}
             }
         }
     }
 
-    /// Writes what is due, then removes what is too much; gives the time until the next.
-    async fn turn(&self, store: &Arc<dyn Store>, now: Timestamp) -> Result<Duration, String> {
+    /// Writes a backup if one is due, then applies retention. Returns the time until the next one.
+    async fn run_once(&self, store: &Arc<dyn Store>, now: Timestamp) -> Result<Duration, String> {
         let mut plan = self.plan(now).await?;
         if let Some(name) = plan.write.take() {
             let view = store.read().await.map_err(|error| error.to_string())?;
@@ -71,7 +69,7 @@ impl ScheduledBackups {
                 revision = written.manifest.revision,
                 objects = written.totals.objects,
                 bytes = written.bytes,
-                "a scheduled backup was written and read back"
+                "wrote and verified a scheduled backup"
             );
             plan = self.plan(now).await?;
         }
@@ -83,11 +81,11 @@ impl ScheduledBackups {
 
     async fn plan(&self, now: Timestamp) -> Result<Plan, String> {
         let this = self.clone();
-        let rule = Rule { every: self.config.every.0, keep: self.config.keep };
-        blocking(move || Ok(plan(&this.names, &files(&this.config.dir)?, now, rule))).await
+        let policy = Policy { interval: self.config.every.0, keep: self.config.keep };
+        blocking(move || Ok(plan(&this.names, &files(&this.config.dir)?, now, policy))).await
     }
 
-    fn write(&self, store: &dyn Store, name: &str, view: &View) -> Result<Written, String> {
+    fn write(&self, store: &dyn Store, name: &str, view: &View) -> Result<WrittenBackup, String> {
         let passphrase = match &self.config.passphrase_file {
             None => None,
             Some(path) => {
@@ -95,7 +93,7 @@ impl ScheduledBackups {
                 Some(Passphrase::new(text).map_err(|error| format!("{}: {error}", path.display()))?)
             }
         };
-        // In the clear, the keys of the whole cluster would be in every copy of the file.
+        // Include the cluster's keys only in encrypted backups; otherwise every copy of the file would expose them.
         let keys = if passphrase.is_some() { self.source.keys()? } else { Vec::new() };
         let manifest = self.source.manifest(store);
         let path = self.config.dir.join(name);
@@ -107,8 +105,8 @@ impl ScheduledBackups {
         let mut failed = Vec::new();
         for name in names {
             match std::fs::remove_file(self.config.dir.join(name)) {
-                Ok(()) => tracing::info!(name, "an old scheduled backup was removed"),
-                // Another master removes the same where they share the directory.
+                Ok(()) => tracing::info!(name, "removed an old scheduled backup"),
+                // Another master that shares the directory removed it first.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                 Err(error) => failed.push(format!("{name}: {error}")),
             }
@@ -122,7 +120,7 @@ fn files(directory: &Path) -> Result<Vec<String>, String> {
     std::fs::create_dir_all(directory).map_err(failed)?;
     let mut names = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(failed)? {
-        // Nothing of ours has a name that is no text.
+        // Skip non-UTF-8 names, which cannot be backups.
         names.extend(entry.map_err(failed)?.file_name().into_string());
     }
     Ok(names)
@@ -142,7 +140,7 @@ mod tests {
     use std::fs::File;
     use std::os::unix::fs::PermissionsExt;
 
-    /// Goes on with tokio's paused time.
+    /// Follows Tokio's paused time.
     struct FakeClock(tokio::time::Instant);
 
     impl FakeClock {
@@ -153,8 +151,8 @@ mod tests {
 
     impl Clock for FakeClock {
         fn time(&self) -> Timestamp {
-            let begin: Timestamp = "2026-05-01T00:00:00Z".parse().unwrap();
-            begin + self.mono()
+            let start: Timestamp = "2026-05-01T00:00:00Z".parse().unwrap();
+            start + self.mono()
         }
 
         fn mono(&self) -> Duration {
@@ -182,74 +180,74 @@ mod tests {
             std::fs::write(root.join("passphrase"), text).unwrap();
             root.join("passphrase")
         });
-        let every = raftsman_api::config::Every(Duration::from_secs(3600));
+        let every = raftsman_api::config::Interval(Duration::from_secs(3600));
         let config = BackupConfig { every, keep, dir: root.join("backups"), passphrase_file };
         let source = BackupSource { cluster: "c".into(), master: "m1".into(), pki, ..BackupSource::default() };
         ScheduledBackups::new(config, source)
     }
 
-    fn held(root: &Path) -> Vec<String> {
+    fn backup_files(root: &Path) -> Vec<String> {
         let mut names = files(&root.join("backups")).unwrap();
         names.sort();
         names
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_leader_writes_by_the_clock_keeps_so_many_and_leaves_other_files_alone() {
+    async fn writes_on_schedule_applies_retention_and_ignores_other_files() {
         let root = tempfile::tempdir().unwrap();
         let backups = scheduled(root.path(), 2, None);
         std::fs::create_dir(root.path().join("backups")).unwrap();
         std::fs::write(root.path().join("backups/raftsman-c-mine.backup"), "by hand").unwrap();
         let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
         put(&*store, "a").await;
-        let over = CancellationToken::new();
-        let running = tokio::spawn(backups.run(store.clone(), FakeClock::start(), over.clone()));
+        let cancel = CancellationToken::new();
+        let running = tokio::spawn(backups.run(store.clone(), FakeClock::start(), cancel.clone()));
         tokio::time::sleep(Duration::from_secs(3 * 3600 + 1800)).await;
         let name = |hour: u64| format!("raftsman-c-20260501T0{hour}0000Z.backup");
-        assert_eq!(held(root.path()), [name(2), name(3), "raftsman-c-mine.backup".to_owned()]);
+        assert_eq!(backup_files(root.path()), [name(2), name(3), "raftsman-c-mine.backup".to_owned()]);
         let path = root.path().join("backups").join(name(3));
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let mut reader = Reader::open(File::open(path).unwrap(), None).unwrap();
         assert_eq!((reader.manifest().revision, reader.manifest().keys.len()), (1, 0));
         assert_eq!(reader.drain().unwrap().objects, 1);
-        // Led no more, it writes no more.
-        over.cancel();
+        // No backups are written after leadership ends.
+        cancel.cancel();
         running.await.unwrap();
         tokio::time::sleep(Duration::from_secs(7200)).await;
-        assert_eq!(held(root.path()).len(), 3);
+        assert_eq!(backup_files(root.path()).len(), 3);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn with_a_passphrase_it_is_sealed_and_holds_the_keys() {
+    async fn backup_with_passphrase_is_encrypted_and_includes_the_keys() {
         let root = tempfile::tempdir().unwrap();
         let backups = scheduled(root.path(), 1, Some("a long one\n"));
         let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
         let now = FakeClock::start().time();
-        assert_eq!(backups.turn(&store, now).await.unwrap(), Duration::from_secs(3600));
-        let path = root.path().join("backups").join(&held(root.path())[0]);
+        assert_eq!(backups.run_once(&store, now).await.unwrap(), Duration::from_secs(3600));
+        let path = root.path().join("backups").join(&backup_files(root.path())[0]);
         assert!(Reader::open(File::open(&path).unwrap(), None).is_err());
         let passphrase = Passphrase::new("a long one").unwrap();
         let mut reader = Reader::open(File::open(&path).unwrap(), Some(&passphrase)).unwrap();
-        let Some(Item::Key(key)) = reader.next_item().unwrap() else { panic!("no key in it") };
+        let Some(Item::Key(key)) = reader.next_item().unwrap() else { panic!("the backup contains no key") };
         assert_eq!(key.name, "ca.crt");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_backup_that_cannot_be_written_removes_nothing_and_is_tried_again() {
+    async fn failed_backup_deletes_nothing_and_is_retried() {
         let root = tempfile::tempdir().unwrap();
         let backups = scheduled(root.path(), 1, Some(""));
         std::fs::create_dir(root.path().join("backups")).unwrap();
         let old = root.path().join("backups/raftsman-c-20260430T000000Z.backup");
         std::fs::write(&old, "the only one").unwrap();
         let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-        let over = CancellationToken::new();
-        let running = tokio::spawn(backups.run(store, FakeClock::start(), over.clone()));
+        let cancel = CancellationToken::new();
+        let running = tokio::spawn(backups.run(store, FakeClock::start(), cancel.clone()));
         tokio::time::sleep(Duration::from_secs(30)).await;
-        assert_eq!(held(root.path()), ["raftsman-c-20260430T000000Z.backup"]);
+        assert_eq!(backup_files(root.path()), ["raftsman-c-20260430T000000Z.backup"]);
         std::fs::write(root.path().join("passphrase"), "better").unwrap();
-        tokio::time::sleep(LOOK).await;
-        over.cancel();
+        tokio::time::sleep(POLL_INTERVAL).await;
+        cancel.cancel();
         running.await.unwrap();
-        assert_eq!(held(root.path()), ["raftsman-c-20260501T000100Z.backup"]);
+        assert_eq!(backup_files(root.path()), ["raftsman-c-20260501T000100Z.backup"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Routes in the route tables of Amazon's EC2, to the network interface that has the node's address.
+//! AWS provider: EC2 route table entries that target the network interface with the node's address.
 
 use super::{CloudRoutes, NodeRoute};
 use aws_credential_types::Credentials;
@@ -14,17 +14,16 @@ use std::time::{Duration, SystemTime};
 use url::form_urlencoded::Serializer;
 
 const VERSION: &str = "2016-11-15";
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Addresses that one question asks for.
-const AT_ONCE: usize = 100;
-const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const MAX_ADDRESSES_PER_REQUEST: usize = 100;
+const FORM_CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
-/// EC2's API.
+/// An EC2 API client.
 pub struct Aws {
     config: AwsConfig,
 }
 
-/// What a route table lacks.
+/// A change to a route table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Change {
     Create(IpNet, String),
@@ -32,7 +31,6 @@ enum Change {
 }
 
 impl Aws {
-    /// Nothing is asked yet.
     pub fn new(config: AwsConfig) -> Self {
         Self { config }
     }
@@ -41,25 +39,32 @@ impl Aws {
         self.config.endpoint.clone().unwrap_or_else(|| format!("https://ec2.{}.amazonaws.com/", self.config.region))
     }
 
-    async fn ask(&self, action: &str, parameters: &[(String, String)]) -> Result<String, String> {
-        let about = |reason: String| format!("{action} at {}: {reason}", self.endpoint());
+    async fn call(&self, action: &str, parameters: &[(String, String)]) -> Result<String, String> {
+        let with_context = |reason: String| format!("{action} at {}: {reason}", self.endpoint());
         let fixed = [("Action", action), ("Version", VERSION)];
         let body = Serializer::new(String::new()).extend_pairs(fixed).extend_pairs(parameters).finish();
-        let uri = url::Url::parse(&self.endpoint()).map_err(|error| about(error.to_string()))?;
-        let headers = self.signed(uri.as_str(), &body).map_err(about)?;
-        let client = reqwest::Client::builder().timeout(PATIENCE).build().map_err(|error| about(error.to_string()))?;
-        let mut request = client.post(uri).header("content-type", FORM).body(body);
+        let uri = url::Url::parse(&self.endpoint()).map_err(|error| with_context(error.to_string()))?;
+        let headers = self.signature_headers(uri.as_str(), &body).map_err(with_context)?;
+        let client = reqwest::Client::builder()
+            .timeout(REQUEST_TIMEOUT)
+            .build()
+            .map_err(|error| with_context(error.to_string()))?;
+        let mut request = client.post(uri).header("content-type", FORM_CONTENT_TYPE).body(body);
         for (name, value) in headers {
             request = request.header(name, value);
         }
-        let answer = request.send().await.map_err(|error| about(error.without_url().to_string()))?;
-        let status = answer.status();
-        let text = answer.text().await.map_err(|error| about(error.without_url().to_string()))?;
-        if status.is_success() { Ok(text) } else { Err(about(refusal(&text).unwrap_or_else(|| status.to_string()))) }
+        let response = request.send().await.map_err(|error| with_context(error.without_url().to_string()))?;
+        let status = response.status();
+        let text = response.text().await.map_err(|error| with_context(error.without_url().to_string()))?;
+        if status.is_success() {
+            Ok(text)
+        } else {
+            Err(with_context(parse_error(&text).unwrap_or_else(|| status.to_string())))
+        }
     }
 
-    /// The headers that prove who asks. The credentials are read each time: others renew them.
-    fn signed(&self, uri: &str, body: &str) -> Result<Vec<(String, String)>, String> {
+    /// The SigV4 headers. Credentials are read for every request, because they are rotated externally.
+    fn signature_headers(&self, uri: &str, body: &str) -> Result<Vec<(String, String)>, String> {
         let file = &self.config.credentials_file;
         let text = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
         let field = |name: &str| {
@@ -76,7 +81,7 @@ impl Aws {
             .build()
             .map_err(|error| error.to_string())?
             .into();
-        let headers = std::iter::once(("content-type", FORM));
+        let headers = std::iter::once(("content-type", FORM_CONTENT_TYPE));
         let request = SignableRequest::new("POST", uri, headers, SignableBody::Bytes(body.as_bytes()));
         let signed = request.and_then(|request| sign(request, &parameters)).map_err(|error| error.to_string())?;
         let (headers, _) = signed.into_parts().0.into_parts();
@@ -88,12 +93,12 @@ impl Aws {
         let mut found = HashMap::new();
         for (v4, filter) in [(true, "addresses.private-ip-address"), (false, "ipv6-addresses.ipv6-address")] {
             let family: Vec<&IpAddr> = addresses.iter().filter(|ip| ip.is_ipv4() == v4).collect();
-            for some in family.chunks(AT_ONCE) {
+            for chunk in family.chunks(MAX_ADDRESSES_PER_REQUEST) {
                 let filters = [("Filter.1.Name", filter), ("Filter.2.Name", "vpc-id"), ("Filter.2.Value.1", vpc)];
                 let mut parameters = filters.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
-                let values = some.iter().zip(1..).map(|(ip, n)| (format!("Filter.1.Value.{n}"), ip.to_string()));
+                let values = chunk.iter().zip(1..).map(|(ip, n)| (format!("Filter.1.Value.{n}"), ip.to_string()));
                 parameters.extend(values);
-                found.extend(interfaces(&self.ask("DescribeNetworkInterfaces", &parameters).await?)?);
+                found.extend(interfaces(&self.call("DescribeNetworkInterfaces", &parameters).await?)?);
             }
         }
         Ok(found)
@@ -105,79 +110,79 @@ impl Aws {
         let mut by_vpc: HashMap<String, HashMap<IpAddr, String>> = HashMap::new();
         for table in self.tables().await? {
             let interfaces = match by_vpc.entry(table.vpc.clone()) {
-                Entry::Occupied(known) => known.into_mut(),
+                Entry::Occupied(existing_entry) => existing_entry.into_mut(),
                 Entry::Vacant(new) => new.insert(self.interfaces(&table.vpc, &addresses).await?),
             };
-            let mut wanted = Vec::new();
+            let mut desired = Vec::new();
             for route in routes {
                 match interfaces.get(&route.address) {
-                    Some(interface) => wanted.push((route.pods, interface.clone())),
+                    Some(interface) => desired.push((route.pods, interface.clone())),
                     None => {
                         let Table { id, vpc, .. } = &table;
-                        let why =
+                        let reason =
                             format!("no network interface in {vpc}, the VPC of {id}, has address {}", route.address);
-                        errors.insert(route.pods, why);
+                        errors.insert(route.pods, reason);
                     }
                 }
             }
-            for change in changes(&table.routes, &wanted) {
+            for change in changes(&table.routes, &desired) {
                 let (action, pods, interface) = match change {
                     Change::Create(pods, interface) => ("CreateRoute", pods, interface),
                     Change::Replace(pods, interface) => ("ReplaceRoute", pods, interface),
                 };
                 let mut parameters = route(&table.id, &pods);
                 parameters.push(("NetworkInterfaceId".to_owned(), interface));
-                if let Err(why) = self.ask(action, &parameters).await {
-                    errors.insert(pods, why);
+                if let Err(reason) = self.call(action, &parameters).await {
+                    errors.insert(pods, reason);
                 }
             }
         }
-        Ok(routes.iter().map(|route| errors.get(&route.pods).map_or(Ok(()), |why| Err(why.clone()))).collect())
+        Ok(routes.iter().map(|route| errors.get(&route.pods).map_or(Ok(()), |reason| Err(reason.clone()))).collect())
     }
 
-    /// The route tables, each with where ranges lead to.
+    /// The configured route tables and their routes.
     async fn tables(&self) -> Result<Vec<Table>, String> {
         let ids = self.config.route_tables.iter().zip(1..).map(|(id, n)| (format!("RouteTableId.{n}"), id.clone()));
-        tables(&self.ask("DescribeRouteTables", &ids.collect::<Vec<_>>()).await?)
+        tables(&self.call("DescribeRouteTables", &ids.collect::<Vec<_>>()).await?)
     }
 
     async fn remove_all(&self, routes: &[NodeRoute]) -> Result<Vec<Result<(), String>>, String> {
         let tables = self.tables().await?;
-        let mut done = Vec::new();
+        let mut results = Vec::new();
         for NodeRoute { pods, .. } in routes {
             let mut removed = Ok(());
             for table in tables.iter().filter(|table| table.routes.contains_key(pods)) {
-                removed = removed.and(self.ask("DeleteRoute", &route(&table.id, pods)).await.map(drop));
+                removed = removed.and(self.call("DeleteRoute", &route(&table.id, pods)).await.map(drop));
             }
-            done.push(removed);
+            results.push(removed);
         }
-        Ok(done)
+        Ok(results)
     }
 }
 
 #[async_trait::async_trait]
 impl CloudRoutes for Aws {
     async fn set(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
-        self.set_all(routes).await.unwrap_or_else(|why| routes.iter().map(|_| Err(why.clone())).collect())
+        self.set_all(routes).await.unwrap_or_else(|reason| routes.iter().map(|_| Err(reason.clone())).collect())
     }
 
     async fn remove(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
-        self.remove_all(routes).await.unwrap_or_else(|why| routes.iter().map(|_| Err(why.clone())).collect())
+        self.remove_all(routes).await.unwrap_or_else(|reason| routes.iter().map(|_| Err(reason.clone())).collect())
     }
 
-    fn drifts(&self) -> bool {
+    fn needs_resync(&self) -> bool {
         true
     }
 }
 
-/// What makes a table lead where it should. Nobody else has routes to pods' ranges.
-fn changes(there: &HashMap<IpNet, String>, wanted: &[(IpNet, String)]) -> Vec<Change> {
-    let change = |(pods, interface): &(IpNet, String)| match there.get(pods) {
-        Some(known) if known == interface => None,
+/// The changes that bring a table to the desired state. Assumes that nothing else routes the pod CIDRs.
+fn changes(existing: &HashMap<IpNet, String>, desired: &[(IpNet, String)]) -> Vec<Change> {
+    let change = |(pods, interface): &(IpNet, String)| match existing.get(pods) {
+        Some(current) if current == interface => None,
         Some(_) => Some(Change::Replace(*pods, interface.clone())),
         None => Some(Change::Create(*pods, interface.clone())),
     };
-    wanted.iter().filter_map(change).collect()
+    desired.iter().filter_map(change).collect()
 }
 
 fn route(table: &str, pods: &IpNet) -> Vec<(String, String)> {
@@ -195,7 +200,7 @@ fn field(text: &str, name: &str) -> Option<String> {
 }
 
 fn parse(text: &str) -> Result<Document<'_>, String> {
-    Document::parse(text).map_err(|error| format!("the answer is no XML: {error}"))
+    Document::parse(text).map_err(|error| format!("invalid XML response: {error}"))
 }
 
 /// The items of the lists of this name below an element.
@@ -208,19 +213,18 @@ fn text<'a, 'i: 'a>(element: Node<'a, 'i>, name: &str) -> Option<&'a str> {
     element.children().find(|child| child.has_tag_name(name))?.text()
 }
 
-fn interfaces(answer: &str) -> Result<HashMap<IpAddr, String>, String> {
-    let document = parse(answer)?;
+fn interfaces(response: &str) -> Result<HashMap<IpAddr, String>, String> {
+    let document = parse(response)?;
     let mut found = HashMap::new();
     for interface in items(document.root_element(), "networkInterfaceSet") {
         let Some(id) = text(interface, "networkInterfaceId") else { continue };
-        let v4 = items(interface, "privateIpAddressesSet").filter_map(|one| text(one, "privateIpAddress"));
-        let v6 = items(interface, "ipv6AddressesSet").filter_map(|one| text(one, "ipv6Address"));
+        let v4 = items(interface, "privateIpAddressesSet").filter_map(|item| text(item, "privateIpAddress"));
+        let v6 = items(interface, "ipv6AddressesSet").filter_map(|item| text(item, "ipv6Address"));
         found.extend(v4.chain(v6).filter_map(|ip| Some((ip.parse().ok()?, id.to_owned()))));
     }
     Ok(found)
 }
 
-/// A route table.
 struct Table {
     id: String,
     vpc: String,
@@ -228,8 +232,8 @@ struct Table {
     routes: HashMap<IpNet, String>,
 }
 
-fn tables(answer: &str) -> Result<Vec<Table>, String> {
-    let document = parse(answer)?;
+fn tables(response: &str) -> Result<Vec<Table>, String> {
+    let document = parse(response)?;
     let tables = items(document.root_element(), "routeTableSet").filter_map(|table| {
         let routes = items(table, "routeSet").filter_map(|route| {
             let range = text(route, "destinationCidrBlock").or_else(|| text(route, "destinationIpv6CidrBlock"))?;
@@ -242,8 +246,8 @@ fn tables(answer: &str) -> Result<Vec<Table>, String> {
 }
 
 /// Code and message of an error.
-fn refusal(answer: &str) -> Option<String> {
-    let document = parse(answer).ok()?;
+fn parse_error(response: &str) -> Option<String> {
+    let document = parse(response).ok()?;
     let error = document.descendants().find(|element| element.has_tag_name("Error"))?;
     Some(format!("{}: {}", text(error, "Code")?, text(error, "Message")?))
 }

@@ -1,4 +1,4 @@
-//! Against a server that answers as EC2 does.
+//! Tests against a mock EC2 server.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
@@ -10,27 +10,27 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Where the table's routes lead, and what was asked.
+/// The route table and a log of the calls.
 #[derive(Default)]
 struct Ec2 {
     routes: BTreeMap<String, String>,
-    asked: Vec<String>,
+    calls: Vec<String>,
 }
 
 impl Ec2 {
-    fn answer(&mut self, asked: &HashMap<String, String>) -> (u16, String) {
-        let range = asked.get("DestinationCidrBlock").or_else(|| asked.get("DestinationIpv6CidrBlock")).cloned();
-        let action = asked["Action"].clone();
-        self.asked.push(range.as_ref().map_or(action.clone(), |range| format!("{action} {range}")));
-        let refused = |code: &str, message: &str| {
+    fn handle(&mut self, params: &HashMap<String, String>) -> (u16, String) {
+        let range = params.get("DestinationCidrBlock").or_else(|| params.get("DestinationIpv6CidrBlock")).cloned();
+        let action = params["Action"].clone();
+        self.calls.push(range.as_ref().map_or(action.clone(), |range| format!("{action} {range}")));
+        let error_response = |code: &str, message: &str| {
             let error = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
             (400, format!("<Response><Errors>{error}</Errors><RequestID>x</RequestID></Response>"))
         };
         let known = range.as_ref().is_some_and(|range| self.routes.contains_key(range));
         match (action.as_str(), range) {
             ("DescribeNetworkInterfaces", _) => {
-                let addresses = asked.iter().filter(|(name, _)| name.starts_with("Filter.1.Value."));
-                // One address is nobody's.
+                let addresses = params.iter().filter(|(name, _)| name.starts_with("Filter.1.Value."));
+                // No interface has this address.
                 let items = addresses.filter(|(_, ip)| *ip != "10.0.0.9").map(|(_, ip)| {
                     let v6 = ip.contains(':');
                     let list = if v6 { "ipv6AddressesSet" } else { "privateIpAddressesSet" };
@@ -42,7 +42,7 @@ impl Ec2 {
                 });
                 let mut items: String = items.collect();
                 // Another VPC of the account uses the same addresses.
-                let filter = |name: &str| asked.get(name).map(String::as_str);
+                let filter = |name: &str| params.get(name).map(String::as_str);
                 if (filter("Filter.2.Name"), filter("Filter.2.Value.1")) != (Some("vpc-id"), Some("vpc-1")) {
                     items = format!("{items}{}", items.replace("eni-", "eni-of-other-vpc-"));
                 }
@@ -56,38 +56,42 @@ impl Ec2 {
                 let routes = routes.collect::<String>();
                 let local =
                     "<item><destinationCidrBlock>10.0.0.0/16</destinationCidrBlock><gatewayId>local</gatewayId></item>";
-                let id = &asked["RouteTableId.1"];
+                let id = &params["RouteTableId.1"];
                 let table = format!(
                     "<item><routeTableId>{id}</routeTableId><vpcId>vpc-1</vpcId><routeSet>{local}{routes}</routeSet></item>"
                 );
                 (200, wrapped("DescribeRouteTables", "routeTableSet", &table))
             }
-            ("CreateRoute", Some(_)) if known => refused("RouteAlreadyExists", "The route exists"),
-            ("ReplaceRoute" | "DeleteRoute", Some(_)) if !known => refused("InvalidRoute.NotFound", "There is none"),
+            ("CreateRoute", Some(_)) if known => error_response("RouteAlreadyExists", "The route exists"),
+            ("ReplaceRoute" | "DeleteRoute", Some(_)) if !known => {
+                error_response("InvalidRoute.NotFound", "There is none")
+            }
             ("CreateRoute" | "ReplaceRoute", Some(range)) => {
-                self.routes.insert(range, asked["NetworkInterfaceId"].clone());
+                self.routes.insert(range, params["NetworkInterfaceId"].clone());
                 (200, wrapped(&action, "return", "true"))
             }
             ("DeleteRoute", Some(range)) => {
                 self.routes.remove(&range);
                 (200, wrapped(&action, "return", "true"))
             }
-            _ => refused("InvalidAction", &action),
+            _ => error_response("InvalidAction", &action),
         }
     }
 }
 
 fn wrapped(action: &str, list: &str, inner: &str) -> String {
-    let space = "http://ec2.amazonaws.com/doc/2016-11-15/";
-    format!("<{action}Response xmlns=\"{space}\"><requestId>x</requestId><{list}>{inner}</{list}></{action}Response>")
+    let namespace = "http://ec2.amazonaws.com/doc/2016-11-15/";
+    format!(
+        "<{action}Response xmlns=\"{namespace}\"><requestId>x</requestId><{list}>{inner}</{list}></{action}Response>"
+    )
 }
 
 async fn serve(mut stream: TcpStream, ec2: Arc<Mutex<Ec2>>) {
     let mut read = Vec::new();
     let (head, body) = loop {
-        let mut part = [0; 4096];
-        let length = stream.read(&mut part).await.unwrap();
-        read.extend_from_slice(&part[..length]);
+        let mut buffer = [0; 4096];
+        let length = stream.read(&mut buffer).await.unwrap();
+        read.extend_from_slice(&buffer[..length]);
         let text = String::from_utf8_lossy(&read).into_owned();
         let Some((head, body)) = text.split_once("\r\n\r\n") else { continue };
         let head = head.to_lowercase();
@@ -96,25 +100,25 @@ async fn serve(mut stream: TcpStream, ec2: Arc<Mutex<Ec2>>) {
             break (head, body.to_owned());
         }
     };
-    let asked = url::form_urlencoded::parse(body.as_bytes()).into_owned().collect();
+    let params = url::form_urlencoded::parse(body.as_bytes()).into_owned().collect();
     let signed = head.contains("authorization: aws4-hmac-sha256 credential=akid/")
         && head.contains("/eu-central-1/ec2/aws4_request")
         && head.contains("x-amz-security-token: token");
     let (status, text) = match signed {
-        true => ec2.lock().unwrap().answer(&asked),
+        true => ec2.lock().unwrap().handle(&params),
         false => (
             401,
             "<Response><Errors><Error><Code>AuthFailure</Code><Message>who?</Message></Error></Errors></Response>"
                 .to_owned(),
         ),
     };
-    let answer = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{text}", text.len());
-    stream.write_all(answer.as_bytes()).await.unwrap();
+    let response = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{text}", text.len());
+    stream.write_all(response.as_bytes()).await.unwrap();
 }
 
-/// The server, and a client of it with these credentials.
+/// The mock server, and a client with these credentials.
 async fn cloud(dir: &std::path::Path, credentials: &str) -> (Arc<Mutex<Ec2>>, Aws) {
-    // The product's program does so when it starts.
+    // The binary does this at startup.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Some(format!("http://{}/", listener.local_addr().unwrap()));
@@ -144,7 +148,7 @@ fn route(n: u8, pods: &str, address: &str) -> NodeRoute {
 }
 
 #[tokio::test]
-async fn routes_lead_to_the_interfaces_of_nodes() {
+async fn routes_target_the_network_interfaces_of_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let (ec2, aws) = cloud(dir.path(), CREDENTIALS).await;
     let mut all = vec![
@@ -153,32 +157,35 @@ async fn routes_lead_to_the_interfaces_of_nodes() {
         route(2, "10.244.2.0/24", "10.0.0.2"),
     ];
     assert!(aws.set(&all).await.iter().all(Result::is_ok));
-    let lead = || ec2.lock().unwrap().routes.iter().map(|(range, to)| format!("{range} {to}")).collect::<Vec<_>>();
-    assert_eq!(lead(), ["10.244.1.0/24 eni-1", "10.244.2.0/24 eni-2", "fd00:244:1::/64 eni-1"]);
-    // The second node is another machine now, and one is not in this cloud.
-    ec2.lock().unwrap().asked.clear();
+    let targets = || ec2.lock().unwrap().routes.iter().map(|(range, to)| format!("{range} {to}")).collect::<Vec<_>>();
+    assert_eq!(targets(), ["10.244.1.0/24 eni-1", "10.244.2.0/24 eni-2", "fd00:244:1::/64 eni-1"]);
+    // The second node moves to another machine, and a node outside this cloud is added.
+    ec2.lock().unwrap().calls.clear();
     all[2] = route(2, "10.244.2.0/24", "10.0.0.7");
     all.push(route(9, "10.244.9.0/24", "10.0.0.9"));
-    let done = aws.set(&all).await;
-    assert!(done[..3].iter().all(Result::is_ok) && done[3].as_ref().unwrap_err().contains("10.0.0.9"), "{done:?}");
-    let asked = std::mem::take(&mut ec2.lock().unwrap().asked);
-    assert_eq!(asked.last().unwrap(), "ReplaceRoute 10.244.2.0/24");
-    assert!(!asked.iter().any(|one| one.starts_with("CreateRoute")), "{asked:?}");
-    // One that is gone already is fine.
+    let results = aws.set(&all).await;
+    assert!(
+        results[..3].iter().all(Result::is_ok) && results[3].as_ref().unwrap_err().contains("10.0.0.9"),
+        "{results:?}"
+    );
+    let calls = std::mem::take(&mut ec2.lock().unwrap().calls);
+    assert_eq!(calls.last().unwrap(), "ReplaceRoute 10.244.2.0/24");
+    assert!(!calls.iter().any(|call| call.starts_with("CreateRoute")), "{calls:?}");
+    // Removing a missing route succeeds.
     assert!(aws.remove(&[all[0].clone(), all[3].clone()]).await.iter().all(Result::is_ok));
-    assert_eq!(lead(), ["10.244.2.0/24 eni-7", "fd00:244:1::/64 eni-1"]);
+    assert_eq!(targets(), ["10.244.2.0/24 eni-7", "fd00:244:1::/64 eni-1"]);
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_in_the_clouds_words() {
+async fn errors_include_the_ec2_code_and_message() {
     let dir = tempfile::tempdir().unwrap();
     let (_, aws) = cloud(dir.path(), &CREDENTIALS.replace("AKID", "OTHER")).await;
     let one = [route(1, "10.244.1.0/24", "10.0.0.1")];
-    let why = aws.set(&one).await.remove(0).unwrap_err();
-    assert!(why.contains("AuthFailure: who?") && why.starts_with("DescribeRouteTables at http://"), "{why}");
+    let reason = aws.set(&one).await.remove(0).unwrap_err();
+    assert!(reason.contains("AuthFailure: who?") && reason.starts_with("DescribeRouteTables at http://"), "{reason}");
     std::fs::write(dir.path().join("credentials"), "[default]\n").unwrap();
-    let why = aws.set(&one).await.remove(0).unwrap_err();
-    assert!(why.ends_with("credentials has no aws_access_key_id"), "{why}");
+    let reason = aws.set(&one).await.remove(0).unwrap_err();
+    assert!(reason.ends_with("credentials has no aws_access_key_id"), "{reason}");
 }
 
 #[tokio::test]

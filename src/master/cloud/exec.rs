@@ -1,4 +1,4 @@
-//! A program of the user's, which knows the network around the nodes.
+//! Exec provider: runs a user-supplied program to manage routes.
 
 use super::{CloudRoutes, NodeRoute};
 use std::path::PathBuf;
@@ -6,8 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;
 
-/// A program that takes longer hangs.
-const PATIENCE: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `PROGRAM add|remove NODE RANGE ADDRESS`.
 pub struct Exec {
@@ -15,26 +14,30 @@ pub struct Exec {
 }
 
 impl Exec {
-    async fn each(&self, verb: &str, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
-        let mut done = Vec::new();
+    async fn call_each(&self, verb: &str, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
+        let mut results = Vec::new();
         for route in routes {
-            done.push(self.call(verb, route).await);
+            results.push(self.call(verb, route).await);
         }
-        done
+        results
     }
 
     async fn call(&self, verb: &str, route: &NodeRoute) -> Result<(), String> {
         let NodeRoute { node, pods, address } = route;
-        let about = format!("{} {verb} {node} {pods} {address}", self.program.display());
+        let command_line = format!("{} {verb} {node} {pods} {address}", self.program.display());
         let mut command = Command::new(&self.program);
         command.args([verb, node, &pods.to_string(), &address.to_string()]).stdin(Stdio::null()).kill_on_drop(true);
-        match tokio::time::timeout(PATIENCE, command.output()).await {
-            Err(_) => Err(format!("{about}: it does not end")),
-            Ok(Err(error)) => Err(format!("{about}: {error}")),
+        match tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await {
+            Err(_) => Err(format!("{command_line}: timed out")),
+            Ok(Err(error)) => Err(format!("{command_line}: {error}")),
             Ok(Ok(output)) if output.status.success() => Ok(()),
             Ok(Ok(output)) => {
-                let said = String::from_utf8_lossy(&output.stderr);
-                Err(format!("{about}: {}: {}", output.status, said.trim().lines().last().unwrap_or("it said nothing")))
+                let stderr = String::from_utf8_lossy(&output.stderr);
+                Err(format!(
+                    "{command_line}: {}: {}",
+                    output.status,
+                    stderr.trim().lines().last().unwrap_or("no output")
+                ))
             }
         }
     }
@@ -43,14 +46,14 @@ impl Exec {
 #[async_trait::async_trait]
 impl CloudRoutes for Exec {
     async fn set(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
-        self.each("add", routes).await
+        self.call_each("add", routes).await
     }
 
     async fn remove(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
-        self.each("remove", routes).await
+        self.call_each("remove", routes).await
     }
 
-    fn drifts(&self) -> bool {
+    fn needs_resync(&self) -> bool {
         false
     }
 }
@@ -62,11 +65,11 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[tokio::test]
-    async fn the_program_hears_of_each_route_and_may_refuse() {
+    async fn calls_program_per_route_and_reports_failures() {
         let dir = tempfile::tempdir().unwrap();
-        let (program, heard) = (dir.path().join("routes"), dir.path().join("heard"));
+        let (program, calls) = (dir.path().join("routes"), dir.path().join("heard"));
         let script =
-            format!("#!/bin/sh\necho \"$@\" >> {}\n[ $2 != n2 ] || {{ echo no >&2; exit 3; }}\n", heard.display());
+            format!("#!/bin/sh\necho \"$@\" >> {}\n[ $2 != n2 ] || {{ echo no >&2; exit 3; }}\n", calls.display());
         std::fs::write(&program, script).unwrap();
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
         let route = |n: u8| NodeRoute {
@@ -75,12 +78,12 @@ mod tests {
             address: format!("10.0.0.{n}").parse().unwrap(),
         };
         let exec = Exec { program };
-        let done = exec.set(&[route(1), route(2)]).await;
-        assert!(done[0].is_ok() && done[1].as_ref().unwrap_err().ends_with("3: no"), "{done:?}");
+        let results = exec.set(&[route(1), route(2)]).await;
+        assert!(results[0].is_ok() && results[1].as_ref().unwrap_err().ends_with("3: no"), "{results:?}");
         assert!(exec.remove(&[route(1)]).await[0].is_ok());
-        let heard = std::fs::read_to_string(heard).unwrap();
+        let calls = std::fs::read_to_string(calls).unwrap();
         assert_eq!(
-            heard,
+            calls,
             "add n1 10.244.1.0/24 10.0.0.1\nadd n2 10.244.2.0/24 10.0.0.2\nremove n1 10.244.1.0/24 10.0.0.1\n"
         );
         let none = Exec { program: "/nosuch/program".into() };

@@ -1,4 +1,4 @@
-//! Routes to pods in a cloud's own network. To add a cloud is to add one file and one line in [`of`].
+//! Cloud route providers: routes to pod CIDRs in a cloud's network. To add one, add a file and a line in [`provider`].
 
 mod aws;
 #[cfg(test)]
@@ -11,21 +11,21 @@ pub use plan::{NodeRoute, key, plan, routes};
 use raftsman_api::config::CloudConfig;
 use std::sync::Arc;
 
-/// Whoever keeps the routes of a cloud's network.
+/// Manages the routes of a cloud network.
 #[async_trait::async_trait]
 pub trait CloudRoutes: Send + Sync {
-    /// Has these ranges lead to these nodes, wherever they led before. Gives for each why it did not.
+    /// Creates or replaces the routes. Returns one result per route.
     async fn set(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>>;
 
-    /// Takes routes away. One that is gone is fine.
+    /// Removes the routes. A missing route is not an error.
     async fn remove(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>>;
 
-    /// Others may change the routes too: they are to be set again from time to time.
-    fn drifts(&self) -> bool;
+    /// Whether others may change the routes, so that they must be reapplied periodically.
+    fn needs_resync(&self) -> bool;
 }
 
-/// The one that the configuration names.
-pub fn of(config: &CloudConfig) -> Option<Arc<dyn CloudRoutes>> {
+/// The configured provider, if any.
+pub fn provider(config: &CloudConfig) -> Option<Arc<dyn CloudRoutes>> {
     if let Some(aws) = &config.aws {
         return Some(Arc::new(aws::Aws::new(aws.clone())));
     }

@@ -1,76 +1,72 @@
-//! Changes on their way to the leader, wherever it is.
+//! Forwards membership changes to the leader.
 
 use crate::peers::Peers;
 use raftsman_proto::v1::ChangeRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_store::RaftStore;
-use raftsman_store::border::{Change, ChangeError, Changed, Store};
+use raftsman_store::interface::{ChangeError, ChangeOutcome, MemberChange, Store};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-/// How long a change is asked for again, with elections and hand-overs in between.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a change is retried, across elections and leadership transfers.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Without a leader, or after one that could not be reached, it is looked for again after this.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Before retrying when there is no leader or it was unreachable.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Has changes made by whoever leads.
-pub struct Changer {
-    /// This master's store.
+pub struct ChangeForwarder {
     pub store: Arc<RaftStore>,
-    /// The way to the others.
     pub peers: Arc<Peers>,
 }
 
-impl Changer {
-    /// Has a change made. It is asked for again when the leader goes away meanwhile: asked twice, a change is made once.
+impl ChangeForwarder {
+    /// Applies a change on the leader, retrying if the leader changes. Changes are idempotent.
     ///
     /// # Errors
-    /// [`ChangeError`], [`ChangeError::NotLeader`] when nobody leads.
-    pub async fn change(&self, change: &Change) -> Result<Changed, ChangeError> {
-        let deadline = Instant::now() + PATIENCE;
+    /// [`ChangeError`]; [`ChangeError::NotLeader`] if there is no leader.
+    pub async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         let mut leadership = self.store.leadership();
         loop {
             let now = *leadership.borrow_and_update();
-            let done = match now.leader {
+            let result = match now.leader {
                 Some(leader) if leader == self.store.status().member => self.store.change_members(change.clone()).await,
-                Some(leader) => self.ask(leader, change).await,
+                Some(leader) => self.forward(leader, change).await,
                 None => Err(ChangeError::NotLeader { leader: None }),
             };
-            match done {
+            match result {
                 Err(ChangeError::NotLeader { .. } | ChangeError::Lost(_)) if Instant::now() < deadline => {
-                    let _ = tokio::time::timeout(PAUSE, leadership.changed()).await;
+                    let _ = tokio::time::timeout(RETRY_DELAY, leadership.changed()).await;
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
 
-    async fn ask(&self, leader: u64, change: &Change) -> Result<Changed, ChangeError> {
-        let channel = self.peers.patient(leader).ok_or(ChangeError::NotLeader { leader: None })?;
+    async fn forward(&self, leader: u64, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
+        let channel = self.peers.channel_without_timeout(leader).ok_or(ChangeError::NotLeader { leader: None })?;
         let mut leadership = self.store.leadership();
         tokio::select! {
-            answer = ask(channel, change) => answer,
+            response = send_change(channel, change) => response,
             _ = leadership.wait_for(|now| now.leader != Some(leader)) => Err(ChangeError::Lost("the leader changed".into())),
         }
     }
 }
 
-/// Asks a leader, however long it takes. What may take how long is known in one place, the store, which ends every change by
-/// itself: whoever gives up before would report the loss of a change that is being made. A leader that is gone is noticed by
-/// its connection.
-async fn ask(leader: Channel, change: &Change) -> Result<Changed, ChangeError> {
-    let lost = |why: String| ChangeError::Lost(why);
+/// Sends a change without a timeout. The store bounds every change itself, and giving up earlier would report a change
+/// in progress as lost. A dead leader is detected by its connection.
+async fn send_change(leader: Channel, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
+    let lost = |reason: String| ChangeError::Lost(reason);
     let change = serde_json::to_vec(change).map_err(|error| ChangeError::Refused(error.to_string()))?;
-    let asked = MembershipClient::new(leader).change(ChangeRequest { change: change.into() }).await;
-    let answer = asked.map_err(|status| lost(status.message().to_owned()))?.into_inner();
-    let read = |error: serde_json::Error| lost(format!("the leader's answer makes no sense: {error}"));
-    if !answer.changed.is_empty() {
-        return serde_json::from_slice(&answer.changed).map_err(read);
+    let result = MembershipClient::new(leader).change(ChangeRequest { change: change.into() }).await;
+    let response = result.map_err(|status| lost(status.message().to_owned()))?.into_inner();
+    let invalid = |error: serde_json::Error| lost(format!("invalid response from the leader: {error}"));
+    if !response.changed.is_empty() {
+        return serde_json::from_slice(&response.changed).map_err(invalid);
     }
-    Err(serde_json::from_slice(&answer.error).map_err(read)?)
+    Err(serde_json::from_slice(&response.error).map_err(invalid)?)
 }
 
 #[cfg(test)]
@@ -87,14 +83,13 @@ mod tests {
     use tonic::transport::{Endpoint, Server};
     use tonic::{Request, Response, Status};
 
-    /// A leader that takes its time.
-    struct Slow;
+    struct SlowLeader;
 
     #[tonic::async_trait]
-    impl Membership for Slow {
+    impl Membership for SlowLeader {
         async fn change(&self, _: Request<ChangeRequest>) -> Result<Response<ChangeResponse>, Status> {
             tokio::time::sleep(Duration::from_secs(300)).await;
-            let changed = Changed { member: 4, already: false, advice: String::new() };
+            let changed = ChangeOutcome { member: 4, already: false, advice: String::new() };
             let changed = serde_json::to_vec(&changed).unwrap().into();
             Ok(Response::new(ChangeResponse { changed, ..ChangeResponse::default() }))
         }
@@ -113,14 +108,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_change_that_is_being_made_is_waited_for() {
+    async fn waits_for_a_slow_change() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let leader = Server::builder().add_service(MembershipServer::new(Slow));
+        let leader = Server::builder().add_service(MembershipServer::new(SlowLeader));
         tokio::spawn(leader.serve_with_incoming(TcpListenerStream::new(listener)));
         let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
         tokio::time::pause();
-        let changed = ask(channel, &Change::Remove { member: 4 }).await.unwrap();
+        let changed = send_change(channel, &MemberChange::Remove { member: 4 }).await.unwrap();
         assert_eq!(changed.member, 4);
     }
 }

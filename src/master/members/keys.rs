@@ -1,56 +1,55 @@
-//! The cluster's keys, fetched once by a master that has joined.
+//! Fetches the CA and service account keys once, after a master has joined.
 
-use crate::members::service::remote;
+use crate::members::service::request_with_timeout;
 use crate::peers::Peers;
 use raftsman_api::config::Pki;
 use raftsman_pki::write_private;
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{KeysRequest, KeysResponse};
-use raftsman_store::border::Members;
+use raftsman_store::interface::Members;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// When no master gives the keys, they are asked again after this.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Whether this host has them.
 pub fn has_keys(pki: &Path) -> bool {
     pki.join("ca.key").exists() && pki.join("sa.key").exists()
 }
 
-/// Asks the other masters until one gives the keys, and writes them (mode 0600). Nothing to do where they are.
+/// Requests the keys from the other masters until one returns them, and writes them (mode 0600). Returns at once if
+/// they exist.
 pub async fn fetch_keys(pki: Pki, me: u64, peers: Arc<Peers>, mut members: watch::Receiver<Arc<Members>>) {
-    let mut said = String::new();
+    let mut last_logged = String::new();
     while !has_keys(&pki.dir) {
         let others: Vec<u64> = members.borrow_and_update().all.iter().map(|m| m.id).filter(|id| *id != me).collect();
-        let mut why = "no other master is known".to_owned();
+        let mut reason = "no other master is known".to_owned();
         for other in others {
-            match ask(&peers, me, other).await.and_then(|keys| write(&pki, &keys)) {
+            match request_keys(&peers, me, other).await.and_then(|keys| write(&pki, &keys)) {
                 Ok(()) => return tracing::info!(from = other, "fetched the cluster's keys: this master can sign"),
-                Err(error) => why = error,
+                Err(error) => reason = error,
             }
         }
-        if why != said {
-            tracing::info!(why, "the cluster's keys could not be fetched yet");
-            said = why;
+        if reason != last_logged {
+            tracing::info!(reason, "failed to fetch the cluster's keys; retrying");
+            last_logged = reason;
         }
-        // Either somebody new may have them, or those that are there may answer later.
-        let _ = tokio::time::timeout(AGAIN, members.changed()).await;
+        // Retry when the membership changes or after the delay.
+        let _ = tokio::time::timeout(RETRY_DELAY, members.changed()).await;
     }
 }
 
-async fn ask(peers: &Peers, me: u64, other: u64) -> Result<KeysResponse, String> {
-    let channel = peers.patient(other).ok_or("it cannot be reached")?;
+async fn request_keys(peers: &Peers, me: u64, other: u64) -> Result<KeysResponse, String> {
+    let channel = peers.channel_without_timeout(other).ok_or("the master is unreachable")?;
     let mut client = MembershipClient::new(channel);
-    let asked = client.keys(remote(KeysRequest { member: me }, Duration::from_secs(5)));
-    Ok(asked.await.map_err(|status| status.message().to_owned())?.into_inner())
+    let call = client.keys(request_with_timeout(KeysRequest { member: me }, Duration::from_secs(5)));
+    Ok(call.await.map_err(|status| status.message().to_owned())?.into_inner())
 }
 
 fn write(pki: &Pki, keys: &KeysResponse) -> Result<(), String> {
     if keys.ca_key.is_empty() || keys.sa_key.is_empty() {
-        return Err("it does not have them".to_owned());
+        return Err("the master does not have the keys".to_owned());
     }
     let file = |name: &str, text: &str| write_private(&pki.dir.join(name), text).map_err(|error| error.to_string());
     file("sa.key", &keys.sa_key)?;

@@ -1,29 +1,30 @@
-//! Who the masters are, at run time: changes go to the leader, hosts join with a token, facts are gathered from all.
+//! Cluster membership at run time: forwarding changes to the leader, joining hosts by token, and collecting member
+//! status.
 //!
-//! # Who holds which key
+//! # Key distribution
 //!
-//! Every master holds the authority's key and that of service account tokens (`ca.key` and `sa.key`, mode 0600): any of
-//! them can then let a host in, whichever others are lost. A host that joins makes its own key and sends only a request;
-//! the master that takes it answers with a certificate. The two keys of the cluster never travel with that answer: the new
-//! master fetches them over mutual TLS from another one, which gives them only to a host that is a member by then.
+//! Every master holds the CA key and the service account signing key (`ca.key` and `sa.key`, mode 0600), so any master
+//! can admit a host whichever others are lost. A joining host generates its own key, sends only a CSR, and receives a
+//! certificate. The two cluster keys are never in that response: a new master fetches them over mutual TLS from another
+//! master, which gives them only to a current member.
 
+mod address;
 mod encryption;
-mod facts;
 mod forward;
 mod join;
 mod keys;
 mod names;
 mod operations;
-mod place;
 mod service;
+mod status;
 mod token;
 
-pub use facts::Facts;
-pub use forward::Changer;
-pub use join::Gate;
+pub use forward::ChangeForwarder;
+pub use join::JoinHandler;
 pub use keys::fetch_keys;
 pub use operations::MemberOperations;
 pub use service::MembershipService;
+pub use status::MemberStatus;
 
 #[cfg(test)]
 mod token_tests;

@@ -1,8 +1,8 @@
 //! The extra certificate names that a joining master inherits, such as a load balancer's. Pure.
 
-use super::place::host_of;
+use super::address::host_of;
 use raftsman_api::config::HostConfig;
-use raftsman_store::border::Members;
+use raftsman_store::interface::Members;
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 
@@ -43,8 +43,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_api::config::Role;
-    use raftsman_pki::{Authority, HostKey, HostProfile};
-    use raftsman_store::border::MemberAt;
+    use raftsman_pki::{CertificateAuthority, HostKey, HostProfile};
+    use raftsman_store::interface::MemberInfo;
     use serde_json::json;
 
     #[test]
@@ -54,23 +54,23 @@ mod tests {
             "dataDir": "/d", "pki": { "dir": "/d/pki" }, "masters": [{ "name": "m1", "id": 1, "address": "10.0.0.1" }],
         }))
         .unwrap();
-        let profile = |name: &str, address: &str, extra: Vec<String>| HostProfile {
+        let profile = |name: &str, address: &str, extra_sans: Vec<String>| HostProfile {
             name: name.to_owned(),
             roles: vec![Role::Master],
             addresses: vec![address.parse().unwrap()],
-            kubernetes: None,
+            kubernetes_service_ip: None,
             domain: "cluster.local".to_owned(),
-            extra,
+            extra_sans,
         };
         let common = ["api.example.test", "192.0.2.7", "2001:db8::7"].map(str::to_owned);
         let particular = ["m1.example.test", "m2", "10.0.0.2"].map(str::to_owned);
-        let authority = Authority::generate("c").unwrap();
-        let own = authority.issue_host(&profile("m1", "10.0.0.1", [common.clone(), particular].concat())).unwrap();
-        let other = MemberAt { id: 2, name: "m2".to_owned(), address: "10.0.0.2:6444".to_owned(), voter: true };
+        let ca = CertificateAuthority::generate("c").unwrap();
+        let own = ca.issue_host(&profile("m1", "10.0.0.1", [common.clone(), particular].concat())).unwrap();
+        let other = MemberInfo { id: 2, name: "m2".to_owned(), address: "10.0.0.2:6444".to_owned(), voter: true };
 
         let inherited = shared(&own.certificate, &config, &Members { all: vec![other] });
         let request = HostKey::generate("m4").unwrap().request;
-        let signed = authority.sign_host(&request, &profile("m4", "10.0.0.4", inherited)).unwrap();
-        assert_eq!(alternative_names(&signed).unwrap(), profile("m4", "10.0.0.4", common.to_vec()).names());
+        let signed = ca.sign_host(&request, &profile("m4", "10.0.0.4", inherited)).unwrap();
+        assert_eq!(alternative_names(&signed).unwrap(), profile("m4", "10.0.0.4", common.to_vec()).subject_alt_names());
     }
 }

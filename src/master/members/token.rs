@@ -1,9 +1,9 @@
-//! Tokens with which hosts join. Pure.
+//! Join tokens. Pure.
 //!
-//! A token is `ID.SECRET.PIN`: the id names a Secret of type `bootstrap.kubernetes.io/token` in `kube-system`, which holds
-//! a hash of the secret only; the pin is the hash of the authority's public key, and never sent. A token is for one host:
-//! the first that uses it binds it to its own name and key, and may ask again with these until the token ends, or until it
-//! is removed from the masters.
+//! A token is `ID.SECRET.PIN`. The ID names a Secret of type `bootstrap.kubernetes.io/token` in `kube-system`, which
+//! stores only a hash of the secret. The pin is the hash of the CA's public key and is never sent. A token serves one
+//! host: its first user binds it to its name and key, and may repeat the request with these until the token expires or
+//! the host is removed from the masters.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,16 +14,16 @@ use sha2::{Digest, Sha256};
 /// The Secret's namespace.
 pub const NAMESPACE: &str = "kube-system";
 
-/// Its type, as upstream's bootstrap tokens have it.
-const TYPE: &str = "bootstrap.kubernetes.io/token";
+/// The same as for upstream's bootstrap tokens.
+const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 
-/// The Secret of a token id, if that can be one.
+/// The name of a token's Secret; `None` if the ID is malformed.
 pub fn secret_name(id: &str) -> Option<String> {
-    let plain = id.len() == 6 && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-    plain.then(|| format!("bootstrap-token-{id}"))
+    let is_valid = id.len() == 6 && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    is_valid.then(|| format!("bootstrap-token-{id}"))
 }
 
-/// What the Secret keeps of a token's secret.
+/// The stored hash of a token's secret part.
 pub fn hash(secret: &str) -> String {
     Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -31,34 +31,32 @@ pub fn hash(secret: &str) -> String {
 /// What a token allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
-    /// It was used by this host before: nothing has to be written.
-    pub again: bool,
-    /// If so, the highest id that any master had had by then: what this host became has a higher one.
-    pub past: u64,
-    /// The name of the master that goes when this one votes.
+    /// This host has used the token before, so nothing needs to be written.
+    pub is_repeat: bool,
+    /// For a repeat, the highest member ID at the first use. This host's own ID is higher.
+    pub last_member_id: u64,
+    /// The master to remove once this one is a voter.
     pub replaces: Option<String>,
 }
 
-/// Why a token does not do.
+/// Why a token is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Useless {
-    /// There is no such token, or its secret is another.
+pub enum TokenError {
+    /// The token does not exist, or its secret does not match.
     #[error(
-        "the token is not valid: it was mistyped, revoked, or is of another cluster; `raftsman members token create` makes one"
+        "the token is not valid: it is mistyped, revoked or from another cluster; create one with `raftsman members token create`"
     )]
-    Wrong,
-    /// It has ended.
-    #[error("the token ended at {0}; `raftsman members token create` makes a new one")]
+    Invalid,
+    #[error("the token expired at {0}; create a new one with `raftsman members token create`")]
     Expired(String),
-    /// It is for something else.
-    #[error("the token is for a {0}; `raftsman members token create{1}` makes one for this")]
-    Purpose(String, &'static str),
+    #[error("the token is for a {0}; create one for this role with `raftsman members token create{1}`")]
+    WrongRole(String, &'static str),
     /// Another host has used it.
     #[error("the token was used already, by {0}; each host needs its own: `raftsman members token create`")]
     Used(String),
-    /// The master that it was for was removed.
+    /// The master that used it was removed.
     #[error(
-        "the token was for a master that was removed since; to join again take a new one: `raftsman members token create`"
+        "the token belongs to a master that has been removed; to join again, create a new one with `raftsman members token create`"
     )]
     Removed,
 }
@@ -68,52 +66,53 @@ fn field(secret: &Value, name: &str) -> String {
     String::from_utf8(bytes).unwrap_or_default()
 }
 
-/// Whether a token is one, and good: before that nobody is told anything. Its Secret then.
+/// Checks a token's secret and expiry, and returns its Secret. Nothing may be disclosed to the client before this
+/// succeeds.
 ///
 /// # Errors
-/// [`Useless`].
-pub fn believe<'a>(secret: Option<&'a Value>, given: &str, now: jiff::Timestamp) -> Result<&'a Value, Useless> {
-    let stored = secret.filter(|secret| secret["type"] == TYPE).ok_or(Useless::Wrong)?;
-    let kept = field(stored, "token-hash");
-    // Both are hashes: where they differ says nothing of the secret.
-    if kept.is_empty() || kept != hash(given) {
-        return Err(Useless::Wrong);
+/// [`TokenError`].
+pub fn authenticate<'a>(secret: Option<&'a Value>, proof: &str, now: jiff::Timestamp) -> Result<&'a Value, TokenError> {
+    let stored = secret.filter(|secret| secret["type"] == SECRET_TYPE).ok_or(TokenError::Invalid)?;
+    let stored_hash = field(stored, "token-hash");
+    // Both are hashes, so the comparison's timing reveals nothing about the secret.
+    if stored_hash.is_empty() || stored_hash != hash(proof) {
+        return Err(TokenError::Invalid);
     }
-    let end = field(stored, "expiration");
-    if end.parse::<jiff::Timestamp>().map_or(true, |end| end <= now) {
-        return Err(Useless::Expired(end));
+    let expiration = field(stored, "expiration");
+    if expiration.parse::<jiff::Timestamp>().map_or(true, |expiration| expiration <= now) {
+        return Err(TokenError::Expired(expiration));
     }
     Ok(stored)
 }
 
-/// Judges a token against its Secret, for a host of this role, name and key.
+/// Validates a token against its Secret for a host with this role, name and key.
 ///
 /// # Errors
-/// [`Useless`].
-pub fn judge(
+/// [`TokenError`].
+pub fn validate(
     secret: Option<&Value>,
-    given: &str,
+    proof: &str,
     (role, name, key): (Role, &str, &str),
     now: jiff::Timestamp,
-) -> Result<Grant, Useless> {
-    let stored = believe(secret, given, now)?;
-    let wanted = if role == Role::Master { "master" } else { "node" };
+) -> Result<Grant, TokenError> {
+    let stored = authenticate(secret, proof, now)?;
+    let required = if role == Role::Master { "master" } else { "node" };
     let purpose = field(stored, "usage-raftsman-join");
-    if purpose != wanted {
-        return Err(Useless::Purpose(purpose, if role == Role::Node { " --node" } else { "" }));
+    if purpose != required {
+        return Err(TokenError::WrongRole(purpose, if role == Role::Node { " --node" } else { "" }));
     }
     let (by, used) = (field(stored, "used-by"), field(stored, "used-key"));
     if !used.is_empty() && (used != key || by != name) {
-        return Err(Useless::Used(by));
+        return Err(TokenError::Used(by));
     }
-    let past = field(stored, "used-past").parse().unwrap_or(0);
+    let last_member_id = field(stored, "used-past").parse().unwrap_or(0);
     let replaces = Some(field(stored, "replaces")).filter(|name| !name.is_empty());
-    Ok(Grant { again: used == key, past, replaces })
+    Ok(Grant { is_repeat: used == key, last_member_id, replaces })
 }
 
-/// What the Secret gets when a host uses it. `past`: the highest id that any master has or had.
-pub fn used(name: &str, key: &str, past: u64) -> Value {
+/// The Secret fields that record a host's use of the token. `last_member_id` is the highest ID that any master has had.
+pub fn usage_patch(name: &str, key: &str, last_member_id: u64) -> Value {
     json!({ "data": {
-        "used-by": STANDARD.encode(name), "used-key": STANDARD.encode(key), "used-past": STANDARD.encode(past.to_string()),
+        "used-by": STANDARD.encode(name), "used-key": STANDARD.encode(key), "used-past": STANDARD.encode(last_member_id.to_string()),
     } })
 }

@@ -1,6 +1,6 @@
-//! Certificates for a node's pods. The node brings a key; whose it is and what is asked for, the masters say.
+//! Pod certificates. The node supplies only the key; the master derives the identity and the request from the pod.
 
-use crate::duties::tables;
+use crate::leader::tables;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::certificates::POD_REQUESTS;
@@ -14,88 +14,91 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 
-/// A signer is waited for so long: less than a node waits for a master.
-const WAIT: Duration = Duration::from_secs(2);
+/// Shorter than a node's timeout for the master.
+const SIGNER_TIMEOUT: Duration = Duration::from_secs(2);
 const GROUP: &str = "certificates.k8s.io";
 const PLURAL: &str = "podcertificaterequests";
 
-/// Makes the request unless it is there, and gives the signer's answer.
+/// Creates the PodCertificateRequest if needed and waits for the signer.
 ///
 /// # Errors
-/// The pod is not the node's, or there is no certificate: the message says why.
-pub(super) async fn certificate(api: &Api, asked: &PodCertificateRequest) -> Result<PodCertificateResponse, Status> {
+/// The pod is not on this node, or no certificate was issued; the message says why.
+pub(super) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Result<PodCertificateResponse, Status> {
     let store = api.store();
     let mut view = store.read().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let request = request(&view, asked)?;
+    let request = build_request(&view, call)?;
     let name = request.text("metadata.name");
-    let key = Key::new(&Resource::from(POD_REQUESTS), &asked.namespace, name);
+    let key = Key::new(&Resource::from(POD_REQUESTS), &call.namespace, name);
     if view.get(&key).is_none() {
-        let target = Target::named(GROUP, "v1beta1", PLURAL, &asked.namespace, "");
+        let target = Target::named(GROUP, "v1beta1", PLURAL, &call.namespace, "");
         let target = target.ok_or_else(|| Status::internal(format!("{PLURAL} are not served")))?;
-        let caller = Caller::system(format!("system:node:{}", asked.node), "kubelet");
+        let caller = Caller::system(format!("system:node:{}", call.node), "kubelet");
         match api.create(&caller, &target, request.clone(), &WriteOptions::default()).await {
             Err(status) if status.reason != "AlreadyExists" => return Err(status),
             _ => {}
         }
     }
-    let answered = async {
+    let wait_for_signer = async {
         loop {
             let stored = view.get(&key).and_then(|stored| serde_json::from_slice::<Value>(&stored.json).ok());
-            if let Some(answer) = stored.as_ref().and_then(answer) {
-                return answer;
+            if let Some(outcome) = stored.as_ref().and_then(signer_response) {
+                return outcome;
             }
             tables::changed(&**store, &[POD_REQUESTS], &view).await;
             view = store.view();
         }
     };
     let signer = request.text("spec.signerName");
-    let answer = tokio::time::timeout(WAIT, answered).await.unwrap_or_else(|_| Err("has no answer yet".to_owned()));
-    answer.map_err(|why| Status::bad_request(format!("PodCertificateRequest {name} to the signer {signer} {why}")))
+    let outcome = tokio::time::timeout(SIGNER_TIMEOUT, wait_for_signer)
+        .await
+        .unwrap_or_else(|_| Err("is still pending".to_owned()));
+    outcome
+        .map_err(|reason| Status::bad_request(format!("PodCertificateRequest {name} to the signer {signer} {reason}")))
 }
 
-/// Named after its key: a node that asks again, or another master, finds the same one.
-fn request(view: &View, asked: &PodCertificateRequest) -> Result<Value, Status> {
+/// The request is named after its key, so that a retry through any master finds the same one.
+fn build_request(view: &View, call: &PodCertificateRequest) -> Result<Value, Status> {
     let get = |resource: &str, namespace: &str, name: &str| {
         let found = view.get(&Key::new(&Resource::from(resource), namespace, name));
         found.ok_or_else(|| Status::not_found("", resource, name))
     };
-    let pod: Value = serde_json::from_slice(&get("pods", &asked.namespace, &asked.name)?.json).unwrap_or_default();
-    let volume = pod.list("spec.volumes").iter().find(|volume| volume.text("name") == asked.volume);
+    let pod: Value = serde_json::from_slice(&get("pods", &call.namespace, &call.name)?.json).unwrap_or_default();
+    let volume = pod.list("spec.volumes").iter().find(|volume| volume.text("name") == call.volume);
     let source =
-        volume.and_then(|volume| volume.list("projected.sources").get(asked.source as usize)?.get("podCertificate"));
-    let is_own = pod.text("metadata.uid") == asked.uid && pod.text("spec.nodeName") == asked.node;
+        volume.and_then(|volume| volume.list("projected.sources").get(call.source as usize)?.get("podCertificate"));
+    let is_own = pod.text("metadata.uid") == call.uid && pod.text("spec.nodeName") == call.node;
     let is_mirror = pod.at("metadata.annotations").get("kubernetes.io/config.mirror").is_some();
     let Some(source) = source.filter(|_| is_own && !is_mirror) else {
-        let why = format!("node {} has no such pod that asks for a certificate", asked.node);
-        return Err(Status::forbidden("", "pods", &asked.name, &why));
+        let reason = format!("node {} has no such pod that requests a certificate", call.node);
+        return Err(Status::forbidden("", "pods", &call.name, &reason));
     };
     let account = Some(pod.text("spec.serviceAccountName")).filter(|name| !name.is_empty()).unwrap_or("default");
-    let digest: String = Sha256::digest(&asked.stub).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+    let digest: String = Sha256::digest(&call.stub).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
     Ok(json!({
         "apiVersion": "certificates.k8s.io/v1beta1",
         "kind": "PodCertificateRequest",
         "metadata": {
             "name": format!("req-{digest}"),
-            "namespace": asked.namespace,
-            "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": asked.name, "uid": asked.uid}],
+            "namespace": call.namespace,
+            "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": call.name, "uid": call.uid}],
         },
         "spec": {
             "signerName": source.at("signerName"),
-            "podName": asked.name,
-            "podUID": asked.uid,
+            "podName": call.name,
+            "podUID": call.uid,
             "serviceAccountName": account,
-            "serviceAccountUID": &*get("serviceaccounts", &asked.namespace, account)?.meta.uid,
-            "nodeName": asked.node,
-            "nodeUID": &*get("nodes", "", &asked.node)?.meta.uid,
+            "serviceAccountUID": &*get("serviceaccounts", &call.namespace, account)?.meta.uid,
+            "nodeName": call.node,
+            "nodeUID": &*get("nodes", "", &call.node)?.meta.uid,
             "maxExpirationSeconds": source.at("maxExpirationSeconds"),
-            "stubPKCS10Request": STANDARD.encode(&asked.stub),
+            "stubPKCS10Request": STANDARD.encode(&call.stub),
             "unverifiedUserAnnotations": source.at("userAnnotations"),
         },
     }))
 }
 
-/// `None`: the signer has said nothing.
-fn answer(request: &Value) -> Option<Result<PodCertificateResponse, String>> {
+/// `None` while the request is pending.
+fn signer_response(request: &Value) -> Option<Result<PodCertificateResponse, String>> {
     let condition = request.list("status.conditions").first()?;
     let (kind, reason, message) = (condition.text("type"), condition.text("reason"), condition.text("message"));
     if kind != "Issued" {
@@ -110,12 +113,12 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_state::{Body, Meta, Op, Txn};
-    use raftsman_store::border::Store as _;
+    use raftsman_store::interface::Store as _;
     use raftsman_store::memory::MemoryStore;
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn a_node_asks_only_what_its_own_pods_ask() {
+    async fn node_can_request_certificates_only_for_its_own_pods() {
         let sources = json!([{"secret": {"name": "s"}}, {"podCertificate": {"signerName": "x.io/a"}}]);
         let pod = json!({
             "metadata": {"uid": "u"},
@@ -135,19 +138,19 @@ mod tests {
         });
         let store = MemoryStore::default();
         store.propose(Txn { ops: ops.into(), ..Txn::default() }).await.unwrap();
-        let ask = |node: &str, uid: &str, source| {
+        let build = |node: &str, uid: &str, source| {
             let (namespace, name, volume) = ("d".to_owned(), "p".to_owned(), "v".to_owned());
             let (node, uid) = (node.to_owned(), uid.to_owned());
-            request(
+            build_request(
                 &store.view(),
                 &PodCertificateRequest { node, namespace, name, uid, volume, source, ..Default::default() },
             )
         };
-        let made = ask("n1", "u", 1).unwrap();
-        let said = ["signerName", "serviceAccountUID", "nodeUID"].map(|field| made.at("spec").text(field));
-        assert_eq!(said, ["x.io/a", "of-web", "of-n1"]);
+        let created = build("n1", "u", 1).unwrap();
+        let fields = ["signerName", "serviceAccountUID", "nodeUID"].map(|field| created.at("spec").text(field));
+        assert_eq!(fields, ["x.io/a", "of-web", "of-n1"]);
         for (node, uid, source) in [("n2", "u", 1), ("n1", "other", 1), ("n1", "u", 0), ("n1", "u", 2)] {
-            assert_eq!(ask(node, uid, source).unwrap_err().code, 403, "{node} {uid} {source}");
+            assert_eq!(build(node, uid, source).unwrap_err().code, 403, "{node} {uid} {source}");
         }
     }
 }

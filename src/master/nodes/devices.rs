@@ -1,6 +1,6 @@
-//! What nodes report of devices: the drivers that they have.
+//! Handles a node's report of its DRA drivers.
 
-use crate::nodes::reports::{Refusal, Reports, answer, target};
+use crate::nodes::reports::{ReportError, Reports, target, to_response};
 use raftsman_api::devices::SLICES;
 use raftsman_apiserver::write::{DeleteOptions, Preconditions};
 use raftsman_proto::v1::{Answer, DeviceDriversReport};
@@ -8,13 +8,13 @@ use raftsman_state::{Object, Resource};
 use std::sync::Arc;
 
 impl Reports {
-    /// What other drivers than these have offered on the node goes: nobody would prepare it for a pod.
+    /// Deletes the node's ResourceSlices of all other drivers, whose devices could not be prepared for a pod.
     pub async fn device_drivers(&self, report: DeviceDriversReport) -> Answer {
         let result = self.remove_slices(&report.drivers).await;
-        answer(report.sequence, result)
+        to_response(report.sequence, result)
     }
 
-    async fn remove_slices(&self, kept: &[String]) -> Result<(), Refusal> {
+    async fn remove_slices(&self, kept: &[String]) -> Result<(), ReportError> {
         let is_stale = |slice: &&Arc<Object>| {
             slice.meta.field("spec.nodeName") == Some(&self.node)
                 && !kept.iter().any(|driver| slice.meta.field("spec.driver") == Some(driver))

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::feed::Feed;
-use crate::policies::{News, Told};
+use crate::policies::{PolicyUpdate, PolicyUpdates};
 use bytes::Bytes;
 use raftsman_proto::v1::{MasterMessage, master_message::Message};
 use raftsman_state::{Body, Compare, Key, Meta, Op, Resource, State, Txn};
@@ -46,7 +46,7 @@ fn texts(messages: Vec<MasterMessage>) -> Vec<String> {
 }
 
 #[test]
-fn a_node_gets_its_pods_and_what_they_name_and_no_more() {
+fn node_gets_only_its_pods_and_their_references() {
     let mut state = State::default();
     put(&mut state, "secrets", "mine", json!({}));
     put(&mut state, "secrets", "other", json!({}));
@@ -59,13 +59,13 @@ fn a_node_gets_its_pods_and_what_they_name_and_no_more() {
 }
 
 #[test]
-fn a_node_hears_of_names_outside_the_cluster_whatever_its_pods_name() {
+fn node_always_gets_the_dns_config_map() {
     let mut state = State::default();
     let (namespace, name) = raftsman_api::config::DNS_CONFIG_MAP;
     let map = Key::new(&Resource::from("configmaps"), namespace, name);
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["synced"]);
-    assert_eq!(feed.moved().0, std::slice::from_ref(&map), "its stream is woken by changes of it");
+    assert_eq!(feed.take_watch_changes().0, std::slice::from_ref(&map), "changes to it must wake the feed");
     let body = Body::plain(Bytes::from("{}"));
     let put = Op::Put { key: map.clone(), meta: Arc::new(Meta::default()), body };
     state.apply(1, &Txn { compares: vec![], ops: vec![put], origin: None });
@@ -75,7 +75,7 @@ fn a_node_hears_of_names_outside_the_cluster_whatever_its_pods_name() {
 }
 
 #[test]
-fn a_secret_comes_before_the_pod_that_names_it_and_goes_after_it() {
+fn secret_is_sent_before_its_pod_and_deleted_after_it() {
     let mut state = State::default();
     put(&mut state, "secrets", "mine", json!({}));
     let mut feed = Feed::new("n1");
@@ -105,7 +105,7 @@ fn a_secret_stays_while_one_of_two_pods_names_it() {
 }
 
 #[test]
-fn what_is_made_anew_between_two_steps_goes_and_comes_in_that_order() {
+fn recreated_object_is_deleted_and_then_put() {
     let mut state = State::default();
     put(&mut state, "secrets", "mine", json!({}));
     put(&mut state, "pods", "a", pod("n1", "mine"));
@@ -122,7 +122,7 @@ fn what_is_made_anew_between_two_steps_goes_and_comes_in_that_order() {
 }
 
 #[test]
-fn a_node_gets_the_volumes_behind_its_claims_and_hears_when_its_own_are_gone() {
+fn node_gets_claimed_and_local_volumes_and_their_deletions() {
     let mut state = State::default();
     put(&mut state, "persistentvolumeclaims", "data", json!({"spec": {"volumeName": ""}}));
     put(
@@ -156,13 +156,13 @@ fn a_node_gets_the_volumes_behind_its_claims_and_hears_when_its_own_are_gone() {
 }
 
 #[test]
-fn a_program_that_mounts_no_tokens_gets_its_pods_without() {
+fn older_agent_gets_pods_without_tokens() {
     let mut state = State::default();
     let sources =
         json!([{ "serviceAccountToken": { "path": "token" } }, { "configMap": { "name": "kube-root-ca.crt" } }]);
-    let mut given = pod("n1", "mine");
-    given["spec"]["volumes"] = json!([{ "name": "kube-api-access-x", "projected": { "sources": sources } }]);
-    put(&mut state, "pods", "a", given);
+    let mut with_token = pod("n1", "mine");
+    with_token["spec"]["volumes"] = json!([{ "name": "kube-api-access-x", "projected": { "sources": sources } }]);
+    put(&mut state, "pods", "a", with_token);
     let sources = |mut feed: Feed| {
         let messages = feed.full(&state.view()).into_iter();
         let pod = messages.filter_map(|message| match message.message {
@@ -175,20 +175,20 @@ fn a_program_that_mounts_no_tokens_gets_its_pods_without() {
 }
 
 #[test]
-fn what_isolates_a_pod_comes_before_it_and_goes_after_it() {
+fn policy_is_sent_before_its_pod_and_deleted_after_it() {
     let mut state = State::default();
     put(&mut state, "pods", "a", pod("n1", "mine"));
-    let told = |json: &'static str| Told {
+    let policy = |json: &'static str| PolicyUpdate {
         resource: "raftsman.io/policies",
         namespace: "x".to_owned(),
         name: "few".to_owned(),
         json: Bytes::from(json),
     };
     let mut feed = Feed::new("n1").with_policies();
-    feed.beside(News { puts: vec![told("{}")], deletes: Vec::new() });
+    feed.set_policy_updates(PolicyUpdates { puts: vec![policy("{}")], deletes: Vec::new() });
     assert_eq!(texts(feed.full(&state.view())), ["put raftsman.io/policies few", "put pods a", "synced"]);
     delete(&mut state, "pods", "a");
-    feed.beside(News { puts: Vec::new(), deletes: vec![told("")] });
+    feed.set_policy_updates(PolicyUpdates { puts: Vec::new(), deletes: vec![policy("")] });
     let gone = texts(feed.step(&state.view()).unwrap());
     assert_eq!(gone, ["delete pods a", "delete secrets mine", "delete raftsman.io/policies few", "synced"]);
     assert!(feed.step(&state.view()).unwrap().is_empty());
@@ -225,7 +225,10 @@ fn a_claim_that_names_a_foreign_volume_gets_neither_the_volume_nor_its_secrets()
     put(&mut state, "pods", "a", json!({"spec": {"nodeName": "n1", "containers": [], "volumes": volumes}}));
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["put pods a", "put persistentvolumeclaims data", "synced"]);
-    assert!(feed.moved().0.contains(&key("persistentvolumes", "pv")), "binding the volume must wake the feed");
+    assert!(
+        feed.take_watch_changes().0.contains(&key("persistentvolumes", "pv")),
+        "binding the volume must wake the feed"
+    );
     put(&mut state, "persistentvolumes", "pv", volume("data"));
     let bound = texts(feed.step(&state.view()).unwrap());
     assert_eq!(bound, ["put persistentvolumes pv", "put secrets storage-key", "synced"]);

@@ -4,7 +4,7 @@
 use crate::nodes::Reports;
 use crate::nodes::reports::target;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use raftsman_api::fencing::{has_identity, is_admitted};
+use raftsman_api::fencing::{has_grant, has_identity};
 use raftsman_api::kind::Subresource;
 use raftsman_apiserver::write::{Api, Caller};
 use raftsman_controllers::objects::{self, NODES, POD_NODE};
@@ -21,7 +21,7 @@ use tonic::Status;
 /// How often an open stream checks that its host still holds the name.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A host that speaks for a node.
+/// A host that claims a node name.
 pub(super) struct Holder {
     node: String,
     /// `None` for an older agent, which does not send it.
@@ -32,7 +32,7 @@ pub(super) struct Holder {
 struct Rival {
     address: IpAddr,
     node_revision: u64,
-    /// The leader has found it lost.
+    /// The leader has marked it lost.
     lost: bool,
 }
 
@@ -48,18 +48,17 @@ impl Holder {
         let own = self.address?;
         let (object, node) = objects::get::<Node>(view, &Key::new(&NODES, "", &self.node))?;
         let status = node.status.as_ref()?;
-        let internal = status.addresses.iter().flatten().filter(|one| one.type_ == "InternalIP");
-        let addresses: Vec<IpAddr> = internal.filter_map(|one| one.address.parse().ok()).collect();
+        let internal = status.addresses.iter().flatten().filter(|item| item.type_ == "InternalIP");
+        let addresses: Vec<IpAddr> = internal.filter_map(|item| item.address.parse().ok()).collect();
         let address = *addresses.first().filter(|_| !addresses.contains(&own))?;
-        let lost = status.conditions.iter().flatten().any(|one| one.type_ == "Ready" && one.status == "Unknown");
+        let lost = status.conditions.iter().flatten().any(|item| item.type_ == "Ready" && item.status == "Unknown");
         Some(Rival { address, node_revision: object.revision, lost })
     }
 
     fn conflict(&self, rival: &Rival, reason: &str) -> Status {
         let (node, own) = (&self.node, self.address.map(|address| address.to_string()).unwrap_or_default());
         Status::already_exists(format!(
-            "refusing the host at {own} as node {node}: the host at {} has that name and {reason}. Give a cloned host a \
-             name and certificate of its own; if the node has moved and its old host is off, run `kubectl delete node {node}`",
+            "rejecting the host at {own} as node {node}: the host at {} has that name and {reason}. Give a cloned host its own name and certificate; if the node has moved and its old host is off, run `kubectl delete node {node}`",
             rival.address
         ))
     }
@@ -77,31 +76,31 @@ impl Holder {
         let mut pods = view.by_index(POD_NODE, &self.node).filter_map(|pod| objects::decode::<Pod>(pod));
         let reason = if !rival.lost {
             "is alive"
-        } else if pods.any(|pod| (is_admitted(&pod) || has_identity(&pod)) && !is_terminal(&pod)) {
+        } else if pods.any(|pod| (has_grant(&pod) || has_identity(&pod)) && !is_terminal(&pod)) {
             "may still run pods with an identity"
         } else {
             return self.take_over(reports, &rival).await;
         };
-        let refusal = self.conflict(&rival, reason);
-        tracing::warn!(node = self.node, reason = refusal.message(), "two hosts use one node name");
+        let error = self.conflict(&rival, reason);
+        tracing::warn!(node = self.node, reason = error.message(), "two hosts use one node name");
         let regarding = json!({ "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": self.node });
         reports.event(EventReport {
             regarding: regarding.to_string().into(),
             r#type: "Warning".to_owned(),
             reason: "DuplicateNodeName".to_owned(),
-            message: refusal.message().to_owned(),
+            message: error.message().to_owned(),
         });
-        Err(refusal)
+        Err(error)
     }
 
-    /// Records this host's address, unless the Node has changed since it was judged.
+    /// Records this host's address, unless the Node has changed since it was checked.
     async fn take_over(&self, reports: &Reports, rival: &Rival) -> Result<(), Status> {
         let unavailable = |status: raftsman_api::status::Status| Status::unavailable(status.message);
-        let target = target("", "nodes", "", &self.node).map_err(unavailable)?.part(Subresource::Status);
+        let target = target("", "nodes", "", &self.node).map_err(unavailable)?.with_subresource(Subresource::Status);
         let caller = Caller { skips_admission: true, ..reports.caller.clone() };
-        let judged = rival.node_revision.to_string();
+        let checked_revision = rival.node_revision.to_string();
         let written = reports.api.modify(&caller, &target, |node| {
-            (node["metadata"]["resourceVersion"] == *judged).then(|| {
+            (node["metadata"]["resourceVersion"] == *checked_revision).then(|| {
                 let mut node = node.clone();
                 node["status"]["addresses"] = json!([{ "type": "InternalIP", "address": self.address }]);
                 node

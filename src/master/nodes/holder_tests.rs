@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::duties::{ApiExecutor, StoreViews};
+use crate::leader::{ApiExecutor, StoreViews};
 use raftsman_api::fencing::{CONDITION, WITNESSES_IN_USE_ANNOTATION, witnesses_in_use};
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};
-use raftsman_controllers::{Scribe, SystemClock};
+use raftsman_controllers::{EventRecorder, SystemClock};
 use raftsman_proto::v1::{NodeReport, PodAdmission, PodReport};
 use raftsman_store::memory::MemoryStore;
 use serde_json::Value;
@@ -26,8 +26,8 @@ async fn create(api: &Api, group: &str, plural: &str, namespace: &str, object: V
 async fn node_with_pod() -> (Reports, String) {
     let api = Api::new(Arc::new(MemoryStore::default()), raftsman_apiserver::ApiConfig::default());
     let (views, executor) = (StoreViews(api.store().clone()), ApiExecutor::new(api.clone(), None));
-    let scribe = Scribe::new(Arc::new(views), Arc::new(executor), Arc::new(SystemClock::new()));
-    let reports = Reports::new(api.clone(), "n1", Arc::new(scribe));
+    let recorder = EventRecorder::new(Arc::new(views), Arc::new(executor), Arc::new(SystemClock::new()));
+    let reports = Reports::new(api.clone(), "n1", Arc::new(recorder));
     report(&reports, "True").await;
     let object = |kind: &str, name: &str| json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name } });
     create(&api, "", "namespaces", "", object("Namespace", "x")).await;
@@ -60,9 +60,9 @@ async fn a_second_host_gets_a_nodes_name_only_when_the_first_is_lost_and_has_no_
     let claim = async |address: &str| Holder::new("n1", address).unwrap().claim(&reports).await;
     let renew = |address: &str| Holder::new("n1", address).unwrap().check(&reports.api.store().view());
     assert!(claim(ORIGINAL).await.is_ok() && claim("").await.is_ok(), "a restart, or an older agent");
-    let refusal = claim(CLONE).await.unwrap_err();
-    assert_eq!(refusal.code(), Code::AlreadyExists);
-    assert!([ORIGINAL, CLONE, "is alive"].iter().all(|part| refusal.message().contains(part)), "{refusal}");
+    let error = claim(CLONE).await.unwrap_err();
+    assert_eq!(error.code(), Code::AlreadyExists);
+    assert!([ORIGINAL, CLONE, "is alive"].iter().all(|part| error.message().contains(part)), "{error}");
 
     assert_eq!(admit(&reports, &uid).await, "");
     report(&reports, "Unknown").await;
@@ -70,13 +70,13 @@ async fn a_second_host_gets_a_nodes_name_only_when_the_first_is_lost_and_has_no_
     assert!(renew(CLONE).is_err() && renew(ORIGINAL).is_ok());
 
     let pod = target("", "pods", "x", "db").unwrap();
-    reports.api.delete(&administrator(), &pod, &DeleteOptions::now(&uid)).await.unwrap();
+    reports.api.delete(&administrator(), &pod, &DeleteOptions::immediate(&uid)).await.unwrap();
     let volumes = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "local" } }]);
     let spec = json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i" }], "volumes": volumes });
     let unfenced = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "db" }, "spec": spec });
     let uid = create(&reports.api, "", "pods", "x", unfenced).await;
     assert!(claim(CLONE).await.is_err(), "an unfenced pod with a claim would run twice too");
-    reports.api.delete(&administrator(), &pod, &DeleteOptions::now(&uid)).await.unwrap();
+    reports.api.delete(&administrator(), &pod, &DeleteOptions::immediate(&uid)).await.unwrap();
     claim(CLONE).await.unwrap();
     assert!(renew(CLONE).is_ok() && renew(ORIGINAL).is_err());
 }
@@ -95,8 +95,8 @@ async fn a_failing_status_webhook_does_not_keep_a_fenced_pod_from_being_admitted
     });
     create(&reports.api, "admissionregistration.k8s.io", "validatingwebhookconfigurations", "", webhook).await;
     let (namespace, name, status) = ("x".to_owned(), "db".to_owned(), r#"{"phase": "Running"}"#.into());
-    let refused = reports.pod(PodReport { namespace, name, uid: uid.clone(), status, sequence: 1 }).await;
-    assert!(refused.error.contains("down.example.org"), "{refused:?}");
+    let response = reports.pod(PodReport { namespace, name, uid: uid.clone(), status, sequence: 1 }).await;
+    assert!(response.error.contains("down.example.org"), "{response:?}");
     assert_eq!(admit(&reports, &uid).await, "");
     let view = reports.api.store().view();
     let pod = view.by_index(POD_NODE, "n1").next().unwrap();

@@ -1,15 +1,15 @@
-//! What other masters ask of the leader.
+//! The leader's gRPC service for other masters.
 
 use crate::nodes::{Ack, LeaderMemory};
 use crate::pki::Identity;
-use crate::vip::witness::lists;
+use crate::vip::conn_sync::local_clients;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use raftsman_api::config::Role;
-use raftsman_apiserver::Clients;
+use raftsman_apiserver::ConnectedClients;
 use raftsman_proto::v1::leader_server::Leader;
 use raftsman_proto::v1::{ClientList, ClientsRequest, HeartbeatsRequest, HeartbeatsResponse};
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -17,12 +17,12 @@ use tonic::{Request, Response, Status};
 
 /// The gRPC service `Leader`.
 pub struct LeaderService {
-    /// Where signs of life end.
+    /// Records heartbeats.
     pub memory: Arc<LeaderMemory>,
-    /// Has the leadership confirmed.
+    /// Confirms leadership.
     pub store: Arc<dyn Store>,
-    /// Who is connected by the virtual address.
-    pub clients: Clients,
+    /// The clients connected through the virtual IP.
+    pub clients: ConnectedClients,
     /// Ends the streams.
     pub shutdown: CancellationToken,
 }
@@ -32,17 +32,19 @@ impl Leader for LeaderService {
     type ClientsStream = BoxStream<'static, Result<ClientList, Status>>;
 
     async fn heartbeats(&self, request: Request<HeartbeatsRequest>) -> Result<Response<HeartbeatsResponse>, Status> {
-        Identity::of(&request)?.require_current(&self.store.view(), Role::Master)?;
-        let ack = self.memory.take(&request.into_inner().nodes, self.store.as_ref()).await;
+        Identity::from_request(&request)?.require_current(&self.store.view(), Role::Master)?;
+        let ack = self.memory.acknowledge(&request.into_inner().nodes, self.store.as_ref()).await;
         Ok(Response::new(match ack {
-            Some(Ack { term, valid }) => HeartbeatsResponse { accepted: true, term, valid_ms: millis(valid) },
+            Some(Ack { term, valid_for }) => HeartbeatsResponse { accepted: true, term, valid_ms: millis(valid_for) },
             None => HeartbeatsResponse::default(),
         }))
     }
 
     async fn clients(&self, request: Request<ClientsRequest>) -> Result<Response<Self::ClientsStream>, Status> {
-        Identity::of(&request)?.require_current(&self.store.view(), Role::Master)?;
-        Ok(Response::new(lists(&self.clients).take_until(self.shutdown.clone().cancelled_owned()).map(Ok).boxed()))
+        Identity::from_request(&request)?.require_current(&self.store.view(), Role::Master)?;
+        Ok(Response::new(
+            local_clients(&self.clients).take_until(self.shutdown.clone().cancelled_owned()).map(Ok).boxed(),
+        ))
     }
 }
 

@@ -1,13 +1,13 @@
-//! How a node's word changes an object: pure functions over JSON.
+//! Merges a node's reports into Pod and Node objects. Pure functions over JSON.
 
 use raftsman_api::fencing;
 use raftsman_api::pod::RESIZE_CONDITIONS;
 use raftsman_api::volumes::DELETES_ON_ORDER;
 use serde_json::{Map, Value, json};
 
-/// The pod with the agent's status in it. `None` if the report is about another pod of that name.
+/// The pod with the agent's status merged in; `None` if the report is for another pod of the same name.
 ///
-/// Conditions are merged by type; an ended pod stays ended.
+/// Conditions are merged by type, and a terminal phase is final.
 pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     if pod["metadata"]["uid"] != uid {
         return None;
@@ -18,7 +18,7 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     if let Some(phase) = old["phase"].as_str().filter(|phase| raftsman_api::pod::is_terminal_phase(phase))
         && status["phase"] != phase
     {
-        // Whoever ended it said why, and the agent does not know of it yet.
+        // Keep the reason recorded when the pod was terminated; the agent has not seen it yet.
         for kept in ["phase", "reason", "message"] {
             status[kept] = old[kept].clone();
         }
@@ -28,10 +28,10 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     }
     let mut all = conditions(&old["conditions"], &reported["conditions"]);
     let reports =
-        |kind: &Value| reported["conditions"].as_array().into_iter().flatten().any(|one| one["type"] == *kind);
+        |kind: &Value| reported["conditions"].as_array().into_iter().flatten().any(|item| item["type"] == *kind);
     if let Some(all) = all.as_array_mut() {
-        // These are there only while the node says so.
-        all.retain(|one| !RESIZE_CONDITIONS.iter().any(|kind| one["type"] == *kind) || reports(&one["type"]));
+        // Resize conditions exist only while the node reports them.
+        all.retain(|item| !RESIZE_CONDITIONS.iter().any(|kind| item["type"] == *kind) || reports(&item["type"]));
     }
     status["conditions"] = all;
     for kept in ["nominatedNodeName", "qosClass"] {
@@ -49,62 +49,63 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     Some(merged)
 }
 
-/// The pod with a leader's word that its node may run it under this promise. Another promise is always another pod: what
-/// was decided about it before the word must not be carried out after it.
-pub fn admitted(pod: &Value, promise: &str, now: jiff::Timestamp) -> Value {
+/// The pod with the leader's grant to run it under this fencing lease. A different lease always changes the object, so
+/// that decisions made before the grant cannot be applied after it.
+pub fn admitted(pod: &Value, lease: &str, now: jiff::Timestamp) -> Value {
     let mut admitted = pod.clone();
-    let word = json!([{
+    let grant = json!([{
         "type": fencing::CONDITION, "status": "True", "reason": "Admitted",
-        "message": format!("frozen if its node reaches neither a leader nor its witnesses for too long; admitted for {promise}"),
-        "lastTransitionTime": raftsman_api::time::seconds(now),
+        "message": format!("frozen if its node reaches neither a leader nor its witnesses for too long; admitted for {lease}"),
+        "lastTransitionTime": raftsman_api::time::format_seconds(now),
     }]);
-    admitted["status"]["conditions"] = conditions(&pod["status"]["conditions"], &word);
+    admitted["status"]["conditions"] = conditions(&pod["status"]["conditions"], &grant);
     admitted
 }
 
-/// The conditions after a report: reported types replace, others stay; `lastTransitionTime` moves with `status` only.
+/// Merges conditions: reported types are replaced and others kept. `lastTransitionTime` changes only with `status`.
 pub fn conditions(old: &Value, reported: &Value) -> Value {
     let empty = Vec::new();
     let old = old.as_array().unwrap_or(&empty);
     let reported = reported.as_array().unwrap_or(&empty);
     let same_type = |a: &Value, b: &Value| a["type"] == b["type"];
     let mut merged: Vec<Value> =
-        old.iter().filter(|was| !reported.iter().any(|now| same_type(was, now))).cloned().collect();
-    for now in reported {
-        let mut now = now.clone();
-        if let Some(was) = old.iter().find(|was| same_type(was, &now) && was["status"] == now["status"])
-            && let Some(since) = was.get("lastTransitionTime").filter(|since| !since.is_null())
+        old.iter().filter(|previous| !reported.iter().any(|current| same_type(previous, current))).cloned().collect();
+    for current in reported {
+        let mut current = current.clone();
+        if let Some(previous) =
+            old.iter().find(|previous| same_type(previous, &current) && previous["status"] == current["status"])
+            && let Some(since) = previous.get("lastTransitionTime").filter(|since| !since.is_null())
         {
-            now["lastTransitionTime"] = since.clone();
+            current["lastTransitionTime"] = since.clone();
         }
-        merged.push(now);
+        merged.push(current);
     }
     Value::Array(merged)
 }
 
-/// The node with the labels and annotations that its agent owns.
+/// Merges in the labels and annotations that the node's agent owns.
 pub fn node_metadata(node: &Value, reported: &Value) -> Value {
     let mut merged = node.clone();
-    for part in ["labels", "annotations"] {
-        let Some(own) = reported["metadata"][part].as_object() else { continue };
-        let all = merged["metadata"][part].take();
+    for field in ["labels", "annotations"] {
+        let Some(own) = reported["metadata"][field].as_object() else { continue };
+        let all = merged["metadata"][field].take();
         let mut all = match all {
             Value::Object(all) => all,
             _ => Map::new(),
         };
         all.extend(own.clone());
-        // What its agent has nothing to say about goes.
-        all.retain(|key, value| *value != "" || part == "labels" || !own.contains_key(key));
-        // A downgraded agent no longer declares it, and would never answer an order.
+        // An annotation reported as empty is removed.
+        all.retain(|key, value| *value != "" || field == "labels" || !own.contains_key(key));
+        // A downgraded agent no longer declares it, and would never respond to a delete order.
         if !own.contains_key(DELETES_ON_ORDER) {
             all.remove(DELETES_ON_ORDER);
         }
-        merged["metadata"][part] = Value::Object(all);
+        merged["metadata"][field] = Value::Object(all);
     }
     merged
 }
 
-/// The node with its agent's status in it.
+/// Merges in the status that the node's agent reports.
 pub fn node_status(node: &Value, reported: &Value) -> Value {
     let mut merged = node.clone();
     let mut status = reported.get("status").cloned().unwrap_or_else(|| json!({}));
@@ -150,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn a_resize_is_over_when_the_node_says_no_more_of_it() {
+    fn resize_condition_is_removed_when_no_longer_reported() {
         let pod = json!({"metadata": {"uid": "a"}, "status": {"conditions": [
             {"type": "PodResizeInProgress", "status": "True"}, {"type": "DisruptionTarget", "status": "True"}]}});
         let kinds = |reported: Value| -> Vec<Value> {
             let merged = pod_status(&pod, "a", &json!({ "conditions": reported })).unwrap_or_default();
-            merged["status"]["conditions"].as_array().into_iter().flatten().map(|one| one["type"].clone()).collect()
+            merged["status"]["conditions"].as_array().into_iter().flatten().map(|item| item["type"].clone()).collect()
         };
         assert_eq!(kinds(json!([])), ["DisruptionTarget"]);
         let still = json!([{"type": "PodResizeInProgress", "status": "True"}]);
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_annotation_goes_when_its_agent_has_nothing_to_say() {
+    fn annotation_reported_as_empty_is_removed() {
         let node = json!({"metadata": {"annotations": {"a": "1", "b": "", "c": "3"}}});
         let reported = json!({"metadata": {"annotations": {"a": "", "d": "4"}}});
         let expected = json!({"b": "", "c": "3", "d": "4"});
@@ -179,14 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_keeps_what_others_advertise() {
+    fn keeps_extended_resources_advertised_by_others() {
         let node = json!({"status": {"capacity": {"cpu": "1", "example.org/gpu": "2", "old": "1"}}});
         let reported = json!({"status": {"capacity": {"cpu": "4"}}});
         assert_eq!(node_status(&node, &reported)["status"]["capacity"], json!({"cpu": "4", "example.org/gpu": "2"}));
     }
 
     #[test]
-    fn a_word_changes_the_pod_once_for_each_promise() {
+    fn admission_changes_the_pod_once_per_lease() {
         let now = jiff::Timestamp::UNIX_EPOCH;
         let pod = json!({"metadata": {"uid": "a"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
         let first = admitted(&pod, "one", now);
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_pod_stays_ended() {
+    fn terminal_phase_is_final() {
         let ended = json!({"phase": "Failed", "reason": "Evicted", "conditions": []});
         let pod = json!({"metadata": {"uid": "a"}, "status": ended});
         let merged = pod_status(&pod, "a", &json!({"phase": "Running"}));

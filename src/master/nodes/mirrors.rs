@@ -1,6 +1,6 @@
-//! Mirrors of pods that a node has from its own machine: how the API shows them. Only the node decides whether they run.
+//! Mirror pods: the API objects that represent a node's static pods. Only the node decides whether these run.
 
-use crate::nodes::reports::{Refusal, Reports, answer, pod_target};
+use crate::nodes::reports::{ReportError, Reports, pod_target, to_response};
 use raftsman_api::value::{At, remove, set};
 use raftsman_apiserver::auth::MIRROR_ANNOTATION;
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};
@@ -8,50 +8,55 @@ use raftsman_proto::v1::{Answer, PodMirror};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
-fn manifest(pod: &Value) -> Option<&str> {
+fn mirror_hash(pod: &Value) -> Option<&str> {
     pod.map("metadata.annotations")?.get(MIRROR_ANNOTATION)?.as_str()
 }
 
 impl Reports {
-    /// What the API is to show of a pod of the node's own.
+    /// Creates, replaces or deletes the mirror of a static pod.
     pub async fn mirror(&self, mirror: PodMirror) -> Answer {
-        let result = self.mirrored(&mirror).await;
-        answer(mirror.sequence, result)
+        let result = self.sync_mirror(&mirror).await;
+        to_response(mirror.sequence, result)
     }
 
-    async fn mirrored(&self, mirror: &PodMirror) -> Result<(), Refusal> {
-        let about = format!("mirror of pod {}/{}", mirror.namespace, mirror.name);
-        let unread = |error: serde_json::Error| Refusal::Other(format!("{about}: {error}"));
-        let wanted: Option<Value> = match mirror.json.is_empty() {
+    async fn sync_mirror(&self, mirror: &PodMirror) -> Result<(), ReportError> {
+        let context = format!("mirror of pod {}/{}", mirror.namespace, mirror.name);
+        let invalid = |error: serde_json::Error| ReportError::Other(format!("{context}: {error}"));
+        let desired: Option<Value> = match mirror.json.is_empty() {
             true => None,
-            false => Some(serde_json::from_slice(&mirror.json).map_err(unread)?),
+            false => Some(serde_json::from_slice(&mirror.json).map_err(invalid)?),
         };
         let target = pod_target(&mirror.namespace, &mirror.name)?;
         let view = self.api.store().view();
-        let held = view.get(&Key::new(&Resource::from("pods"), &mirror.namespace, &mirror.name));
-        if let Some(held) = held {
-            let held: Value = serde_json::from_slice(&held.json).map_err(unread)?;
-            let own = held.text("spec.nodeName") == self.node && manifest(&held).is_some();
-            if !own && wanted.is_some() {
-                return Err(Refusal::Other(format!("{about}: another pod has this name, rename the manifest's")));
+        let existing = view.get(&Key::new(&Resource::from("pods"), &mirror.namespace, &mirror.name));
+        if let Some(existing) = existing {
+            let existing: Value = serde_json::from_slice(&existing.json).map_err(invalid)?;
+            let is_own_mirror = existing.text("spec.nodeName") == self.node && mirror_hash(&existing).is_some();
+            if !is_own_mirror && desired.is_some() {
+                return Err(ReportError::Other(format!(
+                    "{context}: another pod has this name; rename the pod in the manifest"
+                )));
             }
-            let same = wanted.as_ref().is_some_and(|wanted| manifest(wanted) == manifest(&held));
-            if !own || (same && !held.has("metadata.deletionTimestamp")) {
+            let same = desired.as_ref().is_some_and(|desired| mirror_hash(desired) == mirror_hash(&existing));
+            if !is_own_mirror || (same && !existing.has("metadata.deletionTimestamp")) {
                 return Ok(());
             }
-            match self.api.delete(&self.caller, &target, &DeleteOptions::now(held.text("metadata.uid"))).await {
+            match self.api.delete(&self.caller, &target, &DeleteOptions::immediate(existing.text("metadata.uid"))).await
+            {
                 Err(status) if status.code != 404 => return Err(status.into()),
                 _ => {}
             }
         }
-        let Some(mut pod) = wanted else { return Ok(()) };
-        if manifest(&pod).is_none() || pod.text("spec.nodeName") != self.node {
-            return Err(Refusal::Other(format!("{about}: a node makes mirrors of its own pods only")));
+        let Some(mut pod) = desired else { return Ok(()) };
+        if mirror_hash(&pod).is_none() || pod.text("spec.nodeName") != self.node {
+            return Err(ReportError::Other(format!(
+                "{context}: a node may create mirrors only for its own static pods"
+            )));
         }
         let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) else {
-            return Err(Refusal::Other(format!("{about}: node {} is not registered yet", self.node)));
+            return Err(ReportError::Other(format!("{context}: node {} is not registered yet", self.node)));
         };
-        // With its node it goes too.
+        // The mirror is garbage collected with its Node.
         let owner = json!([{
             "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.meta.uid.to_string(), "controller": true,
         }]);
@@ -65,7 +70,7 @@ impl Reports {
             );
             self.warn("PullSecretsIgnored", message);
         }
-        self.api.create(&self.caller, &target.named_as(""), pod, &WriteOptions::default()).await?;
+        self.api.create(&self.caller, &target.with_name(""), pod, &WriteOptions::default()).await?;
         Ok(())
     }
 }

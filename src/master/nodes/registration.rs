@@ -1,6 +1,6 @@
-//! Reduces a node's report of itself to what it may set, and tells its administrator what was left out.
+//! Filters a node's self-report to the fields that it may set, and warns about what was dropped.
 //!
-//! Admission would refuse the whole report for one label, and the node's status with it.
+//! Admission would otherwise reject the whole report, including the node's status, because of one label.
 
 use crate::nodes::Reports;
 use raftsman_api::fencing::WITNESSES_IN_USE_ANNOTATION;
@@ -8,7 +8,7 @@ use raftsman_api::meta;
 use raftsman_api::value::{At, copy};
 use raftsman_apiserver::admission::node_may_set_label;
 use raftsman_apiserver::auth::UserInfo;
-use raftsman_controllers::{EventSource, EventType, Note, ObjectRef};
+use raftsman_controllers::{EventSource, EventSpec, EventType, ObjectRef};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -45,7 +45,7 @@ impl Reports {
         address.filter(|address| !self.identity.certificate.addresses.contains(address))
     }
 
-    /// Keeps a node that nobody can connect to from being chosen as a fencing witness.
+    /// Prevents a node whose address cannot be verified from being chosen as a fencing witness.
     pub(super) fn without_unreachable_witness(&self, mut reported: Value) -> Value {
         if self.uncertified_address(&reported).is_some()
             && let Some(annotations) = reported.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut)
@@ -55,16 +55,15 @@ impl Reports {
         reported
     }
 
-    /// Warns of labels that were left out, and of an address that masters cannot verify.
-    pub(super) fn warn_of_mistakes(&self, reported: &Value, rejected: &[String]) {
+    /// Warns about dropped labels, and about an address that masters cannot verify.
+    pub(super) fn warn_about_report(&self, reported: &Value, rejected: &[String]) {
         if !rejected.is_empty() {
             let labels = rejected.join(", ");
             self.warn("LabelsRejected", format!("a node may not set {labels} on itself; use `kubectl label node`"));
         }
         if let Some(address) = self.uncertified_address(reported) {
             let message = format!(
-                "the node's certificate does not name its address {address}, so logs, exec and port-forward fail; \
-                 `raftsman pki issue` makes a new one"
+                "the node's certificate does not name its address {address}, so logs, exec and port-forward fail; issue a new one with `raftsman pki issue`"
             );
             self.warn("CertificateMismatch", message);
         }
@@ -79,7 +78,7 @@ impl Reports {
         let key = Key::new(&Resource::from("nodes"), "", &self.node);
         let uid = self.api.store().view().get(&key).map(|node| node.meta.uid.clone()).unwrap_or_default();
         let regarding = ObjectRef { key, api_version: "v1", kind: "Node", uid };
-        let note = Note { regarding, kind: EventType::Warning, reason: reason.into(), message };
-        self.scribe.tell(&note, EventSource { component: "kubelet", host: Some(&self.node) });
+        let event = EventSpec { regarding, kind: EventType::Warning, reason: reason.into(), message };
+        self.recorder.emit(&event, EventSource { component: "kubelet", host: Some(&self.node) });
     }
 }

@@ -1,13 +1,13 @@
-//! What a node can and cannot do over its stream.
+//! Tests of what a node may write over its stream (NodeRestriction).
 #![allow(clippy::unwrap_used)]
 
 use super::Reports;
 use super::feed::Feed;
-use crate::duties::{ApiExecutor, StoreViews};
+use crate::leader::{ApiExecutor, StoreViews};
 use raftsman_api::value::{At, set};
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
-use raftsman_controllers::{Scribe, SystemClock};
+use raftsman_controllers::{EventRecorder, SystemClock};
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{NodeReport, PodMirror, PodReport, VolumeReport};
 use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
@@ -19,14 +19,14 @@ fn admin() -> Caller {
     Caller { term: None, ..Caller::leader(0) }
 }
 
-/// The reports of node n1, which has registered.
+/// Registers node n1 and returns its `Reports`.
 async fn registered() -> Reports {
     let store = Arc::new(MemoryStore::default());
     let api = Api::new(store.clone(), ApiConfig::default());
     raftsman_apiserver::bootstrap(&api, &admin()).await.unwrap();
     let writer = Arc::new(ApiExecutor::new(api.clone(), None));
-    let scribe = Scribe::new(Arc::new(StoreViews(store)), writer, Arc::new(SystemClock::new()));
-    let reports = Reports::new(api, "n1", Arc::new(scribe));
+    let recorder = EventRecorder::new(Arc::new(StoreViews(store)), writer, Arc::new(SystemClock::new()));
+    let reports = Reports::new(api, "n1", Arc::new(recorder));
     report_node(&reports, json!({ "metadata": { "name": "n1" } })).await;
     reports
 }
@@ -57,7 +57,7 @@ fn mirror_pod(field: &str, value: Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_node_registers_again_with_what_it_may_set_and_nothing_else() {
+async fn reregistration_keeps_only_permitted_fields() {
     let reports = registered().await;
     let target = Target::named("", "v1", "nodes", "", "n1").unwrap();
     reports.api.delete(&admin(), &target, &DeleteOptions::default()).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_mirror_pod_references_no_api_object() {
 }
 
 #[tokio::test]
-async fn a_mirror_pod_may_use_what_every_node_is_sent() {
+async fn mirror_pod_may_use_objects_sent_to_all_nodes() {
     let reports = registered().await;
     let bundle = json!({ "clusterTrustBundle": { "name": "roots", "path": "ca.pem" } });
     let volumes = json!([
@@ -114,7 +114,7 @@ async fn a_mirror_pod_may_use_what_every_node_is_sent() {
 }
 
 #[tokio::test]
-async fn a_mirror_pod_from_before_the_restriction_brings_no_secret() {
+async fn legacy_mirror_pod_gives_no_access_to_secrets() {
     let reports = registered().await;
     create(&reports, "secrets", "default", json!({ "metadata": { "name": "s" } })).await;
     let pod = mirror_pod("spec.imagePullSecrets", json!([{ "name": "s" }]));
@@ -123,7 +123,7 @@ async fn a_mirror_pod_from_before_the_restriction_brings_no_secret() {
     reports.api.store().propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
     let sent = Feed::new("n1").full(&reports.api.store().view());
     let is_sent = |resource: &str| {
-        sent.iter().any(|one| matches!(&one.message, Some(Message::Put(put)) if put.resource == resource))
+        sent.iter().any(|item| matches!(&item.message, Some(Message::Put(put)) if put.resource == resource))
     };
     assert!(is_sent("pods") && !is_sent("secrets"));
 }
@@ -135,9 +135,10 @@ async fn a_status_report_cannot_claim_devices() {
     let status =
         json!({ "phase": "Running", "resourceClaimStatuses": [{ "name": "d", "resourceClaimName": "other" }] });
     let (namespace, name) = ("default".to_owned(), "p".to_owned());
-    let answer = reports.pod(PodReport { namespace, name, uid, status: status.to_string().into(), sequence: 1 }).await;
+    let response =
+        reports.pod(PodReport { namespace, name, uid, status: status.to_string().into(), sequence: 1 }).await;
     let pod = stored(&reports, "pods", "default", "p").unwrap();
-    assert_eq!((answer.error.as_str(), pod.text("status.phase")), ("", "Running"));
+    assert_eq!((response.error.as_str(), pod.text("status.phase")), ("", "Running"));
     assert!(!pod.has("status.resourceClaimStatuses"));
 }
 

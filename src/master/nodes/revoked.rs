@@ -3,7 +3,7 @@
 use crate::nodes::Router;
 use crate::pki::Identity;
 use raftsman_api::config::Role;
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -15,7 +15,7 @@ pub(super) async fn until_revoked(store: &dyn Store, router: &Arc<Router>, ident
         if let Err(status) = identity.require_current(&store.view(), Role::Node) {
             return status;
         }
-        route.news().await;
+        route.wait_for_change().await;
     }
 }
 
@@ -30,7 +30,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test]
-    async fn an_open_stream_ends_with_its_own_nodes_revocation() {
+    async fn stream_ends_only_when_its_own_node_is_revoked() {
         let (store, router) = (MemoryStore::default(), Arc::new(Router::default()));
         let certificate = HostIdentity::from_subject("system:node:n1", &["system:nodes"], 1).unwrap();
         let identity = Identity { certificate, ..Identity::default() };

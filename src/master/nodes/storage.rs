@@ -1,6 +1,6 @@
-//! What nodes report of storage: the drivers that they have, and what they did to volumes.
+//! Applies storage reports from nodes: registered CSI drivers, and volume resize, recycle and delete results.
 
-use crate::nodes::reports::{Refusal, Reports, answer, target};
+use crate::nodes::reports::{ReportError, Reports, target, to_response};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::kind::Subresource;
 use raftsman_api::value::{At, remove, set};
@@ -10,28 +10,29 @@ use raftsman_proto::v1::{Answer, DriversReport, VolumeReport};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
-/// What a claim says while only its node has yet to make room.
-const PENDING: &[&str] = &["FileSystemResizePending", "Resizing"];
+/// Conditions that a claim has while it waits for node-side expansion.
+const RESIZE_CONDITIONS: &[&str] = &["FileSystemResizePending", "Resizing"];
 
 impl Reports {
-    /// The drivers that have registered with the node: its `CSINode`.
+    /// Updates the node's `CSINode` with its registered drivers.
     pub async fn drivers(&self, report: DriversReport) -> Answer {
-        let result = self.registered(&report).await;
-        answer(report.sequence, result)
+        let result = self.apply_drivers(&report).await;
+        to_response(report.sequence, result)
     }
 
-    async fn registered(&self, report: &DriversReport) -> Result<(), Refusal> {
-        let about = |error: serde_json::Error| Refusal::Other(format!("drivers of node {}: {error}", self.node));
-        let mut wanted: Value = serde_json::from_slice(&report.json).map_err(about)?;
+    async fn apply_drivers(&self, report: &DriversReport) -> Result<(), ReportError> {
+        let parse_error =
+            |error: serde_json::Error| ReportError::Other(format!("drivers of node {}: {error}", self.node));
+        let mut desired: Value = serde_json::from_slice(&report.json).map_err(parse_error)?;
         let target = target("storage.k8s.io", "csinodes", "", &self.node)?;
-        let drivers = wanted.list("spec.drivers").to_vec();
-        // What a driver says of its node is fixed: one that says something else now is another one.
-        for same in [true, false] {
-            let changed = self.api.modify(&self.caller, &target, |held| {
-                let next = if same { same_drivers(held, &drivers) } else { drivers.clone() };
-                let mut new = held.clone();
+        let drivers = desired.list("spec.drivers").to_vec();
+        // A driver's node ID and topology keys are immutable: remove changed drivers first, then add them again.
+        for only_unchanged in [true, false] {
+            let changed = self.api.modify(&self.caller, &target, |stored| {
+                let next = if only_unchanged { unchanged_drivers(stored, &drivers) } else { drivers.clone() };
+                let mut new = stored.clone();
                 set(&mut new, "spec.drivers", next);
-                (new != *held).then_some(new)
+                (new != *stored).then_some(new)
             });
             match changed.await {
                 Err(status) if status.code == 404 => break,
@@ -43,84 +44,84 @@ impl Reports {
             return Ok(());
         }
         let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) else {
-            return Err(Refusal::Other(format!("node {} is not in the cluster yet", self.node)));
+            return Err(ReportError::Other(format!("node {} is not in the cluster yet", self.node)));
         };
         let owner =
             json!([{ "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.meta.uid.to_string() }]);
-        set(&mut wanted, "metadata", json!({ "name": self.node, "ownerReferences": owner }));
-        set(&mut wanted, "spec.drivers", drivers);
-        self.api.create(&self.caller, &target.named_as(""), wanted, &WriteOptions::default()).await?;
+        set(&mut desired, "metadata", json!({ "name": self.node, "ownerReferences": owner }));
+        set(&mut desired, "spec.drivers", drivers);
+        self.api.create(&self.caller, &target.with_name(""), desired, &WriteOptions::default()).await?;
         Ok(())
     }
 
-    /// What the node has done to a volume.
+    /// Records the result of a resize, recycle or delete on the node.
     pub async fn volume(&self, report: VolumeReport) -> Answer {
-        let result = self.changed(&report).await;
-        answer(report.sequence, result)
+        let result = self.apply_volume_report(&report).await;
+        to_response(report.sequence, result)
     }
 
-    async fn changed(&self, report: &VolumeReport) -> Result<(), Refusal> {
+    async fn apply_volume_report(&self, report: &VolumeReport) -> Result<(), ReportError> {
         let volume = target("", "persistentvolumes", "", &report.name)?;
         let view = self.api.store().view();
-        let held = view.get(&Key::new(&Resource::from("persistentvolumes"), "", &report.name));
-        let held = held.filter(|held| *held.meta.uid == *report.uid).ok_or(Refusal::Gone)?;
-        let json: Value = serde_json::from_slice(&held.json)
-            .map_err(|error| Refusal::Other(format!("persistentvolume {}: {error}", report.name)))?;
+        let stored = view.get(&Key::new(&Resource::from("persistentvolumes"), "", &report.name));
+        let stored = stored.filter(|stored| *stored.meta.uid == *report.uid).ok_or(ReportError::Gone)?;
+        let json: Value = serde_json::from_slice(&stored.json)
+            .map_err(|error| ReportError::Other(format!("persistentvolume {}: {error}", report.name)))?;
         if report.scrubbed || !report.error.is_empty() {
             return match json.text("spec.csi.driver") {
-                LOCAL_PATH => self.directory_deleted(report, &volume).await,
-                _ => self.scrubbed(report, &volume).await,
+                LOCAL_PATH => self.record_directory_deletion(report, &volume).await,
+                _ => self.record_recycle_result(report, &volume).await,
             };
         }
         let claim = json.at("spec.claimRef");
         let (namespace, name, uid) = (claim.text("namespace"), claim.text("name"), claim.text("uid").to_owned());
-        let target = target("", "persistentvolumeclaims", namespace, name)?.part(Subresource::Status);
+        let target = target("", "persistentvolumeclaims", namespace, name)?.with_subresource(Subresource::Status);
         let changed = self.api.modify(&self.caller, &target, |claim| {
             let ours = claim.text("metadata.uid") == uid && claim.text("spec.volumeName") == report.name;
-            ours.then(|| grown(claim, &report.capacity)).filter(|new| new != claim)
+            ours.then(|| with_resize_completed(claim, &report.capacity)).filter(|new| new != claim)
         });
         changed.await?;
         Ok(())
     }
 
     /// Records the outcome of a [`DeleteOrder`]. The volume controller then removes the object.
-    async fn directory_deleted(&self, report: &VolumeReport, target: &Target) -> Result<(), Refusal> {
-        let status = target.part(Subresource::Status);
+    async fn record_directory_deletion(&self, report: &VolumeReport, target: &Target) -> Result<(), ReportError> {
+        let status = target.with_subresource(Subresource::Status);
         let target = if report.scrubbed { target } else { &status };
         let recorded = self.api.modify(&self.caller, target, |volume| with_delete_outcome(volume, &self.node, report));
-        recorded.await.map(drop).map_err(Refusal::from)
+        recorded.await.map(drop).map_err(ReportError::from)
     }
 
-    /// A volume to be recycled is anybody's again, or says why not.
-    async fn scrubbed(&self, report: &VolumeReport, target: &Target) -> Result<(), Refusal> {
+    /// Makes a recycled volume available again, or marks it as failed.
+    async fn record_recycle_result(&self, report: &VolumeReport, target: &Target) -> Result<(), ReportError> {
         let released = |volume: &Value| volume.text("metadata.uid") == report.uid && is_scrubbed_by(volume, &self.node);
         if report.scrubbed {
             let freed = self.api.modify(&self.caller, target, |volume| {
                 let mut new = released(volume).then(|| volume.clone())?;
                 remove(&mut new, "spec.claimRef");
-                let own = new.get_mut("metadata").and_then(|metadata| metadata.get_mut("annotations"));
-                if let Some(all) = own.and_then(Value::as_object_mut) {
+                let annotations = new.get_mut("metadata").and_then(|metadata| metadata.get_mut("annotations"));
+                if let Some(all) = annotations.and_then(Value::as_object_mut) {
                     all.remove(SCRUBBED_BY);
                 }
                 Some(new)
             });
-            return freed.await.map(drop).map_err(Refusal::from);
+            return freed.await.map(drop).map_err(ReportError::from);
         }
-        let status = target.part(Subresource::Status);
+        let status = target.with_subresource(Subresource::Status);
         let failed = self.api.modify(&self.caller, &status, |volume| {
             let mut new = released(volume).then(|| volume.clone())?;
             let status = json!({ "phase": "Failed", "reason": "VolumeFailedRecycle", "message": report.error });
             set(&mut new, "status", status);
             Some(new)
         });
-        failed.await.map(drop).map_err(Refusal::from)
+        failed.await.map(drop).map_err(ReportError::from)
     }
 }
 
 /// The volume after a node's report on its delete order; `None` if this node has no such order or nothing changes.
 fn with_delete_outcome(volume: &Value, node: &str, report: &VolumeReport) -> Option<Value> {
     let typed: PersistentVolume = serde_json::from_value(volume.clone()).ok()?;
-    let pending = matches!(DeleteOrder::of(&typed), Some(DeleteOrder::Pending(_)));
+    let pending = matches!(DeleteOrder::from_volume(&typed), Some(DeleteOrder::Pending(_)));
     if !pending || directory_node(&typed) != Some(node) || volume.text("metadata.uid") != report.uid {
         return None;
     }
@@ -134,30 +135,31 @@ fn with_delete_outcome(volume: &Value, node: &str, report: &VolumeReport) -> Opt
     (new != *volume).then_some(new)
 }
 
-/// The volume is to be recycled, and by this node: what another one says of it comes too late.
+/// Whether the volume awaits recycling by this node. Reports from other nodes are stale.
 fn is_scrubbed_by(volume: &Value, node: &str) -> bool {
     volume.text("status.phase") == "Released"
         && volume.text("spec.persistentVolumeReclaimPolicy") == "Recycle"
         && volume.at("metadata.annotations")[SCRUBBED_BY] == *node
 }
 
-/// The held drivers that are still there and say the same.
-fn same_drivers(held: &Value, wanted: &[Value]) -> Vec<Value> {
+/// Returns the stored drivers that are still desired and whose immutable fields are unchanged.
+fn unchanged_drivers(stored: &Value, desired: &[Value]) -> Vec<Value> {
     let fixed = |driver: &Value| (driver["name"].clone(), driver["nodeID"].clone(), driver["topologyKeys"].clone());
-    let held = held.list("spec.drivers").iter();
-    held.filter(|held| wanted.iter().any(|wanted| fixed(wanted) == fixed(held))).cloned().collect()
+    let stored = stored.list("spec.drivers").iter();
+    stored.filter(|stored| desired.iter().any(|desired| fixed(desired) == fixed(stored))).cloned().collect()
 }
 
-/// The claim once its node has made room.
-fn grown(claim: &Value, capacity: &str) -> Value {
+/// Returns the claim as it is after node-side expansion.
+fn with_resize_completed(claim: &Value, capacity: &str) -> Value {
     let mut new = claim.clone();
     set(&mut new, "status.capacity.storage", capacity);
     let conditions = claim.list("status.conditions").iter();
-    let left: Vec<Value> = conditions.filter(|one| !PENDING.contains(&one.text("type"))).cloned().collect();
-    if left.is_empty() {
+    let remaining: Vec<Value> =
+        conditions.filter(|condition| !RESIZE_CONDITIONS.contains(&condition.text("type"))).cloned().collect();
+    if remaining.is_empty() {
         remove(&mut new, "status.conditions");
     } else {
-        set(&mut new, "status.conditions", left);
+        set(&mut new, "status.conditions", remaining);
     }
     remove(&mut new, "status.allocatedResourceStatuses.storage");
     if new.at("status.allocatedResourceStatuses").as_object().is_some_and(serde_json::Map::is_empty) {
@@ -171,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_that_has_grown_waits_for_nothing_any_more() {
+    fn completed_resize_clears_pending_state() {
         let claim = json!({ "status": {
             "phase": "Bound", "capacity": { "storage": "1Gi" }, "allocatedResources": { "storage": "2Gi" },
             "allocatedResourceStatuses": { "storage": "NodeResizePending" },
@@ -181,8 +183,8 @@ mod tests {
             "phase": "Bound", "capacity": { "storage": "2Gi" }, "allocatedResources": { "storage": "2Gi" },
             "conditions": [{ "type": "Other", "status": "True" }],
         } });
-        assert_eq!(grown(&claim, "2Gi"), expected);
-        assert_eq!(grown(&expected, "2Gi"), expected);
+        assert_eq!(with_resize_completed(&claim, "2Gi"), expected);
+        assert_eq!(with_resize_completed(&expected, "2Gi"), expected);
     }
 
     #[test]
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_node_that_was_told_to_scrubs_a_volume() {
+    fn only_the_assigned_node_recycles_a_volume() {
         let volume = json!({
             "metadata": { "annotations": { SCRUBBED_BY: "n1" } },
             "spec": { "persistentVolumeReclaimPolicy": "Recycle" }, "status": { "phase": "Released" },
@@ -216,14 +218,14 @@ mod tests {
     }
 
     #[test]
-    fn a_driver_that_says_something_else_is_another_one() {
-        let held = json!({ "spec": { "drivers": [
+    fn driver_with_changed_node_id_is_replaced() {
+        let stored = json!({ "spec": { "drivers": [
             { "name": "a", "nodeID": "1" }, { "name": "b", "nodeID": "1" }, { "name": "c", "nodeID": "1" },
         ] } });
-        let wanted = [
+        let desired = [
             json!({ "name": "a", "nodeID": "1", "allocatable": { "count": 3 } }),
             json!({ "name": "b", "nodeID": "2" }),
         ];
-        assert_eq!(same_drivers(&held, &wanted), [json!({ "name": "a", "nodeID": "1" })]);
+        assert_eq!(unchanged_drivers(&stored, &desired), [json!({ "name": "a", "nodeID": "1" })]);
     }
 }

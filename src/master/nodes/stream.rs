@@ -1,36 +1,36 @@
-//! One node's stream: two directions that never wait for each other.
+//! A node's bidirectional stream. The two directions never block each other.
 
 use crate::nodes::feed::Feed;
-use crate::nodes::lanes::Lanes;
+use crate::nodes::report_queues::ReportQueues;
 use crate::nodes::revoked::until_revoked;
 use crate::nodes::{NodeStreams, Reports, Router};
-use raftsman_controllers::panics;
+use raftsman_controllers::panic_guard;
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{Answer, HeartbeatAck, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
 use raftsman_state::View;
-use raftsman_store::border::{Members, Store};
+use raftsman_store::interface::{Members, Store};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tonic::{Status, Streaming};
 
-/// Reports of one node that are carried out at once; more wait, without holding up its heartbeats.
-const REPORTS_AT_ONCE: usize = 64;
-/// When so much waits, the stream waits too.
-const MOST_WAITING: usize = 2048;
-/// A heartbeat that the leader has not seen within this is not acknowledged.
-pub const ACK_WITHIN: Duration = Duration::from_millis(1500);
+/// Concurrent reports per node. Further reports wait without delaying heartbeats.
+const MAX_CONCURRENT_REPORTS: usize = 64;
+/// At this many pending tasks, reading from the stream pauses (backpressure).
+const MAX_PENDING_TASKS: usize = 2048;
+/// A heartbeat that does not reach the leader within this timeout is not acknowledged.
+pub const ACK_TIMEOUT: Duration = Duration::from_millis(1500);
 
-type Out = mpsc::Sender<Result<MasterMessage, Status>>;
+type OutboundSender = mpsc::Sender<Result<MasterMessage, Status>>;
 
 /// Serves one node until either side ends.
 pub async fn run(
     streams: Arc<NodeStreams>,
     feed: Feed,
     inbound: Streaming<NodeMessage>,
-    out: Out,
+    out: OutboundSender,
     reports: Reports,
     view: View,
 ) {
@@ -40,36 +40,36 @@ pub async fn run(
         tokio::select! {
             () = streams.shutdown.cancelled() => Status::unavailable("this master is stopping"),
             status = until_revoked(&**streams.api.store(), &streams.router, &reports.identity) => status,
-            status = down(&**streams.api.store(), &streams.router, streams.masters.clone(), feed, &out, view) => status,
-            status = up(&streams, &node, inbound, &out, &reports) => status,
+            status = send_state(&**streams.api.store(), &streams.router, streams.masters.clone(), feed, &out, view) => status,
+            status = receive_reports(&streams, &node, inbound, &out, &reports) => status,
         }
     };
-    let ended = panics::contain_async("node-stream", &node, serve).await;
-    let ended = ended.unwrap_or_else(|| Status::internal("this master has failed: connect again"));
+    let ended = panic_guard::catch_async("node-stream", &node, serve).await;
+    let ended = ended.unwrap_or_else(|| Status::internal("internal error on the master; reconnect"));
     tracing::info!(node, reason = ended.message(), "node disconnected");
     let _ = out.try_send(Err(ended));
 }
 
-/// Desired state: everything, then each change.
-async fn down(
+/// Sends the desired state: a full snapshot, then incremental changes.
+async fn send_state(
     store: &dyn Store,
     router: &Arc<Router>,
     mut masters: watch::Receiver<Arc<Members>>,
     mut feed: Feed,
-    out: &Out,
+    out: &OutboundSender,
     view: View,
 ) -> Status {
     let closed = || Status::cancelled("the node closed the stream");
     let mut route = router.join(feed.node(), view.revision());
     let mut health = store.health();
-    let MasterList { masters: known, voters } = list(&masters.borrow_and_update());
-    let welcome = Down::Welcome(Welcome { epoch: view.epoch(), masters: known, voters });
+    let MasterList { masters: addresses, voters } = master_list(&masters.borrow_and_update());
+    let welcome = Down::Welcome(Welcome { epoch: view.epoch(), masters: addresses, voters });
     if !send(out, MasterMessage { message: Some(welcome) }).await {
         return closed();
     }
     if feed.has_policies() {
         route = route.with_policies();
-        feed.beside(route.policies(&view));
+        feed.set_policy_updates(route.policies(&view));
         let follow = Down::PoliciesFollow(PoliciesFollow {});
         if !send(out, MasterMessage { message: Some(follow) }).await {
             return closed();
@@ -83,22 +83,22 @@ async fn down(
                 return closed();
             }
         }
-        let (gained, lost) = feed.moved();
-        route.changed(gained, lost, feed.cursor());
+        let (gained, lost) = feed.take_watch_changes();
+        route.update_keys(gained, lost, feed.cursor());
         tokio::select! {
             Ok(()) = masters.changed() => {
-                let list = Down::Masters(list(&masters.borrow_and_update()));
+                let list = Down::Masters(master_list(&masters.borrow_and_update()));
                 messages = vec![MasterMessage { message: Some(list) }];
                 continue;
             }
-            unchanged = route.news() => feed.skip_to(unchanged),
+            unchanged = route.wait_for_change() => feed.skip_to(unchanged),
             unready = health.wait_for(|health| !health.ready) => {
                 return Status::unavailable(unready.map_or_else(|_| "stopping".to_owned(), |health| health.reason.clone()));
             }
         }
         let view = store.view();
         if feed.has_policies() {
-            feed.beside(route.policies(&view));
+            feed.set_policy_updates(route.policies(&view));
         }
         messages = match feed.step(&view) {
             Ok(messages) => messages,
@@ -107,26 +107,26 @@ async fn down(
     }
 }
 
-fn list(members: &Members) -> MasterList {
+fn master_list(members: &Members) -> MasterList {
     let addresses = members.all.iter().map(|member| member.address.clone()).collect();
     let voters = members.all.iter().filter(|member| member.voter).count();
     MasterList { masters: addresses, voters: u32::try_from(voters).unwrap_or(u32::MAX) }
 }
 
-/// Reports and signs of life.
-async fn up(
+/// Receives reports and heartbeats.
+async fn receive_reports(
     streams: &Arc<NodeStreams>,
     node: &str,
     mut inbound: Streaming<NodeMessage>,
-    out: &Out,
+    out: &OutboundSender,
     reports: &Reports,
 ) -> Status {
-    let permits = Arc::new(Semaphore::new(REPORTS_AT_ONCE));
-    let lanes = Arc::new(Lanes::default());
+    let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REPORTS));
+    let queues = Arc::new(ReportQueues::default());
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}
-        while tasks.len() >= MOST_WAITING {
+        while tasks.len() >= MAX_PENDING_TASKS {
             tasks.join_next().await;
         }
         let message = match inbound.message().await {
@@ -138,32 +138,33 @@ async fn up(
         if let Up::Heartbeat(heartbeat) = message {
             let (relay, node, out) = (streams.relay.clone(), node.to_owned(), out.clone());
             tasks.spawn(async move {
-                let seen = tokio::time::timeout(ACK_WITHIN, relay.seen(&node)).await;
-                if matches!(seen, Ok(Some(_))) {
+                let result = tokio::time::timeout(ACK_TIMEOUT, relay.heartbeat(&node)).await;
+                if matches!(result, Ok(Some(_))) {
                     let ack = Down::HeartbeatAck(HeartbeatAck { sequence: heartbeat.sequence });
                     send(&out, MasterMessage { message: Some(ack) }).await;
                 }
             });
             continue;
         }
-        let lane = Lanes::of(&message);
-        let first = match &lane {
-            Some(lane) => lanes.enter(lane, message),
+        let queue_key = ReportQueues::key_of(&message);
+        let first = match &queue_key {
+            Some(queue_key) => queues.push(queue_key, message),
             None => Some(message),
         };
-        let (lanes, permits) = (lanes.clone(), permits.clone());
+        let (queues, permits) = (queues.clone(), permits.clone());
         let (relay, node, reports, out) = (streams.relay.clone(), node.to_owned(), reports.clone(), out.clone());
         let Some(mut message) = first else { continue };
         tasks.spawn(async move {
             loop {
                 if matches!(message, Up::Node(_)) {
-                    // A report is a sign of life: it must not be judged by an older one.
-                    let _ = tokio::time::timeout(ACK_WITHIN, relay.seen(&node)).await;
+                    // A node report counts as a heartbeat, so that the reported status is not evaluated against an
+                    // older one.
+                    let _ = tokio::time::timeout(ACK_TIMEOUT, relay.heartbeat(&node)).await;
                 }
                 let Ok(permit) = permits.acquire().await else { return };
-                report(reports.clone(), message, &out).await;
+                handle_report(reports.clone(), message, &out).await;
                 drop(permit);
-                match lane.as_deref().and_then(|lane| lanes.next(lane)) {
+                match queue_key.as_deref().and_then(|queue_key| queues.next(queue_key)) {
                     Some(next) => message = next,
                     None => return,
                 }
@@ -172,8 +173,8 @@ async fn up(
     }
 }
 
-/// Carries a report out and answers it. One that panics is answered too: the node tries again.
-async fn report(reports: Reports, message: Up, out: &Out) {
+/// Applies a report and responds. A panic yields an error response, so the node retries.
+async fn handle_report(reports: Reports, message: Up, out: &OutboundSender) {
     let sequence = match &message {
         Up::Pod(report) => report.sequence,
         Up::Gone(report) => report.sequence,
@@ -184,14 +185,14 @@ async fn report(reports: Reports, message: Up, out: &Out) {
         Up::DeviceDrivers(report) => report.sequence,
         _ => 0,
     };
-    let failed = || Some(Answer { sequence, error: "this master has failed".to_owned(), gone: false });
-    let carried_out = panics::contain_async("node-reports", reports.node_name(), carry_out(&reports, message)).await;
-    if let Some(answer) = carried_out.unwrap_or_else(failed).filter(|answer| answer.sequence != 0) {
-        send(out, MasterMessage { message: Some(Down::Answer(answer)) }).await;
+    let failed = || Some(Answer { sequence, error: "internal error on the master".to_owned(), gone: false });
+    let result = panic_guard::catch_async("node-reports", reports.node_name(), apply_report(&reports, message)).await;
+    if let Some(response) = result.unwrap_or_else(failed).filter(|response| response.sequence != 0) {
+        send(out, MasterMessage { message: Some(Down::Answer(response)) }).await;
     }
 }
 
-async fn carry_out(reports: &Reports, message: Up) -> Option<Answer> {
+async fn apply_report(reports: &Reports, message: Up) -> Option<Answer> {
     match message {
         Up::Pod(report) => Some(reports.pod(report).await),
         Up::Gone(report) => Some(reports.gone(report).await),
@@ -206,7 +207,7 @@ async fn carry_out(reports: &Reports, message: Up) -> Option<Answer> {
         }
         Up::Node(report) => {
             if let Err(status) = reports.node(&report).await {
-                tracing::warn!(%status, "a node's report was refused");
+                tracing::warn!(%status, "node report rejected");
             }
             None
         }
@@ -214,7 +215,7 @@ async fn carry_out(reports: &Reports, message: Up) -> Option<Answer> {
     }
 }
 
-async fn send(out: &Out, message: MasterMessage) -> bool {
+async fn send(out: &OutboundSender, message: MasterMessage) -> bool {
     out.send(Ok(message)).await.is_ok()
 }
 
@@ -223,11 +224,11 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
     use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
-    use raftsman_store::border::MemberAt;
+    use raftsman_store::interface::MemberInfo;
     use raftsman_store::memory::MemoryStore;
 
     #[tokio::test]
-    async fn what_changes_between_the_first_view_and_the_stream_is_sent() {
+    async fn sends_changes_made_between_first_view_and_stream_start() {
         let store = Arc::new(MemoryStore::default());
         let view = store.view();
         let key = Key::new(&Resource::from("services"), "x", "s");
@@ -237,7 +238,7 @@ mod tests {
         let stream = tokio::spawn(async move {
             let (members, router) = (watch::Sender::new(Arc::default()), Arc::new(Router::default()));
             tokio::select! {
-                status = down(&*store, &router, members.subscribe(), Feed::new("n1"), &out, view) => status,
+                status = send_state(&*store, &router, members.subscribe(), Feed::new("n1"), &out, view) => status,
                 () = router.follow(&*store) => Status::unavailable("the store has ended"),
             }
         });
@@ -253,16 +254,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_is_told_of_other_masters() {
+    async fn sends_master_list_updates() {
         let store = Arc::new(MemoryStore::default());
         let member =
-            |id: u64| MemberAt { id, name: format!("m{id}"), address: format!("10.0.0.{id}:6444"), voter: id == 1 };
+            |id: u64| MemberInfo { id, name: format!("m{id}"), address: format!("10.0.0.{id}:6444"), voter: id == 1 };
         let members = watch::Sender::new(Arc::new(Members { all: vec![member(1)] }));
         let (out, mut sent) = mpsc::channel(64);
         let view = store.view();
-        let told = members.subscribe();
+        let receiver = members.subscribe();
         let router = Arc::new(Router::default());
-        let stream = tokio::spawn(async move { down(&*store, &router, told, Feed::new("n1"), &out, view).await });
+        let stream =
+            tokio::spawn(async move { send_state(&*store, &router, receiver, Feed::new("n1"), &out, view).await });
         let mut next = async || match sent.recv().await.unwrap().unwrap().message {
             Some(Down::Welcome(welcome)) => Some((welcome.masters, welcome.voters)),
             Some(Down::Masters(list)) => Some((list.masters, list.voters)),
@@ -273,7 +275,7 @@ mod tests {
         loop {
             if let Some((masters, voters)) = next().await {
                 assert_eq!(masters, ["10.0.0.1:6444", "10.0.0.4:6444"]);
-                assert_eq!(voters, 1, "one that learns does not count");
+                assert_eq!(voters, 1, "a learner is not a voter");
                 break;
             }
         }

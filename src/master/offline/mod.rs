@@ -1,4 +1,4 @@
-//! What is done to a master's data directory while no master runs on it.
+//! Offline operations on the data directory of a stopped master: recovery and restore.
 
 mod recover;
 mod restore;

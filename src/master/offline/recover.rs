@@ -1,69 +1,69 @@
-//! A cluster out of this host's data directory alone.
+//! Disaster recovery: forms a single-voter cluster from this host's data directory.
 
 use crate::serve::own_store;
 use crate::{MasterError, Pems};
 use raftsman_api::config::HostConfig;
-use raftsman_store::RecoverPlan;
+use raftsman_store::RecoveryPlan;
 use std::fmt::Write as _;
 
-/// A recovery that was planned.
+/// A planned recovery that has not been executed yet.
 pub struct Recovery(raftsman_store::Recovery);
 
-fn store(error: raftsman_store::border::StoreError) -> MasterError {
+fn store_error(error: raftsman_store::interface::StoreError) -> MasterError {
     MasterError::Store(error.to_string())
 }
 
 impl Recovery {
-    /// Finds out what there is, and changes nothing.
+    /// Inspects the data directory and the other members without changing anything.
     ///
     /// # Errors
-    /// The master runs, the directory holds nothing, or the cluster has its quorum.
+    /// The master is running, the directory is empty, or the cluster still has quorum.
     pub async fn plan(config: &HostConfig) -> Result<Self, MasterError> {
         let pems = Pems::read(&config.pki)?;
-        raftsman_store::Recovery::plan(&own_store(config, &pems)?).await.map(Self).map_err(store)
+        raftsman_store::Recovery::plan(&own_store(config, &pems)?).await.map(Self).map_err(store_error)
     }
 
-    /// What it would do and what could be lost, in words.
+    /// Describes the plan and the possible data loss for the user.
     pub fn describe(&self) -> String {
-        describe(self.0.planned())
+        describe(self.0.summary())
     }
 
-    /// Does it.
+    /// Executes the recovery.
     ///
     /// # Errors
-    /// A master that would be given up still responds. The disk fails; then it is done again.
-    pub async fn carry_out(self) -> Result<RecoverPlan, MasterError> {
-        if let Err(error) = require_others_stopped(self.0.planned()) {
+    /// A master that would be removed still responds, or disk I/O fails (then run the recovery again).
+    pub async fn execute(self) -> Result<RecoveryPlan, MasterError> {
+        if let Err(error) = require_others_stopped(self.0.summary()) {
             self.close().await?;
             return Err(error);
         }
-        self.0.carry_out().await.map_err(store)
+        self.0.execute().await.map_err(store_error)
     }
 
-    /// Leaves everything as it is.
+    /// Closes the store without recovering.
     ///
     /// # Errors
-    /// The disk fails.
+    /// Disk I/O fails.
     pub async fn close(self) -> Result<(), MasterError> {
-        self.0.close().await.map_err(store)
+        self.0.close().await.map_err(store_error)
     }
 }
 
 /// Masters that still run could regain a quorum and form a second cluster.
-fn require_others_stopped(plan: &RecoverPlan) -> Result<(), MasterError> {
-    if plan.answering.is_empty() {
+fn require_others_stopped(plan: &RecoveryPlan) -> Result<(), MasterError> {
+    if plan.reachable.is_empty() {
         return Ok(());
     }
-    let running = plan.answering.join(", ");
+    let running = plan.reachable.join(", ");
     Err(MasterError::Server(format!(
         "nothing was changed: stop the masters that still run ({running}), then recover again"
     )))
 }
 
-fn describe(plan: &RecoverPlan) -> String {
+fn describe(plan: &RecoveryPlan) -> String {
     let mut text = String::new();
-    let given_up: Vec<String> =
-        plan.given_up.iter().map(|(id, name, address)| format!("{name} (member {id}, {address})")).collect();
+    let removed: Vec<String> =
+        plan.lost_voters.iter().map(|(id, name, address)| format!("{name} (member {id}, {address})")).collect();
     // Writing into a string does not fail.
     let _ = writeln!(
         text,
@@ -73,36 +73,34 @@ fn describe(plan: &RecoverPlan) -> String {
     if plan.last_log > plan.committed {
         let _ = writeln!(
             text,
-            "It knows entries up to {} to be committed; the {} after it are kept, though they may never have been acknowledged.",
+            "Entries up to {} are known to be committed; the {} after them are kept, though they may never have been acknowledged.",
             plan.committed,
             plan.last_log - plan.committed
         );
     }
-    if given_up.is_empty() {
-        let _ = writeln!(text, "No other voter is given up.");
+    if removed.is_empty() {
+        let _ = writeln!(text, "No other voter would be removed.");
     } else {
-        let _ = writeln!(text, "Given up: {}.", given_up.join(", "));
+        let _ = writeln!(text, "Voters to remove: {}.", removed.join(", "));
         let _ = writeln!(
             text,
-            "Could be lost: what they acknowledged after entry {} without this master. If one of their disks can still be \
-             read, recover on the host whose log ends last.",
+            "Could be lost: writes that they acknowledged after entry {} without this master. If one of their disks is still readable, recover on the host with the most recent log.",
             plan.last_log
         );
         let _ = writeln!(text, "If these still run anywhere, there will be two clusters: make sure that they are off.");
     }
-    if !plan.answering.is_empty() {
-        let _ = writeln!(text, "Of those {} answer: stop them first.", plan.answering.join(", "));
+    if !plan.reachable.is_empty() {
+        let _ = writeln!(text, "Still responding: {}. Stop them first.", plan.reachable.join(", "));
     }
     let _ = writeln!(
         text,
-        "A new epoch would begin at revision {}: clients list anew, nodes keep their pods until told.",
+        "A new epoch would begin at revision {}: clients relist, and nodes keep their pods until they receive new state.",
         plan.next_revision
     );
-    if !given_up.is_empty() {
+    if !removed.is_empty() {
         let _ = writeln!(
             text,
-            "The others' data directories must be emptied before they start again: they are taken in as learners, and what \
-             they held is refused."
+            "Empty the data directories of the other masters before starting them again: they rejoin as learners, and their old data is rejected."
         );
     }
     text
@@ -113,19 +111,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_that_are_given_up_must_be_off() {
+    fn warns_that_removed_members_must_be_off() {
         let off = "make sure that they are off";
-        let plan = RecoverPlan { member: 1, name: "m1".into(), ..RecoverPlan::default() };
-        assert!(!describe(&plan).contains(off), "there is nobody else");
-        let given_up = vec![(2, "m2".to_owned(), "10.0.0.2:6444".to_owned())];
-        let text = describe(&RecoverPlan { given_up, ..plan });
+        let plan = RecoveryPlan { member: 1, name: "m1".into(), ..RecoveryPlan::default() };
+        assert!(!describe(&plan).contains(off), "there are no other voters");
+        let removed = vec![(2, "m2".to_owned(), "10.0.0.2:6444".to_owned())];
+        let text = describe(&RecoveryPlan { lost_voters: removed, ..plan });
         assert!(text.contains("m2 (member 2, 10.0.0.2:6444)") && text.contains(off), "{text}");
     }
 
     #[test]
     fn recovery_is_refused_while_another_master_runs() {
-        assert!(require_others_stopped(&RecoverPlan::default()).is_ok());
-        let plan = RecoverPlan { answering: vec!["m2".to_owned()], ..RecoverPlan::default() };
+        assert!(require_others_stopped(&RecoveryPlan::default()).is_ok());
+        let plan = RecoveryPlan { reachable: vec!["m2".to_owned()], ..RecoveryPlan::default() };
         assert!(require_others_stopped(&plan).is_err_and(|error| error.to_string().contains("m2")));
     }
 }

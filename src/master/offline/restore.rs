@@ -1,21 +1,23 @@
-//! A backup becomes this host's data directory.
+//! Restores a backup into this host's data directory.
 
 use crate::serve::own_store;
 use crate::{MasterError, Pems};
 use ipnet::IpNet;
 use raftsman_api::config::{HostConfig, NetworkConfig, PerFamily};
 use raftsman_backup::Reader;
-use raftsman_store::Restored;
+use raftsman_store::RestoreSummary;
 use serde::Deserialize;
 use std::io::Read;
 
-/// Makes this host, which must not have run yet, the first master of a new cluster that holds what a backup holds. The other
-/// masters start with empty data directories and get it from this one. The cluster's id is the configuration's: with the
-/// backup's own, nodes that still run go on with their pods; with another, they are strangers.
+/// Makes this host, which must not have run yet, the first master of a new cluster with the backup's contents. The
+/// other masters start with empty data directories and replicate from it.
+///
+/// The cluster ID comes from the configuration. If it is the backup's, running nodes keep their pods; otherwise they
+/// are rejected.
 ///
 /// # Errors
-/// What is in the way; nothing was changed then.
-pub async fn restore<R: Read>(config: &HostConfig, reader: &mut Reader<R>) -> Result<Restored, MasterError> {
+/// The backup cannot be restored; nothing is changed in that case.
+pub async fn restore<R: Read>(config: &HostConfig, reader: &mut Reader<R>) -> Result<RestoreSummary, MasterError> {
     check_ranges(&reader.manifest().network, &config.network).map_err(MasterError::Store)?;
     let pems = Pems::read(&config.pki)?;
     let store = own_store(config, &pems)?;
@@ -66,8 +68,8 @@ mod tests {
         let saved = |pods: &str, services: &str| json!({ "podCidr": pods, "serviceCidr": services }).to_string();
         let manifest = Manifest { network: saved("10.244.0.0/16", "10.97.0.0/16"), ..Manifest::default() };
         let file = write_view(Vec::new(), manifest, &State::default().view(), &[], None).unwrap().0;
-        let refused = restore(&config, &mut Reader::open(&file[..], None).unwrap()).await.unwrap_err().to_string();
-        assert!(refused.contains("network.serviceCidr") && refused.contains("10.97.0.0/16"), "{refused}");
+        let error = restore(&config, &mut Reader::open(&file[..], None).unwrap()).await.unwrap_err().to_string();
+        assert!(error.contains("network.serviceCidr") && error.contains("10.97.0.0/16"), "{error}");
 
         assert!(check_ranges(&saved("10.244.0.0/16,fd00::/56", "10.96.0.0/16"), &config.network).is_err());
         for accepted in [json!(config.network).to_string(), saved("10.244.0.0/17", "10.96.0.0/24"), String::new()] {

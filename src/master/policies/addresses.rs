@@ -1,124 +1,125 @@
-//! The addresses of one selection, in parts that are told one by one.
+//! The address set of one pod selection, split into chunks that are sent individually.
 
 use bytes::Bytes;
-use raftsman_api::isolation::{Addresses as Told, Protocol};
+use raftsman_api::isolation::{AddressSetChunk, Protocol};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// An address, or a port at one.
+/// An address, or an address with a port.
 pub type Member = (IpAddr, Option<(Protocol, u16)>);
 
-/// Parts have no more members than this, on average.
-const MOST: usize = 128;
-/// So many parts are made of one, or one of so many.
-const STEP: usize = 4;
+/// Upper bound on the average number of members per chunk.
+const MAX_AVG_CHUNK_SIZE: usize = 128;
+/// Factor by which the number of chunks grows or shrinks.
+const RESIZE_FACTOR: usize = 4;
 
-/// Members and how many pods have each: for a moment a new pod may have the address of one that has ended.
+/// Members are reference-counted by pod: a new pod may briefly have the address of one that has terminated.
 #[derive(Debug)]
-pub struct Addresses {
-    parts: Vec<Part>,
+pub struct AddressSet {
+    chunks: Vec<Chunk>,
     members: usize,
 }
 
 #[derive(Debug, Default)]
-struct Part {
+struct Chunk {
     members: BTreeMap<Member, u32>,
-    told: Option<Bytes>,
+    encoded: Option<Bytes>,
 }
 
-/// What is to be told after a change.
+/// The chunks to resend after a change.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Changed {
-    /// Nothing.
+pub enum SetChange {
     Nothing,
-    /// This part.
-    Part(usize),
-    /// Everything: there were so many parts before.
+    /// Only the chunk with this index.
+    Chunk(usize),
+    /// All chunks; holds the previous chunk count.
     All(usize),
 }
 
-impl Default for Addresses {
+impl Default for AddressSet {
     fn default() -> Self {
-        Self { parts: vec![Part::default()], members: 0 }
+        Self { chunks: vec![Chunk::default()], members: 0 }
     }
 }
 
-impl Addresses {
-    /// How many parts there are.
-    pub fn parts(&self) -> usize {
-        self.parts.len()
+impl AddressSet {
+    pub fn chunk_count(&self) -> usize {
+        self.chunks.len()
     }
 
-    /// Another pod has this member.
-    pub fn add(&mut self, member: Member) -> Changed {
-        let at = place(member.0, self.parts.len());
-        let Some(part) = self.parts.get_mut(at) else { return Changed::Nothing };
-        let pods = part.members.entry(member).or_default();
+    /// Adds one pod's reference to `member`.
+    pub fn add(&mut self, member: Member) -> SetChange {
+        let index = chunk_index(member.0, self.chunks.len());
+        let Some(chunk) = self.chunks.get_mut(index) else { return SetChange::Nothing };
+        let pods = chunk.members.entry(member).or_default();
         *pods = pods.saturating_add(1);
         if *pods > 1 {
-            return Changed::Nothing;
+            return SetChange::Nothing;
         }
-        part.told = None;
+        chunk.encoded = None;
         self.members += 1;
-        match self.members > MOST * self.parts.len() {
-            true => self.divide(self.parts.len() * STEP),
-            false => Changed::Part(at),
+        match self.members > MAX_AVG_CHUNK_SIZE * self.chunks.len() {
+            true => self.rehash(self.chunks.len() * RESIZE_FACTOR),
+            false => SetChange::Chunk(index),
         }
     }
 
-    /// A pod has it no longer.
-    pub fn remove(&mut self, member: Member) -> Changed {
-        let at = place(member.0, self.parts.len());
-        let Some(part) = self.parts.get_mut(at) else { return Changed::Nothing };
-        let Some(pods) = part.members.get_mut(&member) else { return Changed::Nothing };
+    /// Removes one pod's reference to `member`.
+    pub fn remove(&mut self, member: Member) -> SetChange {
+        let index = chunk_index(member.0, self.chunks.len());
+        let Some(chunk) = self.chunks.get_mut(index) else { return SetChange::Nothing };
+        let Some(pods) = chunk.members.get_mut(&member) else { return SetChange::Nothing };
         *pods = pods.saturating_sub(1);
         if *pods > 0 {
-            return Changed::Nothing;
+            return SetChange::Nothing;
         }
-        part.members.remove(&member);
-        part.told = None;
+        chunk.members.remove(&member);
+        chunk.encoded = None;
         self.members = self.members.saturating_sub(1);
-        // Far below the size at which they were made, so that one pod that comes and goes does not have it all told each time.
-        match self.parts.len() > 1 && self.members * STEP * STEP < MOST * self.parts.len() {
-            true => self.divide(self.parts.len() / STEP),
-            false => Changed::Part(at),
+        // Hysteresis: shrink only far below the growth threshold, so that a flapping pod does not cause a full resend
+        // each time.
+        match self.chunks.len() > 1
+            && self.members * RESIZE_FACTOR * RESIZE_FACTOR < MAX_AVG_CHUNK_SIZE * self.chunks.len()
+        {
+            true => self.rehash(self.chunks.len() / RESIZE_FACTOR),
+            false => SetChange::Chunk(index),
         }
     }
 
-    fn divide(&mut self, parts: usize) -> Changed {
-        let before = std::mem::take(&mut self.parts);
-        self.parts.resize_with(parts.max(1), Part::default);
+    fn rehash(&mut self, chunks: usize) -> SetChange {
+        let before = std::mem::take(&mut self.chunks);
+        self.chunks.resize_with(chunks.max(1), Chunk::default);
         let count = before.len();
-        for (member, pods) in before.into_iter().flat_map(|part| part.members) {
-            let at = place(member.0, self.parts.len());
-            if let Some(part) = self.parts.get_mut(at) {
-                part.members.insert(member, pods);
+        for (member, pods) in before.into_iter().flat_map(|chunk| chunk.members) {
+            let index = chunk_index(member.0, self.chunks.len());
+            if let Some(chunk) = self.chunks.get_mut(index) {
+                chunk.members.insert(member, pods);
             }
         }
-        Changed::All(count)
+        SetChange::All(count)
     }
 
-    /// A part as nodes are told, written once for all of them.
-    pub fn told(&mut self, set: &str, part: usize) -> Option<Bytes> {
-        let part = self.parts.get_mut(part)?;
-        if part.told.is_none() {
-            let pods = part.members.keys().filter(|(_, port)| port.is_none()).map(|(ip, _)| *ip);
+    /// Returns a chunk's JSON, cached and shared by all nodes.
+    pub fn encode_chunk(&mut self, set: &str, chunk: usize) -> Option<Bytes> {
+        let chunk = self.chunks.get_mut(chunk)?;
+        if chunk.encoded.is_none() {
+            let pods = chunk.members.keys().filter(|(_, port)| port.is_none()).map(|(ip, _)| *ip);
             let endpoints =
-                part.members.keys().filter_map(|(ip, port)| port.map(|(protocol, port)| (*ip, protocol, port)));
-            let told = Told { set: set.to_owned(), pods: pods.collect(), endpoints: endpoints.collect() };
-            part.told = serde_json::to_vec(&told).ok().map(Bytes::from);
+                chunk.members.keys().filter_map(|(ip, port)| port.map(|(protocol, port)| (*ip, protocol, port)));
+            let message = AddressSetChunk { set: set.to_owned(), pods: pods.collect(), endpoints: endpoints.collect() };
+            chunk.encoded = serde_json::to_vec(&message).ok().map(Bytes::from);
         }
-        part.told.clone()
+        chunk.encoded.clone()
     }
 }
 
-fn place(ip: IpAddr, parts: usize) -> usize {
+fn chunk_index(ip: IpAddr, chunks: usize) -> usize {
     let mix = |hash: usize, byte: &u8| hash.wrapping_mul(31).wrapping_add(usize::from(*byte));
     let hash = match ip {
         IpAddr::V4(ip) => ip.octets().iter().fold(0, mix),
         IpAddr::V6(ip) => ip.octets().iter().fold(0, mix),
     };
-    hash % parts.max(1)
+    hash % chunks.max(1)
 }
 
 #[cfg(test)]
@@ -126,33 +127,35 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn told(all: &mut Addresses) -> (usize, usize) {
-        let parts: Vec<usize> = (0..all.parts())
-            .map(|part| serde_json::from_slice::<Told>(&all.told("s", part).unwrap()).unwrap().pods.len())
+    fn total_and_largest(set: &mut AddressSet) -> (usize, usize) {
+        let chunks: Vec<usize> = (0..set.chunk_count())
+            .map(|chunk| {
+                serde_json::from_slice::<AddressSetChunk>(&set.encode_chunk("s", chunk).unwrap()).unwrap().pods.len()
+            })
             .collect();
-        (parts.iter().sum(), parts.into_iter().max().unwrap())
+        (chunks.iter().sum(), chunks.into_iter().max().unwrap())
     }
 
     #[test]
-    fn many_addresses_are_told_in_small_parts() {
+    fn large_sets_are_split_into_small_chunks() {
         let member = |n: u32| (IpAddr::from((0x0af4_0000 + n).to_be_bytes()), None);
-        let (mut all, mut everything) = (Addresses::default(), 0);
+        let (mut set, mut rehashes) = (AddressSet::default(), 0);
         for n in 0..5000 {
-            everything += usize::from(matches!(all.add(member(n)), Changed::All(_)));
+            rehashes += usize::from(matches!(set.add(member(n)), SetChange::All(_)));
         }
-        assert_eq!((all.parts(), everything), (64, 3));
-        let (count, most) = told(&mut all);
-        assert!(count == 5000 && most < 3 * MOST, "{most}");
+        assert_eq!((set.chunk_count(), rehashes), (64, 3));
+        let (count, largest) = total_and_largest(&mut set);
+        assert!(count == 5000 && largest < 3 * MAX_AVG_CHUNK_SIZE, "{largest}");
         assert_eq!(
-            (all.add(member(7)), all.remove(member(7))),
-            (Changed::Nothing, Changed::Nothing),
-            "another has it still"
+            (set.add(member(7)), set.remove(member(7))),
+            (SetChange::Nothing, SetChange::Nothing),
+            "another pod still has the address"
         );
-        assert!(matches!(all.remove(member(7)), Changed::Part(_)));
+        assert!(matches!(set.remove(member(7)), SetChange::Chunk(_)));
         for n in 0..4990 {
-            let _ = all.remove(member(n));
+            let _ = set.remove(member(n));
         }
-        assert_eq!((all.parts(), told(&mut all).0), (1, 10));
-        assert_eq!(all.remove(member(0)), Changed::Nothing);
+        assert_eq!((set.chunk_count(), total_and_largest(&mut set).0), (1, 10));
+        assert_eq!(set.remove(member(0)), SetChange::Nothing);
     }
 }

@@ -1,4 +1,4 @@
-//! What network policies look at in a pod.
+//! The pod fields that NetworkPolicy evaluation needs.
 
 use raftsman_api::isolation::Protocol;
 use raftsman_state::Object;
@@ -11,22 +11,19 @@ pub type Label = (Arc<str>, Arc<str>);
 /// Labels, sorted by key.
 pub type Labels = Vec<Label>;
 
-/// The value of a label.
 pub fn label<'a>(labels: &'a [Label], key: &str) -> Option<&'a str> {
-    let at = labels.binary_search_by(|(known, _)| (**known).cmp(key)).ok()?;
+    let at = labels.binary_search_by(|(entry, _)| (**entry).cmp(key)).ok()?;
     labels.get(at).map(|(_, value)| &**value)
 }
 
-/// A pod that has a node and an address of its own there, or will have one.
+/// A scheduled pod that has, or will get, its own IP address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PodFacts {
-    /// Where it runs.
     pub node: String,
-    /// Its labels.
     pub labels: Labels,
-    /// Its addresses, once it has them.
+    /// Empty until addresses are assigned.
     pub addresses: Vec<IpAddr>,
-    /// Ports that have names.
+    /// Named container ports.
     pub ports: Vec<(String, Protocol, u16)>,
 }
 
@@ -73,20 +70,21 @@ struct Ip {
 }
 
 impl PodFacts {
-    /// Of an object. None for a pod without a node, on its host's own network, or that has ended: another may have its address.
+    /// Returns `None` for a pod that is unscheduled, uses the host network, or has terminated (its address may have
+    /// been reused).
     ///
     /// # Errors
-    /// It is no pod.
-    pub fn read(object: &Object) -> Result<Option<Self>, serde_json::Error> {
-        // Not the shared typed form: that would stay in memory for as long as the pod is as it is.
+    /// The object is not a valid pod.
+    pub fn from_object(object: &Object) -> Result<Option<Self>, serde_json::Error> {
+        // Avoid the shared typed form, which would stay in memory until the pod changes.
         let Pod { spec, status } = serde_json::from_slice(&object.json)?;
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
-        let ended = status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase);
-        let Some(node) = spec.node_name.filter(|node| !node.is_empty() && !ended) else { return Ok(None) };
+        let is_terminal = status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase);
+        let Some(node) = spec.node_name.filter(|node| !node.is_empty() && !is_terminal) else { return Ok(None) };
         if spec.host_network == Some(true) {
             return Ok(None);
         }
-        let all = status.pod_ips.into_iter().flatten().filter_map(|one| one.ip);
+        let all = status.pod_ips.into_iter().flatten().filter_map(|entry| entry.ip);
         let mut addresses: Vec<IpAddr> = all.filter_map(|ip| ip.parse().ok()).collect();
         if addresses.is_empty() {
             addresses.extend(status.pod_ip.and_then(|ip| ip.parse::<IpAddr>().ok()));
@@ -94,7 +92,7 @@ impl PodFacts {
         let containers = spec.containers.into_iter().chain(spec.init_containers).flatten();
         let ports = containers.flat_map(|container| container.ports.into_iter().flatten());
         let ports = ports.filter_map(|port| {
-            let protocol = Protocol::named(port.protocol.as_deref())?;
+            let protocol = Protocol::from_name(port.protocol.as_deref())?;
             Some((port.name?, protocol, u16::try_from(port.container_port?).ok()?))
         });
         Ok(Some(Self { node, labels: object.meta.labels.clone(), addresses, ports: ports.collect() }))

@@ -1,9 +1,9 @@
-//! The index, kept from the views of this master.
+//! Keeps the NetworkPolicy index in sync with this master's store.
 
 use super::facts::PodFacts;
 use super::index::{Index, Kind};
-use super::told::News;
-use super::translate::{Translated, translate};
+use super::translate::{TranslatedPolicy, translate};
+use super::update::PolicyUpdates;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use raftsman_api::isolation::Policy;
 use raftsman_state::{Compacted, Key, Object, Resource, View};
@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 
 const KINDS: [Kind; 3] = [Kind::Namespace, Kind::Policy, Kind::Pod];
 
-/// What the nodes' streams are told of network policies.
+/// The NetworkPolicy state of all node streams.
 #[derive(Default)]
 pub struct Policies {
     index: Index,
-    /// The revision up to which it knows everything.
+    /// The revision up to which the index is current.
     cursor: Option<u64>,
 }
 
@@ -28,62 +28,62 @@ fn resource(kind: Kind) -> Resource {
 }
 
 impl Policies {
-    /// A stream to a node begins.
+    /// Registers a node's stream.
     pub fn join(&mut self, id: u64, node: &str) {
         self.index.join(id, node);
     }
 
-    /// It has ended.
+    /// Unregisters a stream.
     pub fn leave(&mut self, id: u64) {
         self.index.leave(id);
     }
 
-    /// What a stream is to be told by this view.
-    pub fn news(&mut self, id: u64, view: &View) -> News {
-        self.follow(view);
-        self.index.news(id)
+    /// Returns the pending updates for a stream as of `view`.
+    pub fn take_updates(&mut self, id: u64, view: &View) -> PolicyUpdates {
+        self.sync(view);
+        self.index.take_updates(id)
     }
 
-    /// Takes in what has changed. Gives the streams that it concerns.
-    pub fn absorb(&mut self, view: &View) -> BTreeSet<u64> {
+    /// Applies the changes up to `view` and returns the affected streams.
+    pub fn apply_changes(&mut self, view: &View) -> BTreeSet<u64> {
         if !self.index.is_idle() {
-            self.follow(view);
+            self.sync(view);
         }
-        self.index.woken()
+        self.index.take_woken()
     }
 
-    fn follow(&mut self, view: &View) {
+    fn sync(&mut self, view: &View) {
         let to = view.revision();
         let done = match self.cursor {
             Some(from) if from >= to => true,
-            Some(from) => self.step(view, from).is_ok(),
+            Some(from) => self.replay_changes(view, from).is_ok(),
             None => false,
         };
         if !done {
-            self.look_anew(view);
+            self.relist(view);
         }
         self.cursor = self.cursor.max(Some(to));
     }
 
-    fn step(&mut self, view: &View, from: u64) -> Result<(), Compacted> {
+    fn replay_changes(&mut self, view: &View, from: u64) -> Result<(), Compacted> {
         for kind in KINDS {
             for change in view.changes_after(&resource(kind), from)? {
-                self.take(kind, &change.object, change.deleted);
+                self.apply_object(kind, &change.object, change.deleted);
             }
         }
         Ok(())
     }
 
-    /// History does not reach back to where it stood.
-    fn look_anew(&mut self, view: &View) {
+    /// Rebuilds the index from a full list, when history does not reach back to the cursor.
+    fn relist(&mut self, view: &View) {
         for kind in KINDS {
-            view.list(&resource(kind), None).for_each(|object| self.take(kind, object, false));
+            view.list(&resource(kind), None).for_each(|object| self.apply_object(kind, object, false));
         }
-        let there = |kind: Kind, namespace: &str, name: &str| {
+        let exists = |kind: Kind, namespace: &str, name: &str| {
             let (namespace, name) = if kind == Kind::Namespace { ("", namespace) } else { (namespace, name) };
             view.get(&Key::new(&resource(kind), namespace, name)).is_some()
         };
-        for (kind, namespace, name) in self.index.beyond(there) {
+        for (kind, namespace, name) in self.index.stale_entries(exists) {
             match kind {
                 Kind::Namespace => self.index.set_namespace(&namespace, None),
                 Kind::Policy => self.index.set_policy(&namespace, &name, None),
@@ -92,15 +92,15 @@ impl Policies {
         }
     }
 
-    fn take(&mut self, kind: Kind, object: &Object, gone: bool) {
+    fn apply_object(&mut self, kind: Kind, object: &Object, deleted: bool) {
         let (namespace, name) = (object.key.namespace(), object.key.name());
         match kind {
-            Kind::Namespace => self.index.set_namespace(name, (!gone).then(|| object.meta.labels.clone())),
-            Kind::Policy => self.index.set_policy(namespace, name, (!gone).then(|| read(object))),
+            Kind::Namespace => self.index.set_namespace(name, (!deleted).then(|| object.meta.labels.clone())),
+            Kind::Policy => self.index.set_policy(namespace, name, (!deleted).then(|| parse_policy(object))),
             Kind::Pod => {
-                let pod = if gone { Ok(None) } else { PodFacts::read(object) };
+                let pod = if deleted { Ok(None) } else { PodFacts::from_object(object) };
                 let pod = pod.unwrap_or_else(|error| {
-                    tracing::error!(namespace, name, %error, "a pod cannot be read: no network policy allows it anything");
+                    tracing::error!(namespace, name, %error, "failed to parse pod; it matches no network policy peer");
                     None
                 });
                 self.index.set_pod(namespace, name, pod);
@@ -109,15 +109,15 @@ impl Policies {
     }
 }
 
-/// The policy. What cannot be read of it allows nothing.
-fn read(object: &Object) -> Translated {
-    let read = serde_json::from_slice::<NetworkPolicy>(&object.json);
-    let translated = read.map(|policy| translate(&object.key.object.namespace, &policy)).unwrap_or_else(|error| {
+/// Parses and translates a policy. Parts that cannot be parsed allow nothing.
+fn parse_policy(object: &Object) -> TranslatedPolicy {
+    let parsed = serde_json::from_slice::<NetworkPolicy>(&object.json);
+    let translated = parsed.map(|policy| translate(&object.key.object.namespace, &policy)).unwrap_or_else(|error| {
         let policy = Policy { ingress: Some(Vec::new()), egress: Some(Vec::new()), ..Policy::default() };
-        Translated { policy, problems: vec![error.to_string()], ..Translated::default() }
+        TranslatedPolicy { policy, problems: vec![error.to_string()], ..TranslatedPolicy::default() }
     });
     for problem in &translated.problems {
-        tracing::error!(policy = %object.key, problem, "a part of a network policy cannot be read, and allows nothing");
+        tracing::error!(policy = %object.key, problem, "part of a network policy is invalid and allows nothing");
     }
     translated
 }

@@ -1,22 +1,23 @@
-//! Who may talk to whom: what the objects say, against the rules that two nodes make of what this master tells them.
+//! Connectivity matrix: compares what the policies allow with the rules that two simulated nodes build from this
+//! master's updates.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use super::Policies;
-use super::index_tests::{Dice, policy, some_labels};
-use super::told::{News, Told};
+use super::index_tests::{TestRng, policy, random_labels};
+use super::update::{PolicyUpdate, PolicyUpdates};
 use bytes::Bytes;
 use ipnet::IpNet;
 use parking_lot::RwLock;
-use raftsman_network::border::Protocol;
-use raftsman_network::{Connection, PolicyTrial};
-use raftsman_node::world::{Asked, World};
+use raftsman_network::interface::Protocol;
+use raftsman_network::{Connection, PolicySimulator};
+use raftsman_node::object_cache::{ObjectCache, PolicyTracker};
 use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-const SPACES: [&str; 3] = ["x", "y", "z"];
+const NAMESPACES: [&str; 3] = ["x", "y", "z"];
 const NODES: [&str; 2] = ["n1", "n2"];
 const POLICIES: &str = "networking.k8s.io/networkpolicies";
 const PORTS: [(Protocol, &str, u16); 6] = [
@@ -31,8 +32,8 @@ const PORTS: [(Protocol, &str, u16); 6] = [
 /// Objects by resource, namespace and name.
 type Objects = BTreeMap<(&'static str, String, String), Value>;
 
-/// The API's documentation, read literally.
-mod documentation {
+/// Reference implementation: a literal reading of the NetworkPolicy API documentation.
+mod reference {
     use super::*;
 
     fn has(labels: &Value, key: &Value, value: &Value) -> bool {
@@ -43,13 +44,13 @@ mod documentation {
     pub fn selects(selector: &Value, labels: &Value) -> bool {
         let mut pairs = selector["matchLabels"].as_object().into_iter().flatten();
         let mut expressions = selector["matchExpressions"].as_array().into_iter().flatten();
-        let values = |one: &Value| one["values"].as_array().cloned().unwrap_or_default();
+        let values = |expression: &Value| expression["values"].as_array().cloned().unwrap_or_default();
         pairs.all(|(key, value)| labels.get(key) == Some(value))
-            && expressions.all(|one| match one["operator"].as_str().unwrap() {
-                "In" => values(one).iter().any(|value| has(labels, &one["key"], value)),
-                "NotIn" => !values(one).iter().any(|value| has(labels, &one["key"], value)),
-                "Exists" => labels.get(one["key"].as_str().unwrap()).is_some(),
-                "DoesNotExist" => labels.get(one["key"].as_str().unwrap()).is_none(),
+            && expressions.all(|expression| match expression["operator"].as_str().unwrap() {
+                "In" => values(expression).iter().any(|value| has(labels, &expression["key"], value)),
+                "NotIn" => !values(expression).iter().any(|value| has(labels, &expression["key"], value)),
+                "Exists" => labels.get(expression["key"].as_str().unwrap()).is_some(),
+                "DoesNotExist" => labels.get(expression["key"].as_str().unwrap()).is_none(),
                 other => unreachable!("{other}"),
             })
     }
@@ -62,14 +63,14 @@ mod documentation {
             return within(&block["cidr"]) && !block["except"].as_array().into_iter().flatten().any(within);
         }
         let namespace = pod["metadata"]["namespace"].as_str().unwrap();
-        let space = match peer.get("namespaceSelector") {
+        let ns = match peer.get("namespaceSelector") {
             Some(selector) => {
-                let space = &objects[&("namespaces", String::new(), namespace.to_owned())];
-                selects(selector, &space["metadata"]["labels"])
+                let ns = &objects[&("namespaces", String::new(), namespace.to_owned())];
+                selects(selector, &ns["metadata"]["labels"])
             }
             None => own == namespace,
         };
-        space && peer.get("podSelector").is_none_or(|selector| selects(selector, &pod["metadata"]["labels"]))
+        ns && peer.get("podSelector").is_none_or(|selector| selects(selector, &pod["metadata"]["labels"]))
     }
 
     /// "port: a numerical or named port on a pod. If this field is not provided, this matches all port names and numbers."
@@ -92,75 +93,89 @@ mod documentation {
 
     /// "A pod is isolated if there is any policy that selects it and has that direction in its policyTypes; then only those
     /// connections are allowed that some such policy allows."
-    fn lets(objects: &Objects, ingress: bool, (from, to): (&Value, &Value), protocol: &str, port: u16) -> bool {
+    fn direction_allows(
+        objects: &Objects,
+        ingress: bool,
+        (from, to): (&Value, &Value),
+        protocol: &str,
+        port: u16,
+    ) -> bool {
         let (own, other) = if ingress { (to, from) } else { (from, to) };
         let (kind, rules, peers) = if ingress { ("Ingress", "ingress", "from") } else { ("Egress", "egress", "to") };
         let namespace = own["metadata"]["namespace"].as_str().unwrap();
-        let here = objects.iter().filter(|((resource, of, _), _)| *resource == POLICIES && of == namespace);
-        let isolating = here.map(|(_, policy)| &policy["spec"]).filter(|spec| {
+        let in_namespace =
+            objects.iter().filter(|((resource, value, _), _)| *resource == POLICIES && value == namespace);
+        let isolating = in_namespace.map(|(_, policy)| &policy["spec"]).filter(|spec| {
             selects(&spec["podSelector"], &own["metadata"]["labels"])
-                && spec["policyTypes"].as_array().unwrap().iter().any(|of| of == kind)
+                && spec["policyTypes"].as_array().unwrap().iter().any(|value| value == kind)
         });
         let isolating: Vec<&Value> = isolating.collect();
-        let any = |list: &Value, fits: &dyn Fn(&Value) -> bool| {
-            list.as_array().is_none_or(|list| list.is_empty() || list.iter().any(fits))
+        let any = |list: &Value, matches_rule: &dyn Fn(&Value) -> bool| {
+            list.as_array().is_none_or(|list| list.is_empty() || list.iter().any(matches_rule))
         };
-        let fits = |rule: &Value| {
+        let matches_rule = |rule: &Value| {
             any(&rule[peers], &|peer| is_peer(objects, namespace, peer, other))
                 && any(&rule["ports"], &|wanted| is_port(wanted, to, protocol, port))
         };
-        isolating.is_empty() || isolating.iter().any(|spec| spec[rules].as_array().into_iter().flatten().any(fits))
+        isolating.is_empty()
+            || isolating.iter().any(|spec| spec[rules].as_array().into_iter().flatten().any(matches_rule))
     }
 
     /// "For a connection to be allowed, both the egress policy on the source pod and the ingress policy on the destination pod need
     /// to allow it." A pod cannot block access to itself.
     pub fn allows(objects: &Objects, from: &Value, to: &Value, protocol: &str, port: u16) -> bool {
         from["metadata"]["uid"] == to["metadata"]["uid"]
-            || [true, false].into_iter().all(|ingress| lets(objects, ingress, (from, to), protocol, port))
+            || [true, false].into_iter().all(|ingress| direction_allows(objects, ingress, (from, to), protocol, port))
     }
 }
 
-/// A node as its agent and its kernel would be.
+/// Simulates a node's agent and kernel.
 struct Node {
-    world: RwLock<World>,
-    asked: Asked,
-    rules: PolicyTrial,
-    /// Uids of its pods that have an interface, with the address.
+    cache: RwLock<ObjectCache>,
+    tracker: PolicyTracker,
+    rules: PolicySimulator,
+    /// Addresses of the pods that have an interface, by UID.
     attached: BTreeMap<String, IpAddr>,
 }
 
 impl Node {
     fn new() -> Self {
-        let (world, asked, attached) = Default::default();
-        Self { world, asked, rules: PolicyTrial::new().unwrap(), attached }
+        let (cache, tracker, attached) = Default::default();
+        Self { cache, tracker, rules: PolicySimulator::new().unwrap(), attached }
     }
 
-    /// Takes in what it is told, and does what the agent does then: a pod is isolated before it is attached.
-    fn take(&mut self, node: &str, news: News, objects: &Objects, changed: &(&'static str, String, String)) {
-        let take = |Told { resource, namespace, name, json }: Told| {
+    /// Applies updates in the agent's order: a pod is isolated before it is attached.
+    fn apply(
+        &mut self,
+        node: &str,
+        updates: PolicyUpdates,
+        objects: &Objects,
+        changed: &(&'static str, String, String),
+    ) {
+        let apply_put = |PolicyUpdate { resource, namespace, name, json }: PolicyUpdate| {
             let name = (namespace, name);
             match json.is_empty() {
-                true => drop(self.world.write().delete(resource, &name)),
-                false => drop(self.world.write().put(resource, &name, &json).unwrap()),
+                true => drop(self.cache.write().delete(resource, &name)),
+                false => drop(self.cache.write().put(resource, &name, &json).unwrap()),
             }
         };
-        news.puts.into_iter().for_each(take);
+        updates.puts.into_iter().for_each(apply_put);
         let own = |pod: &&Value| pod["spec"]["nodeName"] == node;
         let (resource, namespace, name) = changed;
         if *resource == "pods" {
             let name = (namespace.clone(), name.clone());
             match objects.get(changed).filter(own) {
-                Some(pod) => drop(self.world.write().put("pods", &name, pod.to_string().as_bytes()).unwrap()),
-                None => drop(self.world.write().delete("pods", &name)),
+                Some(pod) => drop(self.cache.write().put("pods", &name, pod.to_string().as_bytes()).unwrap()),
+                None => drop(self.cache.write().delete("pods", &name)),
             }
         }
-        for Told { resource, namespace, name, .. } in news.deletes {
-            self.world.write().delete(resource, &(namespace, name));
+        for PolicyUpdate { resource, namespace, name, .. } in updates.deletes {
+            self.cache.write().delete(resource, &(namespace, name));
         }
-        let asked = self.asked.news(&self.world);
-        if !asked.is_empty() {
-            self.rules.update(&asked).unwrap();
-            self.asked.all = true;
+        let update = self.tracker.update(&self.cache);
+        if !update.is_empty() {
+            self.rules.update(&update).unwrap();
+            self.tracker.is_synced = true;
         }
         let pods = objects.iter().filter(|((resource, ..), _)| *resource == "pods").map(|(_, pod)| pod).filter(own);
         let now: BTreeMap<String, IpAddr> =
@@ -185,7 +200,7 @@ struct Cluster {
     state: State,
     policies: Policies,
     nodes: [Node; 2],
-    made: usize,
+    pods_created: usize,
 }
 
 impl Cluster {
@@ -193,7 +208,7 @@ impl Cluster {
         let mut policies = Policies::default();
         NODES.iter().zip(0..).for_each(|(node, id)| policies.join(id, node));
         let nodes = [Node::new(), Node::new()];
-        Self { objects: Objects::new(), state: State::default(), policies, nodes, made: 0 }
+        Self { objects: Objects::new(), state: State::default(), policies, nodes, pods_created: 0 }
     }
 
     fn set(&mut self, at: (&'static str, String, String), object: Option<Value>) {
@@ -215,34 +230,34 @@ impl Cluster {
         }
         let view = self.state.view();
         for ((id, name), node) in (0..).zip(NODES).zip(&mut self.nodes) {
-            node.take(name, self.policies.news(id, &view), &self.objects, &at);
+            node.apply(name, self.policies.take_updates(id, &view), &self.objects, &at);
         }
     }
 
-    /// Changes one thing. Pods have addresses that no other had.
-    fn change(&mut self, dice: &mut Dice) -> String {
-        let namespace = dice.one(&SPACES).to_owned();
-        let (at, object) = match dice.below(8) {
+    /// Makes one random change. Pod addresses are never reused.
+    fn change(&mut self, rng: &mut TestRng) -> String {
+        let namespace = rng.choose(&NAMESPACES).to_owned();
+        let (at, object) = match rng.below(8) {
             0 => {
-                let object = json!({ "metadata": { "name": namespace, "labels": some_labels(dice) } });
+                let object = json!({ "metadata": { "name": namespace, "labels": random_labels(rng) } });
                 (("namespaces", String::new(), namespace), Some(object))
             }
             1..4 => {
-                let object = (dice.below(4) > 0).then(|| serde_json::to_value(policy(dice)).unwrap());
-                ((POLICIES, namespace, format!("np{}", dice.below(2))), object)
+                let object = (rng.below(4) > 0).then(|| serde_json::to_value(policy(rng)).unwrap());
+                ((POLICIES, namespace, format!("np{}", rng.below(2))), object)
             }
             _ => {
-                let name = format!("p{}", dice.below(3));
+                let name = format!("p{}", rng.below(3));
                 let at = ("pods", namespace, name);
-                let known = self.objects.get(&at).cloned();
-                let object = match (known, dice.below(4)) {
+                let entry = self.objects.get(&at).cloned();
+                let object = match (entry, rng.below(4)) {
                     (Some(_), 0) => None,
-                    // Its labels change.
+                    // Change the pod's labels.
                     (Some(mut pod), _) => {
-                        pod["metadata"]["labels"] = json!(some_labels(dice));
+                        pod["metadata"]["labels"] = json!(random_labels(rng));
                         Some(pod)
                     }
-                    (None, _) => Some(self.pod(dice, &at)),
+                    (None, _) => Some(self.pod(rng, &at)),
                 };
                 (at, object)
             }
@@ -252,20 +267,20 @@ impl Cluster {
         step
     }
 
-    fn pod(&mut self, dice: &mut Dice, (_, namespace, name): &(&'static str, String, String)) -> Value {
-        self.made += 1;
-        let ports = json!([{ "name": "http", "protocol": "TCP", "containerPort": dice.one(&[80, 8080]) }]);
+    fn pod(&mut self, rng: &mut TestRng, (_, namespace, name): &(&'static str, String, String)) -> Value {
+        self.pods_created += 1;
+        let ports = json!([{ "name": "http", "protocol": "TCP", "containerPort": rng.choose(&[80, 8080]) }]);
         json!({
             "metadata": {
-                "namespace": namespace, "name": name, "uid": format!("u{}", self.made), "labels": some_labels(dice),
+                "namespace": namespace, "name": name, "uid": format!("u{}", self.pods_created), "labels": random_labels(rng),
             },
-            "spec": { "nodeName": dice.one(&NODES), "containers": [{ "name": "c", "ports": ports }] },
-            "status": { "podIP": format!("10.244.1.{}", self.made) },
+            "spec": { "nodeName": rng.choose(&NODES), "containers": [{ "name": "c", "ports": ports }] },
+            "status": { "podIP": format!("10.244.1.{}", self.pods_created) },
         })
     }
 
-    /// The first connection about which the rules and the objects do not agree.
-    fn disagreement(&self) -> Option<String> {
+    /// Returns the first connection on which the rules and the reference disagree.
+    fn find_mismatch(&self) -> Option<String> {
         let pods = || self.objects.iter().filter(|((resource, ..), _)| *resource == "pods").map(|(_, pod)| pod);
         let rules = |pod: &Value| &self.nodes[usize::from(pod["spec"]["nodeName"] == NODES[1])].rules;
         for (from, to) in pods().flat_map(|from| pods().map(move |to| (from, to))) {
@@ -273,9 +288,9 @@ impl Cluster {
             for (protocol, name, port) in PORTS {
                 let connection = Connection { from: ip(from), to: ip(to), protocol, port };
                 let passes = [from, to].into_iter().all(|end| rules(end).forwards(&connection).unwrap());
-                let allowed = documentation::allows(&self.objects, from, to, name, port);
+                let allowed = reference::allows(&self.objects, from, to, name, port);
                 if passes != allowed {
-                    let rules = if passes { "pass" } else { "are held back" };
+                    let rules = if passes { "pass" } else { "are dropped" };
                     return Some(format!("{connection:?}: allowed is {allowed}, and packets {rules}"));
                 }
             }
@@ -285,35 +300,35 @@ impl Cluster {
 }
 
 #[test]
-fn every_pair_of_pods_talks_as_the_objects_say_after_every_change() {
-    let mut held_back = 0;
+fn connectivity_matches_policies_after_every_change() {
+    let mut with_policies = 0;
     for seed in 0..12 {
-        let (mut dice, mut cluster, mut steps) = (Dice(seed), Cluster::new(), Vec::new());
-        for namespace in SPACES {
+        let (mut rng, mut cluster, mut steps) = (TestRng(seed), Cluster::new(), Vec::new());
+        for namespace in NAMESPACES {
             let object = json!({ "metadata": { "name": namespace } });
             cluster.set(("namespaces", String::new(), namespace.to_owned()), Some(object));
         }
         for _ in 0..30 {
-            steps.push(cluster.change(&mut dice));
-            let wrong = cluster.disagreement();
-            assert_eq!(wrong, None, "seed {seed}, after {steps:#?}");
+            steps.push(cluster.change(&mut rng));
+            let mismatch = cluster.find_mismatch();
+            assert_eq!(mismatch, None, "seed {seed}, after {steps:#?}");
         }
-        held_back += usize::from(cluster.objects.keys().any(|(resource, ..)| *resource == POLICIES));
+        with_policies += usize::from(cluster.objects.keys().any(|(resource, ..)| *resource == POLICIES));
     }
-    assert!(held_back > 6, "most of the clusters had policies to look at: {held_back}");
+    assert!(with_policies > 6, "most clusters must have had policies: {with_policies}");
 }
 
 #[test]
-fn the_matrix_notices_rules_that_are_not_what_the_objects_say() {
+fn matrix_detects_stale_rules() {
     let mut cluster = Cluster::new();
-    for namespace in SPACES {
+    for namespace in NAMESPACES {
         let object = json!({ "metadata": { "name": namespace } });
         cluster.set(("namespaces", String::new(), namespace.to_owned()), Some(object));
     }
-    let mut dice = Dice(1);
+    let mut rng = TestRng(1);
     for name in ["p0", "p1", "p2"] {
         let at = ("pods", "x".to_owned(), name.to_owned());
-        let mut pod = cluster.pod(&mut dice, &at);
+        let mut pod = cluster.pod(&mut rng, &at);
         pod["metadata"]["labels"] = json!({ "app": name });
         cluster.set(at, Some(pod));
     }
@@ -322,8 +337,8 @@ fn the_matrix_notices_rules_that_are_not_what_the_objects_say() {
         json!({ "podSelector": { "matchLabels": { "app": "p0" } }, "policyTypes": ["Ingress"], "ingress": from });
     let at = (POLICIES, "x".to_owned(), "np".to_owned());
     cluster.set(at.clone(), Some(json!({ "metadata": {}, "spec": spec })));
-    assert_eq!(cluster.disagreement(), None);
-    // The objects change, and nobody is told: a port more, a direction more, a peer less, no policy at all.
+    assert_eq!(cluster.find_mismatch(), None);
+    // Change the policy without updating the nodes: its port, its directions, its peer, the pods that it selects.
     let policy = cluster.objects[&at].clone();
     for (pointer, value) in [
         ("/spec/ingress/0/ports/0/port", json!(81)),
@@ -334,8 +349,8 @@ fn the_matrix_notices_rules_that_are_not_what_the_objects_say() {
         let mut other = policy.clone();
         *other.pointer_mut(pointer).expect("a field of the policy") = value;
         cluster.objects.insert(at.clone(), other);
-        assert!(cluster.disagreement().is_some(), "{pointer}");
+        assert!(cluster.find_mismatch().is_some(), "{pointer}");
     }
     cluster.objects.insert(at, policy);
-    assert_eq!(cluster.disagreement(), None);
+    assert_eq!(cluster.find_mismatch(), None);
 }

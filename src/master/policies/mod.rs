@@ -1,20 +1,20 @@
-//! Which addresses the network policies' peers have, and which node must know: an index kept from changes. Pure.
+//! Incremental index of the addresses of NetworkPolicy peers and of the nodes that need them. Performs no I/O.
 //!
-//! A node is told the policies of the namespaces of its pods, and of each selection of pods that these name the addresses, in
-//! parts: a change of one pod costs the nodes that it concerns one small part. Policies and parts are called the same by every
-//! master, so that a node which goes to another one has nothing to change.
+//! A node receives the policies of its pods' namespaces, and the addresses of each pod selection that they reference.
+//! Addresses are sent in chunks, so a change to one pod costs each affected node one small chunk. All masters give
+//! policies and chunks the same names, so a node that switches masters has nothing to change.
 
 mod addresses;
 mod facts;
-mod finder;
 mod follow;
 mod index;
 mod selection;
-mod told;
+mod selector_index;
 mod translate;
+mod update;
 
 pub use follow::Policies;
-pub use told::{News, Told};
+pub use update::{PolicyUpdate, PolicyUpdates};
 
 #[cfg(test)]
 mod index_tests;

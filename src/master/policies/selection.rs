@@ -1,31 +1,28 @@
-//! Pods as policies name them.
+//! Pod selections: the pods that a NetworkPolicy peer refers to.
 
 use raftsman_api::isolation::Protocol;
 use raftsman_api::selector::Selector;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// Pods by their labels and those of their namespace, wherever they run.
+/// Selects pods on any node by their labels and their namespace's labels.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selection {
-    /// In which namespaces.
     pub scope: Scope,
-    /// Which of the pods there.
     pub pods: Selector,
-    /// If not the pods as a whole: their ports of this name.
+    /// If set, selects only the pods' ports with this protocol and name.
     pub port: Option<(Protocol, String)>,
 }
 
-/// Namespaces.
+/// The namespaces that a selection covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scope {
-    /// This one.
     One(Arc<str>),
-    /// Those with such labels.
+    /// All namespaces that match the selector.
     Labelled(Selector),
 }
 
-/// The same text for the same value, by every master of a program.
+/// Hashes the value's `Debug` output, so that all masters running the same binary derive the same name.
 fn name(value: &impl std::fmt::Debug) -> Arc<str> {
     let hash = Sha256::digest(format!("{value:?}"));
     hash.iter().take(12).map(|byte| format!("{byte:02x}")).collect::<String>().into()
@@ -37,14 +34,13 @@ impl Selection {
         Self { scope: Scope::Labelled(Selector::default()), pods: Selector::default(), port: Some(port) }
     }
 
-    /// What its set of addresses is called.
+    /// The name of the selection's address set.
     pub fn name(&self) -> Arc<str> {
         name(self)
     }
 }
 
 impl Scope {
-    /// What it is called.
     pub fn name(&self) -> Arc<str> {
         name(self)
     }

@@ -4,22 +4,22 @@ use super::capacity::Usage;
 use super::limits::MIB;
 use super::throttle::WriteClass;
 use raftsman_state::{Body, Key, Meta, Object, Op, Txn, View};
-use raftsman_store::border::StoreError;
+use raftsman_store::interface::StoreError;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 /// Writes up to this size add little to log and history.
 const SMALL_WRITE: u64 = 64 << 10;
 
-/// The most that marking an object for deletion adds: a timestamp, finalizers, a condition.
+/// Upper bound on what marking an object for deletion adds: a timestamp, finalizers, a condition.
 const DELETION_MARK: u64 = 4 << 10;
 
-/// What writes add to the store.
+/// The bytes that writes add to the store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Cost {
-    /// To the objects.
+    /// Bytes added to the stored objects.
     pub(super) growth: u64,
-    /// To log and history.
+    /// Bytes added to the log and history.
     pub(super) written: u64,
 }
 

@@ -1,15 +1,15 @@
-//! What each master can hold, as it publishes it in the state, and what follows for the cluster. Pure.
+//! Per-master capacity records, published in the state, and the cluster-wide usage derived from them. Performs no I/O.
 
 use super::limits::MAX_HISTORY;
 use raftsman_state::{Body, Key, Op, Resource, Txn, View};
-use raftsman_store::border::Members;
+use raftsman_store::interface::Members;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Holds one record per member id. The API does not serve it.
 const RESOURCE: &str = "raftsman/capacity";
 
-/// With less room than this, hardly any object fits.
+/// The store counts as full when less than this is free.
 const SMALL_OBJECT: u64 = 4 << 10;
 
 /// One master's record.
@@ -29,7 +29,7 @@ impl Capacity {
         serde_json::from_slice(&view.get(&key(member))?.json).ok()
     }
 
-    /// The write that publishes it; `None` if the state has it already.
+    /// Returns the transaction that publishes the record; `None` if it is already stored.
     pub(super) fn publish(self, view: &View, member: u64) -> Option<Txn> {
         if Self::read(view, member) == Some(self) {
             return None;
@@ -49,8 +49,8 @@ pub struct Usage {
     pub quota_bytes: u64,
     /// Names of the masters whose disks are low.
     pub low_disks: Vec<String>,
-    /// The voters with enough disk space are no majority. A minority with low disks may fail without an outage, and must not
-    /// cause one.
+    /// The voters with enough disk space are not a majority. A minority with low disks may fail without an outage, and
+    /// must not cause one.
     pub out_of_disk: bool,
     /// New objects are refused.
     pub full: bool,
@@ -61,7 +61,7 @@ pub struct Usage {
 
 impl Usage {
     /// `own_quota` stands in until any voter has published its own.
-    pub fn of(view: &View, members: &Members, own_quota: u64) -> Self {
+    pub fn from_view(view: &View, members: &Members, own_quota: u64) -> Self {
         let voters = members.all.iter().filter(|member| member.voter);
         let voters: Vec<Option<Capacity>> = voters.map(|member| Capacity::read(view, member.id)).collect();
         let quota_bytes = voters.iter().flatten().map(|capacity| capacity.quota).min().unwrap_or(own_quota);

@@ -5,9 +5,9 @@
 use super::machine::DiskSpace;
 use super::{Limits, Monitor, QuotaStore, Reserve};
 use raftsman_api::config::Role;
-use raftsman_pki::{Authority, HostProfile};
+use raftsman_pki::{CertificateAuthority, HostProfile};
 use raftsman_state::{Body, Key, Op, Resource, Txn};
-use raftsman_store::border::{Store, StoreError};
+use raftsman_store::interface::{Store, StoreError};
 use raftsman_store::{MemberAddress, PeerTls, RaftStore, StoreConfig};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -44,16 +44,22 @@ struct Master {
 
 impl Master {
     async fn start(mount: &Path) -> Self {
-        let authority = Authority::generate("c").unwrap();
+        let ca = CertificateAuthority::generate("c").unwrap();
         let (name, domain) = ("m1".to_owned(), "cluster.local".to_owned());
-        let profile =
-            HostProfile { name, roles: vec![Role::Master], addresses: vec![], kubernetes: None, domain, extra: vec![] };
-        let host = authority.issue_host(&profile).unwrap();
-        let tls = PeerTls { ca: authority.certificate().to_owned(), certificate: host.certificate, key: host.key };
-        let alone = MemberAddress { id: 1, name: profile.name, address: "127.0.0.1:1".parse().unwrap() };
+        let profile = HostProfile {
+            name,
+            roles: vec![Role::Master],
+            addresses: vec![],
+            kubernetes_service_ip: None,
+            domain,
+            extra_sans: vec![],
+        };
+        let host = ca.issue_host(&profile).unwrap();
+        let tls = PeerTls { ca: ca.certificate().to_owned(), certificate: host.certificate, key: host.key };
+        let member = MemberAddress { id: 1, name: profile.name, address: "127.0.0.1:1".parse().unwrap() };
         let directory = mount.join("store");
-        let mut config = StoreConfig::new("c", 1, vec![alone], &directory, tls);
-        let limits = Limits::of_this_machine(&directory, None);
+        let mut config = StoreConfig::new("c", 1, vec![member], &directory, tls);
+        let limits = Limits::detect(&directory, None);
         limits.apply(&mut config);
         Reserve::new(&directory, limits).release_if_needed();
         let store = RaftStore::open(config).await.unwrap();
@@ -68,7 +74,7 @@ impl Master {
     }
 
     /// Retries, as a client would, while the store is catching up with compaction.
-    async fn write_patiently(&self, op: Op) {
+    async fn write_with_retry(&self, op: Op) {
         while let Err(error) = self.write(op.clone()).await {
             assert!(matches!(error, StoreError::Full(_) | StoreError::Overloaded(_)), "{error}");
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -98,10 +104,10 @@ async fn a_full_store_on_a_full_disk_starts_again_and_deletes() {
     let Some(mount) = small_disk("a_full_store_on_a_full_disk_starts_again_and_deletes") else { return };
     let master = Master::start(&mount).await;
     for n in 0..18 {
-        master.write_patiently(put(n)).await;
+        master.write_with_retry(put(n)).await;
     }
-    let refused = master.write(put(18)).await.unwrap_err();
-    assert!(refused.to_string().contains("store quota exceeded"), "{refused}");
+    let error = master.write(put(18)).await.unwrap_err();
+    assert!(error.to_string().contains("store quota exceeded"), "{error}");
     master.stop().await;
 
     let mut ballast = std::fs::File::create(mount.join("ballast")).unwrap();
@@ -114,10 +120,10 @@ async fn a_full_store_on_a_full_disk_starts_again_and_deletes() {
         assert!(master.store.read().await.unwrap().get(&key(n)).is_some());
         master.write(Op::Delete { key: key(n) }).await.unwrap();
     }
-    let refused = master.write(put(0)).await.unwrap_err();
-    assert!(refused.to_string().contains("nearly full on m1"), "{refused}");
+    let error = master.write(put(0)).await.unwrap_err();
+    assert!(error.to_string().contains("nearly full on m1"), "{error}");
     ballast.set_len(0).unwrap();
-    master.write_patiently(put(0)).await;
+    master.write_with_retry(put(0)).await;
     master.stop().await;
 }
 
@@ -129,11 +135,11 @@ async fn a_full_store_on_a_small_disk_survives_rewrites() {
     let churn = async {
         // Twice the size of the disk.
         for op in objects.iter().cycle().take(300) {
-            master.write_patiently(op.clone()).await;
+            master.write_with_retry(op.clone()).await;
         }
     };
     if tokio::time::timeout(Duration::from_secs(600), churn).await.is_err() {
-        panic!("writes never resumed: {:?}, {:?}", master.quota.usage(), DiskSpace::of(&mount));
+        panic!("writes never resumed: {:?}, {:?}", master.quota.usage(), DiskSpace::from_path(&mount));
     }
     master.stop().await;
 

@@ -1,4 +1,4 @@
-//! How one master divides its disk and memory. Pure, apart from [`Limits::of_this_machine`].
+//! Sizes the quota, log and history from one master's disk and memory. Only [`Limits::detect`] performs I/O.
 
 use super::machine::{DiskSpace, memory_limit};
 use raftsman_store::StoreConfig;
@@ -9,15 +9,15 @@ const GIB: u64 = 1 << 30;
 
 /// Objects may take this fraction of disk and of memory. The rest holds history, the log, decoded objects, and a second copy
 /// of the state during a compaction or the installation of a snapshot.
-const SHARE: u64 = 8;
+const QUOTA_DIVISOR: u64 = 8;
 
-/// Most bytes of history that a leader keeps.
+/// Maximum bytes of history that a leader keeps.
 pub(super) const MAX_HISTORY: u64 = 256 * MIB;
 
 /// The limits of one master, fixed while it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Most bytes of objects.
+    /// Maximum total bytes of objects.
     pub quota: u64,
     /// Size of the store's file system.
     disk: u64,
@@ -25,8 +25,8 @@ pub struct Limits {
 
 impl Limits {
     /// Limits for a store in `directory`, which need not exist yet. A size that cannot be measured does not restrict them.
-    pub fn of_this_machine(directory: &Path, configured: Option<u64>) -> Self {
-        let disk = directory.ancestors().find_map(DiskSpace::of).map(|disk| disk.total);
+    pub fn detect(directory: &Path, configured: Option<u64>) -> Self {
+        let disk = directory.ancestors().find_map(DiskSpace::from_path).map(|disk| disk.total);
         let memory = memory_limit(Path::new("/"));
         let limits = Self::new(disk.unwrap_or(u64::MAX), memory.unwrap_or(u64::MAX), configured);
         tracing::info!(quota = limits.quota, disk, memory, configured, "store quota in bytes");
@@ -34,12 +34,12 @@ impl Limits {
     }
 
     pub(super) fn new(disk: u64, memory: u64, configured: Option<u64>) -> Self {
-        Self { quota: configured.unwrap_or((disk.min(memory) / SHARE).clamp(16 * MIB, 8 * GIB)), disk }
+        Self { quota: configured.unwrap_or((disk.min(memory) / QUOTA_DIVISOR).clamp(16 * MIB, 8 * GIB)), disk }
     }
 
     /// Scales history and log down where the defaults would not fit.
     pub fn apply(self, config: &mut StoreConfig) {
-        config.history.all_bytes = MAX_HISTORY.min(self.quota / 2);
+        config.history.total_bytes = MAX_HISTORY.min(self.quota / 2);
         config.segment_bytes = self.segment();
         config.log_bytes = self.log();
         config.snapshot_bytes = self.log() / 8;
@@ -50,7 +50,7 @@ impl Limits {
     }
 
     fn log(self) -> u64 {
-        (self.disk / SHARE).clamp(32 * MIB, GIB)
+        (self.disk / QUOTA_DIVISOR).clamp(32 * MIB, GIB)
     }
 
     /// The most that a snapshot usually adds to the disk, with `data` bytes of objects and history.
@@ -65,7 +65,7 @@ impl Limits {
 
     /// The size of the reserve file: a new segment and a snapshot. In steps, so that the file is seldom resized.
     pub(super) fn reserve(self, data: u64) -> u64 {
-        (self.segment() + self.snapshot(data)).next_multiple_of(4 * MIB).min(self.disk / SHARE)
+        (self.segment() + self.snapshot(data)).next_multiple_of(4 * MIB).min(self.disk / QUOTA_DIVISOR)
     }
 }
 

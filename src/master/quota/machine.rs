@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// Bytes of a file system.
+/// Total and free bytes of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct DiskSpace {
     pub(super) total: u64,
@@ -11,7 +11,7 @@ pub(super) struct DiskSpace {
 
 impl DiskSpace {
     /// `None` if the path is absent or its file system reports no size. Blocks.
-    pub(super) fn of(path: &Path) -> Option<Self> {
+    pub(super) fn from_path(path: &Path) -> Option<Self> {
         let stat = nix::sys::statvfs::statvfs(path).ok().filter(|stat| stat.blocks() > 0)?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
         // The blocks that a file system keeps for root are available to a master that runs as root.
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_cgroup_limit_on_the_way_to_the_root_counts() {
+    fn uses_lowest_limit_among_ancestor_cgroups() {
         let root = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let path = root.path().join(name);

@@ -6,7 +6,7 @@ use super::machine::DiskSpace;
 use super::space::Space;
 use super::{QuotaStore, Reserve};
 use raftsman_store::RaftStore;
-use raftsman_store::border::{Store, StoreError};
+use raftsman_store::interface::{Store, StoreError};
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Between measurements while the store is being written to.
+/// Measurement interval while the store is being written to.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
-/// Between measurements otherwise. The kernel does not notify of free space.
+/// Measurement interval otherwise. The kernel has no notification for free space.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two grants of credit to throttled writes.
+/// Interval at which throttled writes get new credit.
 const REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The quota's background task.
@@ -30,13 +30,12 @@ pub struct Monitor {
     pub quota: Arc<QuotaStore>,
     /// This master's member id.
     pub member: u64,
-    /// This master's limits.
     pub limits: Limits,
     /// The store's directory.
     pub directory: PathBuf,
 }
 
-/// What the monitor's loops share.
+/// State shared by the monitor's loops.
 #[derive(Default)]
 struct DiskState {
     low: AtomicBool,
@@ -53,13 +52,13 @@ impl Monitor {
         let disk = DiskState::default();
         tokio::select! {
             never = self.measure(&disk) => never,
-            never = self.share(&disk) => never,
+            never = self.sync_capacity(&disk) => never,
             never = self.reclaim(&disk) => never,
             never = self.refill() => never,
         }
     }
 
-    async fn pause(&self, revisions: &mut watch::Receiver<u64>) {
+    async fn wait_for_next_poll(&self, revisions: &mut watch::Receiver<u64>) {
         sleep(BUSY_INTERVAL).await;
         let _ = timeout(IDLE_INTERVAL, revisions.changed()).await;
     }
@@ -70,7 +69,7 @@ impl Monitor {
         let logged = self.store.logged_bytes().load(Ordering::Relaxed);
         let unflushed = logged.saturating_sub(disk.flushed.load(Ordering::Relaxed));
         let directory = self.directory.clone();
-        let free = tokio::task::spawn_blocking(move || DiskSpace::of(&directory)).await.ok()??.free;
+        let free = tokio::task::spawn_blocking(move || DiskSpace::from_path(&directory)).await.ok()??.free;
         let view = self.store.view();
         Some(Space {
             limits: self.limits,
@@ -103,7 +102,7 @@ impl Monitor {
                     reserve_failed = reserved.is_err();
                 }
             }
-            self.pause(&mut revisions).await;
+            self.wait_for_next_poll(&mut revisions).await;
         }
     }
 
@@ -123,8 +122,8 @@ impl Monitor {
         is_low
     }
 
-    /// Publishes this master's capacity and adopts the others'. Apart from `measure`, which a hanging disk may block.
-    async fn share(&self, disk: &DiskState) -> Infallible {
+    /// Publishes this master's capacity and adopts the others'. Separate from `measure`, which a hung disk may block.
+    async fn sync_capacity(&self, disk: &DiskState) -> Infallible {
         let mut revisions = self.store.revisions();
         loop {
             let ready = self.store.health().borrow().ready;
@@ -138,7 +137,7 @@ impl Monitor {
                 let members = self.store.members().borrow().clone();
                 self.quota.refresh(&members);
             }
-            self.pause(&mut revisions).await;
+            self.wait_for_next_poll(&mut revisions).await;
         }
     }
 
@@ -167,7 +166,7 @@ impl Monitor {
                     last_round = Instant::now();
                 }
             }
-            self.pause(&mut revisions).await;
+            self.wait_for_next_poll(&mut revisions).await;
         }
     }
 

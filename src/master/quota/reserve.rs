@@ -15,7 +15,6 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// The reserve of the store in `directory`.
     pub fn new(directory: &Path, limits: Limits) -> Self {
         Self { directory: directory.to_owned(), limits }
     }
@@ -28,7 +27,7 @@ impl Reserve {
     ///
     /// It is not freed while the master runs, because whatever fills the disk would take that space too.
     pub fn release_if_needed(&self) {
-        if let Some(disk) = DiskSpace::of(&self.directory) {
+        if let Some(disk) = DiskSpace::from_path(&self.directory) {
             self.release_at(disk.free);
         }
     }

@@ -44,7 +44,7 @@ impl Space {
         self.free > self.limits.snapshot(self.data)
     }
 
-    /// A snapshot would let a good part of a segment go.
+    /// A snapshot would free at least half a log segment.
     pub(super) fn log_has_grown(&self) -> bool {
         self.unflushed >= self.limits.segment() / 2
     }

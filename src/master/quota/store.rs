@@ -5,7 +5,7 @@ use super::capacity::Usage;
 use super::throttle::Throttle;
 use parking_lot::Mutex;
 use raftsman_state::{Outcome, Txn, View};
-use raftsman_store::border::{Health, Leadership, Members, Store, StoreError, StoreStatus};
+use raftsman_store::interface::{Health, Leadership, Members, Store, StoreError, StoreStatus};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl Drop for InFlight<'_> {
 impl QuotaStore {
     /// Enforces this master's own quota until [`QuotaStore::refresh`] learns the cluster's.
     pub fn new(inner: Arc<dyn Store>, own_quota: u64) -> Self {
-        let budget = Budget { usage: Usage::of(&inner.view(), &Members::default(), own_quota), overrun: None };
+        let budget = Budget { usage: Usage::from_view(&inner.view(), &Members::default(), own_quota), overrun: None };
         Self {
             inner,
             own_quota,
@@ -48,7 +48,7 @@ impl QuotaStore {
 
     /// Adopts the limits that the members have published. Only call it once this master has caught up.
     pub(super) fn refresh(&self, members: &Members) {
-        let usage = Usage::of(&self.inner.view(), members, self.own_quota);
+        let usage = Usage::from_view(&self.inner.view(), members, self.own_quota);
         let Usage { used_bytes: used, quota_bytes: quota, full, .. } = usage;
         let mut accounts = self.accounts.lock();
         let overrun = (used > quota).then(|| accounts.budget.overrun.unwrap_or(used));
@@ -132,8 +132,8 @@ impl Store for QuotaStore {
         self.inner.read().await
     }
 
-    async fn confirm(&self) -> Result<u64, StoreError> {
-        self.inner.confirm().await
+    async fn confirm_leadership(&self) -> Result<u64, StoreError> {
+        self.inner.confirm_leadership().await
     }
 
     async fn at_least(&self, revision: u64, wait: Duration) -> Result<View, StoreError> {

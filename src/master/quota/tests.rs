@@ -1,4 +1,4 @@
-//! The quota as clients meet it: through the API server's write path.
+//! Tests the quota through the API server's write path.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,7 +10,7 @@ use raftsman_api::status::Status;
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, PatchKind, Target, WriteOptions};
 use raftsman_state::{Op, Resource, Txn};
-use raftsman_store::border::{MemberAt, Members, Store};
+use raftsman_store::interface::{MemberInfo, Members, Store};
 use raftsman_store::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl Fixture {
     async fn masters(&self, capacities: &[(u64, bool)]) {
         let mut members = Members::default();
         for (id, (quota, disk_low)) in (1..).zip(capacities.iter().copied()) {
-            members.all.push(MemberAt { id, name: format!("m{id}"), address: String::new(), voter: true });
+            members.all.push(MemberInfo { id, name: format!("m{id}"), address: String::new(), voter: true });
             if let Some(txn) = (Capacity { quota, disk_low }).publish(&self.store.view(), id) {
                 self.store.propose(txn).await.unwrap();
             }
@@ -53,7 +53,7 @@ impl Fixture {
         object["apiVersion"] = target.info().api_version().into();
         object["kind"] = target.info().kind.into();
         object["metadata"]["name"] = target.name.as_str().into();
-        self.api.create(&Caller::leader(1), &target.named_as(""), object, &WriteOptions::default()).await.map(drop)
+        self.api.create(&Caller::leader(1), &target.with_name(""), object, &WriteOptions::default()).await.map(drop)
     }
 
     async fn patch(&self, target: &Target, patch: Value) -> Result<(), Status> {
@@ -77,9 +77,9 @@ async fn growth_stops_at_the_smallest_voters_quota_and_resumes_after_a_delete() 
     for name in ["a", "b", "c"] {
         f.create(&core("configmaps", name), data("x", 300_000)).await.unwrap();
     }
-    let refused = f.create(&core("configmaps", "d"), data("x", 300_000)).await.unwrap_err();
-    assert_eq!((refused.code, refused.reason), (507, "InsufficientStorage"));
-    assert!(refused.message.contains("configmaps default/d") && refused.message.contains("storeQuota"), "{refused}");
+    let error = f.create(&core("configmaps", "d"), data("x", 300_000)).await.unwrap_err();
+    assert_eq!((error.code, error.reason), (507, "InsufficientStorage"));
+    assert!(error.message.contains("configmaps default/d") && error.message.contains("storeQuota"), "{error}");
     assert_eq!(f.patch(&core("configmaps", "a"), data("x", 600_000)).await.unwrap_err().code, 507);
     assert!(f.store.metrics().contains("\nraftsman_store_quota_bytes 1048576\n"));
     f.delete(&core("configmaps", "a")).await;
@@ -88,7 +88,7 @@ async fn growth_stops_at_the_smallest_voters_quota_and_resumes_after_a_delete() 
 
 /// Far over the quota, as after an upgrade from a version without one, or out of disk.
 #[tokio::test]
-async fn a_full_store_completes_deletions_and_takes_heartbeats() {
+async fn full_store_completes_deletions_and_accepts_heartbeats() {
     for capacity in [(MIB / 8, false), (16 * MIB, true)] {
         let f = Fixture::new().await;
         let (held, node, namespace) = (core("configmaps", "held"), core("nodes", "n1"), core("namespaces", "team"));
@@ -102,21 +102,23 @@ async fn a_full_store_completes_deletions_and_takes_heartbeats() {
         assert!(f.store.usage().full && f.store.metrics().contains("\nraftsman_store_full 1\n"));
         f.compact().await;
 
-        // Duties' writes are proposed as a group: a refused one must not fail the others.
+        // Leader tasks' writes are batched: a rejected write must not fail the others.
         let conditions = |kind: &str| json!({ "status": { "conditions": [{ "type": kind, "status": "True" }] } });
-        let (new, status) = (core("configmaps", "new"), node.part(Subresource::Status));
-        let (refused, reported) = tokio::join!(f.create(&new, json!({})), f.patch(&status, conditions("Ready")));
-        assert_eq!((refused.unwrap_err().code, reported.is_ok()), (507, true));
+        let (new, status) = (core("configmaps", "new"), node.with_subresource(Subresource::Status));
+        let (error, reported) = tokio::join!(f.create(&new, json!({})), f.patch(&status, conditions("Ready")));
+        assert_eq!((error.unwrap_err().code, reported.is_ok()), (507, true));
         let lease = Target::named("coordination.k8s.io", "v1", "leases", "kube-node-lease", "n1").unwrap();
         f.create(&lease, json!({ "spec": { "holderIdentity": "n1" } })).await.unwrap();
         f.patch(&core("configmaps", "small"), data("y", 10)).await.unwrap();
         let balancer = json!({ "status": { "conditions": [{
             "type": "A", "status": "True", "reason": "B", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z",
         }] } });
-        f.patch(&core("services", "kubernetes").part(Subresource::Status), balancer).await.unwrap();
+        f.patch(&core("services", "kubernetes").with_subresource(Subresource::Status), balancer).await.unwrap();
 
         f.delete(&namespace).await;
-        f.patch(&namespace.part(Subresource::Status), conditions("NamespaceContentRemaining")).await.unwrap();
+        f.patch(&namespace.with_subresource(Subresource::Status), conditions("NamespaceContentRemaining"))
+            .await
+            .unwrap();
         f.delete(&held).await;
         f.patch(&held, json!({ "metadata": { "finalizers": ["example.com/b"] } })).await.unwrap();
         f.patch(&held, json!({ "metadata": { "finalizers": null } })).await.unwrap();
@@ -145,8 +147,8 @@ async fn low_disks_refuse_writes_only_when_they_endanger_the_majority() {
     assert_eq!(f.store.usage().low_disks, ["m2"]);
     f.create(&map, data("x", 100_000)).await.unwrap();
     f.masters(&[fine, low, low]).await;
-    let refused = f.patch(&map, data("y", 100_000)).await.unwrap_err();
-    assert!(refused.code == 507 && refused.message.contains("nearly full on m2, m3"), "{refused}");
+    let error = f.patch(&map, data("y", 100_000)).await.unwrap_err();
+    assert!(error.code == 507 && error.message.contains("nearly full on m2, m3"), "{error}");
     f.masters(&[fine, fine, fine]).await;
     f.patch(&map, data("y", 100_000)).await.unwrap();
 }
@@ -166,7 +168,7 @@ async fn rewrites_wait_for_the_compaction_of_history() {
 }
 
 #[tokio::test]
-async fn a_used_up_allowance_slows_tenants_and_spares_deletes_and_heartbeats() {
+async fn exhausted_allowance_throttles_tenants_but_not_deletes_or_heartbeats() {
     let f = Fixture::new().await;
     let (map, held, node) = (core("configmaps", "a"), core("configmaps", "held"), core("nodes", "n1"));
     let mut object = data("a", 100_000);
@@ -176,12 +178,12 @@ async fn a_used_up_allowance_slows_tenants_and_spares_deletes_and_heartbeats() {
     f.create(&node, json!({})).await.unwrap();
 
     f.store.limit_writes(Arc::default(), 0);
-    let refused = f.patch(&map, data("b", 100_000)).await.unwrap_err();
-    assert!(refused.code == 429 && refused.message.contains("reclaims disk space"), "{refused}");
+    let error = f.patch(&map, data("b", 100_000)).await.unwrap_err();
+    assert!(error.code == 429 && error.message.contains("reclaims disk space"), "{error}");
     f.delete(&held).await;
     assert_eq!(f.patch(&held, data("b", 100_000)).await.unwrap_err().code, 429);
     let ready = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True" }] } });
-    f.patch(&node.part(Subresource::Status), ready).await.unwrap();
+    f.patch(&node.with_subresource(Subresource::Status), ready).await.unwrap();
 
     f.store.refill(10_000);
     f.patch(&map, data("b", 100_000)).await.unwrap();

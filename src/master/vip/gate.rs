@@ -1,4 +1,4 @@
-//! The listener on the virtual address: open, or closed without turning anybody away.
+//! A listening socket on the VIP that can be paused without refusing connections, by dropping SYN packets.
 
 use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
 use std::io;
@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use tokio::net::TcpListener;
 
-/// Connections that wait to be accepted.
+/// Length of the accept queue.
 const BACKLOG: i32 = 1024;
 
 /// Classic BPF over the TCP header: byte 13 has the flags, 2 is SYN; 0 drops the packet.
@@ -22,16 +22,16 @@ const NO_SYN: [SockFilter; 4] = {
     ]
 };
 
-/// A listener that is there all the time, whether it is open or closed: the kernel refuses nobody.
+/// A socket that keeps listening whether open or closed, so that the kernel never refuses a connection.
 #[derive(Debug)]
-pub struct Gate(OwnedFd);
+pub struct SynGate(OwnedFd);
 
-impl Gate {
-    /// On an address that need not be here yet, and need not stay; or still be here from an earlier run, whose clients are to
-    /// find the next carrier. Closed.
+impl SynGate {
+    /// Listens on an address that need not be assigned to this host (`IP_FREEBIND`). Starts closed: the address may be
+    /// left over from an earlier run, whose clients should reach the next holder.
     ///
     /// # Errors
-    /// Somebody else listens there.
+    /// The address is in use.
     pub fn listen(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         if address.is_ipv4() {
@@ -39,7 +39,7 @@ impl Gate {
         } else {
             socket.set_freebind_v6(true)?;
         }
-        // What the kernel still has of earlier connections is no reason against a new listener.
+        // Earlier connections that linger in the kernel must not prevent the bind.
         socket.set_reuse_address(true)?;
         socket.set_nonblocking(true)?;
         socket.attach_filter(&NO_SYN)?;
@@ -48,7 +48,7 @@ impl Gate {
         Ok(Self(socket.into()))
     }
 
-    /// Connections are made again, and come out here.
+    /// Resumes accepting connections and returns a listener for them.
     pub fn open(&self) -> io::Result<TcpListener> {
         match SockRef::from(&self.0).detach_filter() {
             Err(error) if error.raw_os_error() != Some(libc::ENOENT) => return Err(error),
@@ -57,8 +57,8 @@ impl Gate {
         TcpListener::from_std(self.0.try_clone()?.into())
     }
 
-    /// From now on the kernel drops the first packet of every new connection: the client sends it again a second later,
-    /// and finds the next carrier. What has begun goes on.
+    /// Makes the kernel drop the SYN of new connections: the client retransmits it a second later and reaches the next
+    /// holder. Existing connections are unaffected.
     pub fn close(&self) -> io::Result<()> {
         SockRef::from(&self.0).attach_filter(&NO_SYN)
     }
@@ -72,15 +72,15 @@ mod tests {
     use tokio::net::TcpStream;
 
     #[tokio::test]
-    async fn listens_where_no_address_is() {
+    async fn listens_on_unassigned_address() {
         // TEST-NET-1 (RFC 5737).
-        let gate = Gate::listen("192.0.2.1:0".parse().unwrap()).unwrap();
+        let gate = SynGate::listen("192.0.2.1:0".parse().unwrap()).unwrap();
         assert_eq!(gate.open().unwrap().local_addr().unwrap().ip().to_string(), "192.0.2.1");
     }
 
     #[tokio::test]
-    async fn a_closed_gate_refuses_nobody_and_breaks_nothing() {
-        let gate = Gate::listen("127.0.0.1:0".parse().unwrap()).unwrap();
+    async fn closed_gate_neither_refuses_nor_breaks_connections() {
+        let gate = SynGate::listen("127.0.0.1:0".parse().unwrap()).unwrap();
         let listener = gate.open().unwrap();
         let address = listener.local_addr().unwrap();
         let mut client = TcpStream::connect(address).await.unwrap();
@@ -92,7 +92,7 @@ mod tests {
         server.read_exact(&mut byte).await.unwrap();
         server.write_all(b"!").await.unwrap();
         client.read_exact(&mut byte).await.unwrap();
-        // A new one is neither accepted nor refused, until it is open again.
+        // A new connection is neither accepted nor refused until the gate reopens.
         let new = tokio::spawn(TcpStream::connect(address));
         tokio::task::yield_now().await;
         assert!(!new.is_finished());

@@ -1,95 +1,100 @@
-//! The control plane's virtual address goes where the leadership goes.
+//! The control plane's virtual IP (VIP), which follows the Raft leader.
 //!
-//! The leader holds it for a short time in the kernel and renews it while a majority confirms the leadership: a leader
-//! that is cut off, stopped or dead loses it without doing anything. Old and new leader may both hold it for a moment, so
-//! nothing may rest on there being one only.
+//! The leader assigns the address with a short lifetime and renews it while a majority confirms its leadership, so a
+//! partitioned, stopped or dead leader loses it without doing anything. The old and the new leader may both hold it
+//! briefly; nothing may rely on there being a single holder.
 
-mod door;
+pub mod conn_sync;
 mod gate;
-pub mod witness;
+mod listener;
 
-pub use door::{Door, Serve, Server};
 use futures::FutureExt as _;
-pub use gate::Gate;
-use raftsman_network::border::VirtualAddress;
-use raftsman_network::carry::{Act, Carrier, FRESH, Facts, LIFETIME};
-use raftsman_store::border::Store;
+pub use gate::SynGate;
+pub use listener::{ServeFn, Server, VipListener};
+use raftsman_network::announcer::{ADDRESS_TTL, Announcer, CONFIRMATION_TTL, Ownership, VipAction};
+use raftsman_network::interface::VirtualAddress;
+use raftsman_store::interface::Store;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A new leader that answers reads has the address after this, also where processors are scarce.
-const TAKE_OVER: Duration = Duration::from_millis(200);
+/// Time for a new leader that serves reads to take the address, even when CPU is scarce.
+const TAKEOVER_DELAY: Duration = Duration::from_millis(200);
 
-/// Carries the address while this member leads, and serves who comes by it, until `over`; then it is taken away.
-pub async fn carry(
+/// Holds the VIP and serves its clients while this member leads. Releases the address on `shutdown`.
+pub async fn hold_while_leader(
     store: Arc<dyn Store>,
     address: Arc<dyn VirtualAddress>,
-    door: Arc<Door>,
-    serve: Serve,
-    over: CancellationToken,
+    listener: Arc<VipListener>,
+    serve: ServeFn,
+    shutdown: CancellationToken,
 ) {
     let epoch = Instant::now();
     let mut leadership = store.leadership();
-    let mut carrier = Carrier::default();
+    let mut announcer = Announcer::default();
     let mut failing = false;
     'look: loop {
-        // What was begun before the end may still have taken this member for the leader: one more look takes the address away.
-        let last = over.is_cancelled();
-        let leading = leadership.borrow_and_update().leading.filter(|_| !last);
-        let asked = epoch.elapsed();
+        // An iteration that began before shutdown may still have seen this member as leader; one more iteration
+        // releases the address.
+        let is_last = shutdown.is_cancelled();
+        let leading = leadership.borrow_and_update().leading.filter(|_| !is_last);
+        let requested_at = epoch.elapsed();
         let confirmed = leading.is_some()
-            && timeout(FRESH, store.read()).await.is_ok_and(|read| read.is_ok())
+            && timeout(CONFIRMATION_TTL, store.read()).await.is_ok_and(|read| read.is_ok())
             && leadership.borrow().leading == leading;
-        let facts = Facts { now: epoch.elapsed(), mine: leading.is_some(), confirmed: confirmed.then_some(asked) };
-        let acts = carrier.next(facts);
-        for act in acts {
-            let done = match act {
-                Act::Hold => match door.open(&serve) {
-                    Ok(()) => address.hold(LIFETIME).await.map_err(|error| error.to_string()),
-                    Err(error) => Err(format!("it cannot be served: {error}")),
+        let ownership = Ownership {
+            now: epoch.elapsed(),
+            is_owner: leading.is_some(),
+            confirmed_at: confirmed.then_some(requested_at),
+        };
+        let actions = announcer.next(ownership);
+        for action in actions {
+            let result = match action {
+                VipAction::Hold => match listener.open(&serve) {
+                    Ok(()) => address.hold(ADDRESS_TTL).await.map_err(|error| error.to_string()),
+                    Err(error) => Err(format!("failed to start the server: {error}")),
                 },
-                Act::Announce => address.announce().await.map_err(|error| error.to_string()),
-                Act::Release => {
+                VipAction::Announce => address.announce().await.map_err(|error| error.to_string()),
+                VipAction::Release => {
                     let mut later = store.leadership();
-                    let again = later.wait_for(|now| now.leading.is_some()).map(drop);
-                    let left = async {
-                        door.clear().await;
-                        // From who leads to its end nobody takes over before it is gone.
-                        if !(last && store.leadership().borrow().leading.is_some()) {
-                            succeeded(&*store).await;
+                    let reelected = later.wait_for(|now| now.leading.is_some()).map(drop);
+                    let drained = async {
+                        listener.drain().await;
+                        // If this member still leads at shutdown, there is no successor to wait for.
+                        if !(is_last && store.leadership().borrow().leading.is_some()) {
+                            wait_for_successor(&*store).await;
                         }
                     };
                     tokio::select! {
                         biased;
-                        () = left => {}
-                        () = again, if !last => {
-                            carrier.failed(act);
+                        () = drained => {}
+                        () = reelected, if !is_last => {
+                            announcer.on_failure(action);
                             continue 'look;
                         }
                     }
                     address.release().await.map_err(|error| error.to_string())
                 }
             };
-            match done {
-                Ok(()) if act == Act::Hold && std::mem::take(&mut failing) => {
-                    tracing::info!("the virtual address can be carried again");
+            match result {
+                Ok(()) if action == VipAction::Hold && std::mem::take(&mut failing) => {
+                    tracing::info!("the virtual address is held again");
                 }
                 Ok(()) => {}
                 Err(error) => {
-                    carrier.failed(act);
+                    announcer.on_failure(action);
                     if !std::mem::replace(&mut failing, true) {
-                        tracing::warn!(%error, "the virtual address: trying again");
+                        tracing::warn!(%error, "failed to update the virtual address; retrying");
                     }
                     break;
                 }
             }
         }
-        if last {
+        if is_last {
             return;
         }
-        let wake = carrier.wake(Facts { now: epoch.elapsed(), ..facts });
+        let wake = announcer.next_wakeup(Ownership { now: epoch.elapsed(), ..ownership });
         let pause = async {
             match wake {
                 Some(wake) => sleep(wake).await,
@@ -98,51 +103,51 @@ pub async fn carry(
         };
         tokio::select! {
             () = pause => {}
-            () = over.cancelled() => {}
-            changed = leadership.changed() => if changed.is_err() { over.cancel() },
+            () = shutdown.cancelled() => {}
+            changed = leadership.changed() => if changed.is_err() { shutdown.cancel() },
         }
     }
 }
 
-/// Until the next leader has the address, or there is none for long: while nobody has it, clients are told that there is no
-/// such host, and with two that have it they only wait for the right one.
-async fn succeeded(store: &dyn Store) {
+/// Waits, with a timeout, until the next leader has the address. With no holder, clients get "host unreachable"; with
+/// two holders they merely wait for the right one.
+async fn wait_for_successor(store: &dyn Store) {
     let mut leadership = store.leadership();
-    let taken = async {
+    let takeover = async {
         let _ = leadership.wait_for(|now| now.leader.is_some() && now.leading.is_none()).await;
         let _ = store.read().await;
-        sleep(TAKE_OVER).await;
+        sleep(TAKEOVER_DELAY).await;
     };
-    let _ = timeout(FRESH, taken).await;
+    let _ = timeout(CONFIRMATION_TTL, takeover).await;
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use raftsman_apiserver::Clients;
-    use raftsman_network::border::{NetworkError, TcpConnection};
-    use raftsman_store::border::Leadership;
+    use raftsman_apiserver::ConnectedClients;
+    use raftsman_network::interface::{NetworkError, TcpConnection};
+    use raftsman_store::interface::Leadership;
     use raftsman_store::memory::MemoryStore;
     use std::sync::Mutex;
 
     /// A kernel with one address.
     #[derive(Default)]
-    struct Kernel {
+    struct FakeKernel {
         until: Mutex<Option<Instant>>,
         announced: Mutex<u32>,
         broken: Mutex<bool>,
         tickled: Mutex<Vec<u16>>,
     }
 
-    impl Kernel {
-        fn has_it(&self) -> bool {
+    impl FakeKernel {
+        fn has_address(&self) -> bool {
             self.until.lock().unwrap().is_some_and(|until| Instant::now() < until)
         }
     }
 
     #[async_trait::async_trait]
-    impl VirtualAddress for Kernel {
+    impl VirtualAddress for FakeKernel {
         async fn hold(&self, lifetime: Duration) -> Result<(), NetworkError> {
             if *self.broken.lock().unwrap() {
                 return Err(NetworkError::Invalid("broken".to_owned()));
@@ -162,7 +167,7 @@ mod tests {
         }
 
         async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
-            self.tickled.lock().unwrap().extend(connections.iter().map(|one| one.client.port()));
+            self.tickled.lock().unwrap().extend(connections.iter().map(|connection| connection.client.port()));
             Ok(())
         }
     }
@@ -172,98 +177,100 @@ mod tests {
         store.set_leadership(Leadership { term: 3, leader: Some(leader), leading: leading.then_some(3) });
     }
 
-    /// Nobody comes.
-    fn door() -> (Arc<Door>, Serve) {
+    /// A listener whose server accepts no connections.
+    fn idle_listener() -> (Arc<VipListener>, ServeFn) {
         let serve = |_, closing: CancellationToken| {
-            Ok(Server { awaited: Default::default(), running: closing.cancelled_owned().boxed() })
+            Ok(Server { connections: Default::default(), running: closing.cancelled_owned().boxed() })
         };
-        (Arc::new(Door::new(Gate::listen("127.0.0.1:0".parse().unwrap()).unwrap())), Arc::new(serve))
+        (Arc::new(VipListener::new(SynGate::listen("127.0.0.1:0".parse().unwrap()).unwrap())), Arc::new(serve))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_where_the_leader_is_and_goes_with_it() {
-        let (store, kernel, over) =
-            (Arc::new(MemoryStore::default()), Arc::new(Kernel::default()), CancellationToken::new());
+    async fn address_follows_leadership() {
+        let (store, kernel, shutdown) =
+            (Arc::new(MemoryStore::default()), Arc::new(FakeKernel::default()), CancellationToken::new());
         lead(&store, false);
-        let (door, serve) = door();
-        let task = tokio::spawn(carry(store.clone(), kernel.clone(), door, serve, over.clone()));
+        let (listener, serve) = idle_listener();
+        let task = tokio::spawn(hold_while_leader(store.clone(), kernel.clone(), listener, serve, shutdown.clone()));
         sleep(Duration::from_secs(5)).await;
-        assert!(!kernel.has_it());
+        assert!(!kernel.has_address());
         lead(&store, true);
         sleep(Duration::from_millis(10)).await;
-        assert!(kernel.has_it(), "at once");
+        assert!(kernel.has_address(), "at once");
         sleep(Duration::from_secs(60)).await;
-        assert!(kernel.has_it(), "renewed");
+        assert!(kernel.has_address(), "renewed");
         assert_eq!(*kernel.announced.lock().unwrap(), 17);
         lead(&store, false);
-        sleep(TAKE_OVER - Duration::from_millis(10)).await;
-        assert!(kernel.has_it(), "until the next leader has it");
+        sleep(TAKEOVER_DELAY - Duration::from_millis(10)).await;
+        assert!(kernel.has_address(), "until the next leader has it");
         sleep(Duration::from_millis(20)).await;
-        assert!(!kernel.has_it());
+        assert!(!kernel.has_address());
         lead(&store, true);
         sleep(Duration::from_millis(10)).await;
-        assert!(kernel.has_it());
+        assert!(kernel.has_address());
         let end = Instant::now();
-        over.cancel();
+        shutdown.cancel();
         task.await.unwrap();
-        assert!(!kernel.has_it(), "released at the end");
-        assert!(end.elapsed() < TAKE_OVER, "nobody was to take over");
+        assert!(!kernel.has_address(), "released at the end");
+        assert!(end.elapsed() < TAKEOVER_DELAY, "there was no successor to wait for");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_released_also_when_the_end_comes_in_the_middle_of_a_look() {
-        let (store, kernel, over) =
-            (Arc::new(MemoryStore::default()), Arc::new(Kernel::default()), CancellationToken::new());
-        let (door, serve) = door();
-        let task = tokio::spawn(carry(store.clone(), kernel.clone(), door, serve, over.clone()));
+    async fn address_is_released_on_shutdown_during_confirmation() {
+        let (store, kernel, shutdown) =
+            (Arc::new(MemoryStore::default()), Arc::new(FakeKernel::default()), CancellationToken::new());
+        let (listener, serve) = idle_listener();
+        let task = tokio::spawn(hold_while_leader(store.clone(), kernel.clone(), listener, serve, shutdown.clone()));
         sleep(Duration::from_millis(10)).await;
-        assert!(kernel.has_it());
-        store.hold_reads(true);
+        assert!(kernel.has_address());
+        store.block_reads(true);
         sleep(Duration::from_millis(600)).await;
         lead(&store, false);
-        over.cancel();
-        store.hold_reads(false);
+        shutdown.cancel();
+        store.block_reads(false);
         task.await.unwrap();
-        assert!(!kernel.has_it());
+        assert!(!kernel.has_address());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn clients_that_a_former_leader_has_not_seen_off_are_tickled() {
-        let (kernel, clients) = (Arc::new(Kernel::default()), Clients::default());
+    async fn tickles_clients_left_by_former_leader() {
+        let (kernel, clients) = (Arc::new(FakeKernel::default()), ConnectedClients::default());
         let led_by = |leader| Leadership { term: 3, leader, leading: None };
-        let (leadership, of_2) = (tokio::sync::watch::Sender::new(led_by(Some(2))), clients.clone());
-        let witness = witness::Witness {
-            me: 1,
+        let (leadership, clients_of_2) = (tokio::sync::watch::Sender::new(led_by(Some(2))), clients.clone());
+        let witness = conn_sync::ClientTracker {
+            member_id: 1,
             server: "192.0.2.10:6443".parse().unwrap(),
             address: kernel.clone(),
-            ask: Arc::new(move |member| witness::lists(&if member == 2 { of_2.clone() } else { Clients::default() })),
+            watch_member: Arc::new(move |member| {
+                conn_sync::local_clients(&if member == 2 { clients_of_2.clone() } else { ConnectedClients::default() })
+            }),
             leadership: leadership.subscribe(),
         };
         tokio::spawn(witness.run());
-        let [gone, answered, _left] = [1, 2, 3].map(|port| clients.connected(([198, 51, 100, 7], port).into()));
-        let a_while = || sleep(Duration::from_secs(10));
-        a_while().await;
+        let [gone, drained, _left] = [1, 2, 3].map(|port| clients.register(([198, 51, 100, 7], port).into()));
+        let settle = || sleep(Duration::from_secs(10));
+        settle().await;
         drop(gone);
         leadership.send_replace(led_by(None));
-        a_while().await;
-        assert_eq!(*kernel.tickled.lock().unwrap(), [0; 0], "nobody has the address who could reset them");
+        settle().await;
+        assert_eq!(*kernel.tickled.lock().unwrap(), [0; 0], "no master holds the address to reset them");
         leadership.send_replace(led_by(Some(3)));
-        sleep(door::AFTER).await;
-        drop(answered);
-        a_while().await;
+        sleep(listener::RELEASE_DRAIN_TIMEOUT).await;
+        drop(drained);
+        settle().await;
         assert_eq!(*kernel.tickled.lock().unwrap(), [3]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_kernel_that_refuses_is_asked_again() {
-        let (store, kernel) = (Arc::new(MemoryStore::default()), Arc::new(Kernel::default()));
+    async fn retries_after_kernel_error() {
+        let (store, kernel) = (Arc::new(MemoryStore::default()), Arc::new(FakeKernel::default()));
         *kernel.broken.lock().unwrap() = true;
-        let (door, serve) = door();
-        let task = tokio::spawn(carry(store, kernel.clone(), door, serve, CancellationToken::new()));
+        let (listener, serve) = idle_listener();
+        let task = tokio::spawn(hold_while_leader(store, kernel.clone(), listener, serve, CancellationToken::new()));
         sleep(Duration::from_secs(3)).await;
         *kernel.broken.lock().unwrap() = false;
         sleep(Duration::from_millis(600)).await;
-        assert!(kernel.has_it());
+        assert!(kernel.has_address());
         task.abort();
     }
 }

@@ -1,154 +1,155 @@
-//! What upstream said, for as long as it may be kept, and longer where nobody else can say.
+//! Cache of upstream DNS responses, with prefetching and serve-stale.
 
-use crate::border::CacheBounds;
+use crate::interface::CacheLimits;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{RData, Record};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// Seconds that an old answer may be kept by who gets it.
-const OLD_TTL: u32 = 5;
-/// An answer that was asked for so often is asked for anew before it is too old.
-const OFTEN: u32 = 3;
-/// For a name of which nobody had a newer answer, upstream is asked again after this.
-const AGAIN: Duration = Duration::from_secs(5);
-/// What an answer takes beside its own bytes and those of its name.
-const BESIDE: usize = 320;
+/// TTL of a stale response, in seconds.
+const STALE_TTL: u32 = 5;
+/// An entry with more hits than this is prefetched before it expires.
+const PREFETCH_MIN_HITS: u32 = 3;
+/// Interval between upstream queries for a stale entry whose refresh failed.
+const STALE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Memory that an entry takes in addition to its packet and name.
+const ENTRY_OVERHEAD_BYTES: usize = 320;
 
-/// What upstream is asked: equal questions have equal answers.
+/// Identifies an upstream query. Equal keys get equal responses.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Wanted {
-    /// Name, in whatever case, and kind of record.
+pub struct QueryKey {
+    /// The name (case-insensitive) and record type.
     pub query: Query,
-    /// The client wants signatures too.
+    /// DO bit: the client wants DNSSEC signatures.
     pub dnssec_ok: bool,
-    /// The client checks signatures itself.
+    /// CD bit: the client validates signatures itself.
     pub checking_disabled: bool,
 }
 
-/// What is known.
 #[derive(Debug, PartialEq)]
-pub enum Found {
-    /// Nothing.
-    Nothing,
-    /// An answer that may still be given.
+pub enum CacheLookup {
+    Miss,
+    /// An unexpired response.
     Fresh {
-        /// Its TTLs are what is left of them.
+        /// TTLs are reduced by the entry's age.
         message: Message,
-        /// Many want it, and it will soon be too old.
-        renew: bool,
+        /// The entry is popular and about to expire.
+        prefetch: bool,
     },
-    /// An answer that is too old, to be given if there is no other.
-    Old {
-        /// Its TTLs are short.
+    /// An expired response, to be served if upstream gives none.
+    Stale {
+        /// TTLs are set to `STALE_TTL`.
         message: Message,
-        /// Nobody had a newer one when upstream was asked last.
-        tried: bool,
-        /// That is a while ago.
-        again: bool,
+        /// The last attempt to refresh the entry failed.
+        refresh_failed: bool,
+        /// It is time for another attempt.
+        retry_due: bool,
     },
 }
 
-/// Answers by question. When the young generation has half of the memory it becomes the old one, and the old one goes: what is
-/// asked for again moves to the young one, so that what nobody asks for is forgotten first.
+/// A two-generation cache that approximates LRU. When the young generation reaches half of the memory limit, it
+/// replaces the old one. A hit moves an entry to the young generation, so unused entries are evicted first.
 #[derive(Debug, Default)]
 pub struct Cache {
-    bounds: CacheBounds,
-    young: HashMap<Wanted, Kept>,
-    old: HashMap<Wanted, Kept>,
-    /// What the young ones take.
+    limits: CacheLimits,
+    young: HashMap<QueryKey, Entry>,
+    old: HashMap<QueryKey, Entry>,
+    /// Size of the young generation.
     bytes: usize,
 }
 
 #[derive(Debug, Clone)]
-struct Kept {
+struct Entry {
     packet: Box<[u8]>,
-    denial: bool,
-    since: Instant,
+    is_negative: bool,
+    stored_at: Instant,
     lifetime: Duration,
-    asked: u32,
-    tried: Option<Instant>,
+    hits: u32,
+    last_refresh_attempt: Option<Instant>,
 }
 
-impl Kept {
-    fn size(&self, wanted: &Wanted) -> usize {
-        self.packet.len() + 2 * wanted.query.name().len() + BESIDE
+impl Entry {
+    fn size(&self, key: &QueryKey) -> usize {
+        self.packet.len() + 2 * key.query.name().len() + ENTRY_OVERHEAD_BYTES
     }
 }
 
 impl Cache {
-    /// An empty one.
-    pub fn new(bounds: CacheBounds) -> Self {
-        Self { bounds, ..Self::default() }
+    pub fn new(limits: CacheLimits) -> Self {
+        Self { limits, ..Self::default() }
     }
 
-    /// What is known now.
-    pub fn get(&mut self, wanted: &Wanted, now: Instant) -> Found {
-        if let Some(kept) = self.old.remove(wanted) {
-            self.insert(wanted.clone(), kept);
+    pub fn get(&mut self, key: &QueryKey, now: Instant) -> CacheLookup {
+        if let Some(entry) = self.old.remove(key) {
+            self.insert(key.clone(), entry);
         }
-        let Some(kept) = self.young.get_mut(wanted) else { return Found::Nothing };
-        let age = now.saturating_duration_since(kept.since);
-        let message = Message::from_vec(&kept.packet).ok().filter(|_| age < kept.lifetime + self.bounds.stale);
+        let Some(entry) = self.young.get_mut(key) else { return CacheLookup::Miss };
+        let age = now.saturating_duration_since(entry.stored_at);
+        let message = Message::from_vec(&entry.packet).ok().filter(|_| age < entry.lifetime + self.limits.stale);
         let Some(mut message) = message else {
-            self.remove(wanted);
-            return Found::Nothing;
+            self.remove(key);
+            return CacheLookup::Miss;
         };
-        if age >= kept.lifetime {
-            records(&mut message).for_each(|record| record.ttl = OLD_TTL);
-            let again = kept.tried.is_some_and(|last| now.saturating_duration_since(last) >= AGAIN);
-            if again {
-                kept.tried = Some(now);
+        if age >= entry.lifetime {
+            records(&mut message).for_each(|record| record.ttl = STALE_TTL);
+            let retry_due = entry
+                .last_refresh_attempt
+                .is_some_and(|last| now.saturating_duration_since(last) >= STALE_RETRY_INTERVAL);
+            if retry_due {
+                entry.last_refresh_attempt = Some(now);
             }
-            return Found::Old { message, tried: kept.tried.is_some(), again };
+            return CacheLookup::Stale { message, refresh_failed: entry.last_refresh_attempt.is_some(), retry_due };
         }
         let seconds = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
         records(&mut message).for_each(|record| record.ttl = record.ttl.saturating_sub(seconds));
-        kept.asked = kept.asked.saturating_add(1);
-        let renew = kept.asked > OFTEN && kept.lifetime - age <= kept.lifetime / 5;
-        if renew {
-            kept.asked = 0;
+        entry.hits = entry.hits.saturating_add(1);
+        let prefetch = entry.hits > PREFETCH_MIN_HITS && entry.lifetime - age <= entry.lifetime / 5;
+        if prefetch {
+            entry.hits = 0;
         }
-        Found::Fresh { message, renew }
+        CacheLookup::Fresh { message, prefetch }
     }
 
-    /// Keeps an answer for as long as it may be, and says in it how long that is.
-    pub fn put(&mut self, wanted: &Wanted, message: &mut Message, now: Instant) {
-        let CacheBounds { min, max, max_negative, .. } = self.bounds;
+    /// Clamps the TTLs of `message` in place, and stores it if it is cacheable.
+    pub fn put(&mut self, key: &QueryKey, message: &mut Message, now: Instant) {
+        let CacheLimits { min, max, max_negative, .. } = self.limits;
         records(message).for_each(|record| record.ttl = record.ttl.max(min).min(max));
-        let denial = message.answers.is_empty();
-        let lifetime = lifetime(message).map(|seconds| if denial { seconds.min(max_negative) } else { seconds });
-        self.remove(wanted);
-        self.old.remove(wanted);
+        let is_negative = message.answers.is_empty();
+        let lifetime = lifetime(message).map(|seconds| if is_negative { seconds.min(max_negative) } else { seconds });
+        self.remove(key);
+        self.old.remove(key);
         if let (Some(seconds @ 1..), Ok(packet)) = (lifetime, message.to_vec()) {
             let lifetime = Duration::from_secs(seconds.into());
             let packet = packet.into_boxed_slice();
-            self.insert(wanted.clone(), Kept { packet, denial, since: now, lifetime, asked: 0, tried: None });
+            self.insert(
+                key.clone(),
+                Entry { packet, is_negative, stored_at: now, lifetime, hits: 0, last_refresh_attempt: None },
+            );
         }
     }
 
-    /// Nobody has a newer answer.
-    pub fn tried(&mut self, wanted: &Wanted, now: Instant) {
-        if let Some(kept) = self.young.get_mut(wanted).or_else(|| self.old.get_mut(wanted)) {
-            kept.tried = Some(now);
+    /// Records that no upstream returned a newer response.
+    pub fn mark_refresh_failed(&mut self, key: &QueryKey, now: Instant) {
+        if let Some(entry) = self.young.get_mut(key).or_else(|| self.old.get_mut(key)) {
+            entry.last_refresh_attempt = Some(now);
         }
     }
 
-    /// How many answers are kept with records, and how many that there are none.
-    pub fn entries(&self) -> (usize, usize) {
+    /// Returns the numbers of positive and negative entries.
+    pub fn entry_counts(&self) -> (usize, usize) {
         let all = || self.young.values().chain(self.old.values());
-        let denials = all().filter(|kept| kept.denial).count();
-        (all().count() - denials, denials)
+        let negative = all().filter(|entry| entry.is_negative).count();
+        (all().count() - negative, negative)
     }
 
-    fn remove(&mut self, wanted: &Wanted) {
-        if let Some(kept) = self.young.remove(wanted) {
-            self.bytes = self.bytes.saturating_sub(kept.size(wanted));
+    fn remove(&mut self, key: &QueryKey) {
+        if let Some(entry) = self.young.remove(key) {
+            self.bytes = self.bytes.saturating_sub(entry.size(key));
         }
     }
 
-    fn insert(&mut self, wanted: Wanted, kept: Kept) {
-        let (size, half) = (kept.size(&wanted), self.bounds.bytes / 2);
+    fn insert(&mut self, key: QueryKey, entry: Entry) {
+        let (size, half) = (entry.size(&key), self.limits.bytes / 2);
         if size > half {
             return;
         }
@@ -157,7 +158,7 @@ impl Cache {
             self.bytes = 0;
         }
         self.bytes += size;
-        self.young.insert(wanted, kept);
+        self.young.insert(key, entry);
     }
 }
 
@@ -165,7 +166,8 @@ fn records(message: &mut Message) -> impl Iterator<Item = &mut Record> {
     message.answers.iter_mut().chain(&mut message.authorities).chain(&mut message.additionals)
 }
 
-/// Seconds; none for what may not be kept. That nothing is there is kept as long as the zone says (RFC 2308).
+/// Returns the cache lifetime in seconds, or `None` if the message is not cacheable. Negative responses use the zone's
+/// SOA (RFC 2308).
 fn lifetime(message: &Message) -> Option<u32> {
     if message.metadata.truncation {
         return None;
@@ -190,117 +192,125 @@ mod tests {
     use hickory_proto::rr::rdata::{A, SOA};
     use hickory_proto::rr::{Name, RecordType};
 
-    fn wanted(name: &str) -> Wanted {
+    fn key(name: &str) -> QueryKey {
         let query = Query::query(Name::from_ascii(name).unwrap(), RecordType::A);
-        Wanted { query, dnssec_ok: false, checking_disabled: false }
+        QueryKey { query, dnssec_ok: false, checking_disabled: false }
     }
 
-    fn answer(ttl: u32) -> Message {
+    fn response(ttl: u32) -> Message {
         let mut message = Message::new(1, MessageType::Response, OpCode::Query);
         message.add_answer(Record::from_rdata(Name::root(), ttl, RData::A(A::new(192, 0, 2, 1))));
         message
     }
 
-    /// The TTL of an answer that may still be given.
-    fn left(cache: &mut Cache, name: &str, now: Instant) -> Option<u32> {
-        match cache.get(&wanted(name), now) {
-            Found::Fresh { message, .. } => Some(message.answers.first().or(message.authorities.first()).unwrap().ttl),
+    /// Returns the TTL of a fresh entry.
+    fn remaining_ttl(cache: &mut Cache, name: &str, now: Instant) -> Option<u32> {
+        match cache.get(&key(name), now) {
+            CacheLookup::Fresh { message, .. } => {
+                Some(message.answers.first().or(message.authorities.first()).unwrap().ttl)
+            }
             _ => None,
         }
     }
 
     #[test]
-    fn an_answer_is_kept_for_its_ttl_within_bounds() {
-        let begin = Instant::now();
-        let at = |seconds| begin + Duration::from_secs(seconds);
+    fn caches_for_ttl_within_limits() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
         let mut cache = Cache::default();
-        cache.put(&wanted("short.example."), &mut answer(10), begin);
-        cache.put(&wanted("LONG.example."), &mut answer(86_400), begin);
-        cache.put(&wanted("never.example."), &mut answer(0), begin);
-        assert_eq!(left(&mut cache, "short.example.", at(3)), Some(7));
-        assert_eq!(left(&mut cache, "short.example.", at(10)), None);
+        cache.put(&key("short.example."), &mut response(10), start);
+        cache.put(&key("LONG.example."), &mut response(86_400), start);
+        cache.put(&key("never.example."), &mut response(0), start);
+        assert_eq!(remaining_ttl(&mut cache, "short.example.", at(3)), Some(7));
+        assert_eq!(remaining_ttl(&mut cache, "short.example.", at(10)), None);
         assert_eq!(
-            (left(&mut cache, "long.example.", at(29)), left(&mut cache, "long.example.", at(30))),
+            (remaining_ttl(&mut cache, "long.example.", at(29)), remaining_ttl(&mut cache, "long.example.", at(30))),
             (Some(1), None)
         );
-        assert_eq!(cache.get(&wanted("never.example."), begin), Found::Nothing);
-        let mut cache = Cache::new(CacheBounds { min: 5, max: 60, ..CacheBounds::default() });
-        cache.put(&wanted("never.example."), &mut answer(0), begin);
-        cache.put(&wanted("long.example."), &mut answer(86_400), begin);
+        assert_eq!(cache.get(&key("never.example."), start), CacheLookup::Miss);
+        let mut cache = Cache::new(CacheLimits { min: 5, max: 60, ..CacheLimits::default() });
+        cache.put(&key("never.example."), &mut response(0), start);
+        cache.put(&key("long.example."), &mut response(86_400), start);
         assert_eq!(
-            (left(&mut cache, "never.example.", at(4)), left(&mut cache, "long.example.", at(59))),
+            (remaining_ttl(&mut cache, "never.example.", at(4)), remaining_ttl(&mut cache, "long.example.", at(59))),
             (Some(1), Some(1))
         );
     }
 
     #[test]
-    fn that_there_is_nothing_is_kept_as_the_zone_says_and_failures_are_not() {
+    fn caches_negative_responses_by_soa_but_not_failures() {
         let (mut cache, now) = (Cache::default(), Instant::now());
-        let mut nothing = Message::new(1, MessageType::Response, OpCode::Query);
-        nothing.metadata.response_code = ResponseCode::NXDomain;
-        cache.put(&wanted("a."), &mut nothing.clone(), now);
-        assert_eq!(cache.get(&wanted("a."), now), Found::Nothing, "nobody says for how long");
+        let mut negative = Message::new(1, MessageType::Response, OpCode::Query);
+        negative.metadata.response_code = ResponseCode::NXDomain;
+        cache.put(&key("a."), &mut negative.clone(), now);
+        assert_eq!(cache.get(&key("a."), now), CacheLookup::Miss, "not cacheable without an SOA");
         let soa = SOA::new(Name::root(), Name::root(), 1, 1, 1, 1, 5);
-        nothing.add_authority(Record::from_rdata(Name::root(), 3600, RData::SOA(soa)));
-        cache.put(&wanted("a."), &mut nothing.clone(), now);
-        assert_eq!(cache.entries(), (0, 1));
-        assert!(left(&mut cache, "a.", now + Duration::from_secs(4)).is_some());
-        assert_eq!(left(&mut cache, "a.", now + Duration::from_secs(5)), None);
-        nothing.metadata.response_code = ResponseCode::ServFail;
-        cache.put(&wanted("b."), &mut nothing, now);
-        assert_eq!(cache.get(&wanted("b."), now), Found::Nothing);
+        negative.add_authority(Record::from_rdata(Name::root(), 3600, RData::SOA(soa)));
+        cache.put(&key("a."), &mut negative.clone(), now);
+        assert_eq!(cache.entry_counts(), (0, 1));
+        assert!(remaining_ttl(&mut cache, "a.", now + Duration::from_secs(4)).is_some());
+        assert_eq!(remaining_ttl(&mut cache, "a.", now + Duration::from_secs(5)), None);
+        negative.metadata.response_code = ResponseCode::ServFail;
+        cache.put(&key("b."), &mut negative, now);
+        assert_eq!(cache.get(&key("b."), now), CacheLookup::Miss);
     }
 
     #[test]
-    fn what_many_want_is_renewed_before_it_is_too_old() {
-        let (mut cache, begin) = (Cache::default(), Instant::now());
-        let late = begin + Duration::from_secs(9);
-        let mut renews = |name: &str, now| matches!(cache.get(&wanted(name), now), Found::Fresh { renew: true, .. });
-        assert!(!renews("few.example.", begin));
+    fn prefetches_popular_entries() {
+        let (mut cache, start) = (Cache::default(), Instant::now());
+        let late = start + Duration::from_secs(9);
+        let mut prefetches =
+            |name: &str, now| matches!(cache.get(&key(name), now), CacheLookup::Fresh { prefetch: true, .. });
+        assert!(!prefetches("few.example.", start));
         for name in ["few.example.", "many.example."] {
-            cache.put(&wanted(name), &mut answer(10), begin);
+            cache.put(&key(name), &mut response(10), start);
         }
-        let mut renews = |name: &str, now| matches!(cache.get(&wanted(name), now), Found::Fresh { renew: true, .. });
-        assert!((0..5).all(|_| !renews("many.example.", begin)));
-        assert_eq!((renews("few.example.", late), renews("many.example.", late)), (false, true));
-        assert!(!renews("many.example.", late), "once");
+        let mut prefetches =
+            |name: &str, now| matches!(cache.get(&key(name), now), CacheLookup::Fresh { prefetch: true, .. });
+        assert!((0..5).all(|_| !prefetches("many.example.", start)));
+        assert_eq!((prefetches("few.example.", late), prefetches("many.example.", late)), (false, true));
+        assert!(!prefetches("many.example.", late), "once");
     }
 
     #[test]
-    fn an_old_answer_is_there_while_nobody_has_a_newer_one() {
-        let (mut cache, begin) = (Cache::default(), Instant::now());
-        let at = |seconds| begin + Duration::from_secs(seconds);
-        cache.put(&wanted("a."), &mut answer(10), begin);
-        let mut old = |now| match cache.get(&wanted("a."), now) {
-            Found::Old { message, tried, again } => Some((message.answers[0].ttl, tried, again)),
+    fn serves_stale_while_refresh_fails() {
+        let (mut cache, start) = (Cache::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        cache.put(&key("a."), &mut response(10), start);
+        let mut old = |now| match cache.get(&key("a."), now) {
+            CacheLookup::Stale { message, refresh_failed, retry_due } => {
+                Some((message.answers[0].ttl, refresh_failed, retry_due))
+            }
             _ => None,
         };
-        assert_eq!(old(at(10)), Some((OLD_TTL, false, false)));
-        cache.tried(&wanted("a."), at(11));
-        let mut old = |now| match cache.get(&wanted("a."), now) {
-            Found::Old { message, tried, again } => Some((message.answers[0].ttl, tried, again)),
+        assert_eq!(old(at(10)), Some((STALE_TTL, false, false)));
+        cache.mark_refresh_failed(&key("a."), at(11));
+        let mut old = |now| match cache.get(&key("a."), now) {
+            CacheLookup::Stale { message, refresh_failed, retry_due } => {
+                Some((message.answers[0].ttl, refresh_failed, retry_due))
+            }
             _ => None,
         };
-        assert_eq!(old(at(12)), Some((OLD_TTL, true, false)));
-        assert_eq!(old(at(16)), Some((OLD_TTL, true, true)), "time to ask again");
-        assert_eq!(old(at(17)), Some((OLD_TTL, true, false)));
+        assert_eq!(old(at(12)), Some((STALE_TTL, true, false)));
+        assert_eq!(old(at(16)), Some((STALE_TTL, true, true)), "retry is due");
+        assert_eq!(old(at(17)), Some((STALE_TTL, true, false)));
         assert_eq!(old(at(10 + 3600)), None);
-        assert_eq!(cache.entries(), (0, 0));
+        assert_eq!(cache.entry_counts(), (0, 0));
     }
 
     #[test]
-    fn memory_is_bounded_and_what_nobody_asks_for_is_forgotten_first() {
-        let bounds = CacheBounds { bytes: 1 << 20, ..CacheBounds::default() };
-        let (mut cache, now) = (Cache::new(bounds), Instant::now());
-        cache.put(&wanted("first.example."), &mut answer(30), now);
+    fn bounds_memory_and_evicts_unused_entries_first() {
+        let limits = CacheLimits { bytes: 1 << 20, ..CacheLimits::default() };
+        let (mut cache, now) = (Cache::new(limits), Instant::now());
+        cache.put(&key("first.example."), &mut response(30), now);
         for number in 0..10_000 {
-            cache.put(&wanted(&format!("{number}.example.")), &mut answer(30), now);
-            assert!(left(&mut cache, "first.example.", now).is_some());
+            cache.put(&key(&format!("{number}.example.")), &mut response(30), now);
+            assert!(remaining_ttl(&mut cache, "first.example.", now).is_some());
         }
-        assert_eq!(left(&mut cache, "7.example.", now), None);
-        assert_eq!(left(&mut cache, "9999.example.", now), Some(30));
+        assert_eq!(remaining_ttl(&mut cache, "7.example.", now), None);
+        assert_eq!(remaining_ttl(&mut cache, "9999.example.", now), Some(30));
         let all = cache.young.iter().chain(&cache.old);
-        let bytes: usize = all.map(|(wanted, kept)| kept.size(wanted)).sum();
-        assert!(bytes <= bounds.bytes && bytes > bounds.bytes / 4, "{bytes}");
+        let bytes: usize = all.map(|(key, entry)| entry.size(key)).sum();
+        assert!(bytes <= limits.bytes && bytes > limits.bytes / 4, "{bytes}");
     }
 }

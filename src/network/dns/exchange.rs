@@ -1,6 +1,6 @@
-//! One question to one name server: by UDP and, where the answer is longer, by TCP.
+//! One DNS exchange with one server: over UDP, falling back to TCP if the response is truncated.
 
-use crate::dns::cache::Wanted;
+use crate::dns::cache::QueryKey;
 use crate::dns::wire;
 use hickory_proto::op::Message;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -9,21 +9,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-/// After this the question is sent again.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Asks until there is an answer.
-pub async fn exchange(server: SocketAddr, wanted: &Wanted) -> std::io::Result<Message> {
+/// Sends the query, retransmitting until a response arrives.
+pub async fn exchange(server: SocketAddr, key: &QueryKey) -> std::io::Result<Message> {
     let id = rand::random();
-    let question = wire::question(wanted, id).ok_or_else(|| std::io::Error::other("this name cannot be asked for"))?;
-    let answer = by_udp(server, wanted, id, &question).await?;
-    if answer.metadata.truncation {
-        return by_tcp(server, wanted, id, &question).await;
+    let request = wire::encode_query(key, id).ok_or_else(|| std::io::Error::other("failed to encode the DNS query"))?;
+    let response = exchange_udp(server, key, id, &request).await?;
+    if response.metadata.truncation {
+        return exchange_tcp(server, key, id, &request).await;
     }
-    Ok(answer)
+    Ok(response)
 }
 
-async fn by_udp(server: SocketAddr, wanted: &Wanted, id: u16, question: &[u8]) -> std::io::Result<Message> {
+async fn exchange_udp(server: SocketAddr, key: &QueryKey, id: u16, request: &[u8]) -> std::io::Result<Message> {
     let any = match server {
         SocketAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         SocketAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -32,29 +31,30 @@ async fn by_udp(server: SocketAddr, wanted: &Wanted, id: u16, question: &[u8]) -
     socket.connect(server).await?;
     let mut buffer = vec![0; 4096];
     loop {
-        socket.send(question).await?;
-        let answered = async {
+        socket.send(request).await?;
+        let receive = async {
             loop {
                 let length = socket.recv(&mut buffer).await?;
-                if let Some(message) = wire::answers(wanted, id, &buffer[..length]) {
+                if let Some(message) = wire::parse_response(key, id, &buffer[..length]) {
                     return Ok(message);
                 }
             }
         };
-        if let Ok(answer) = timeout(AGAIN, answered).await {
-            return answer;
+        if let Ok(response) = timeout(RETRANSMIT_INTERVAL, receive).await {
+            return response;
         }
     }
 }
 
-async fn by_tcp(server: SocketAddr, wanted: &Wanted, id: u16, question: &[u8]) -> std::io::Result<Message> {
+async fn exchange_tcp(server: SocketAddr, key: &QueryKey, id: u16, request: &[u8]) -> std::io::Result<Message> {
     let mut stream = TcpStream::connect(server).await?;
-    write_message(&mut stream, question).await?;
-    let answer = read_message(&mut stream).await?;
-    wire::answers(wanted, id, &answer).ok_or_else(|| std::io::Error::other("an answer to another question"))
+    write_message(&mut stream, request).await?;
+    let response = read_message(&mut stream).await?;
+    wire::parse_response(key, id, &response)
+        .ok_or_else(|| std::io::Error::other("DNS response does not match the query"))
 }
 
-/// Reads one message of a stream: its length, then itself.
+/// Reads one length-prefixed DNS message.
 pub async fn read_message(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     let length = stream.read_u16().await?;
     let mut message = vec![0; usize::from(length)];
@@ -62,9 +62,9 @@ pub async fn read_message(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     Ok(message)
 }
 
-/// Writes one message to a stream, in one piece.
+/// Writes one length-prefixed DNS message in a single write.
 pub async fn write_message(stream: &mut TcpStream, message: &[u8]) -> std::io::Result<()> {
-    let length = u16::try_from(message.len()).map_err(|_| std::io::Error::other("a message above 64 KiB"))?;
+    let length = u16::try_from(message.len()).map_err(|_| std::io::Error::other("DNS message exceeds 64 KiB"))?;
     let mut framed = Vec::with_capacity(message.len() + 2);
     framed.extend_from_slice(&length.to_be_bytes());
     framed.extend_from_slice(message);

@@ -1,8 +1,8 @@
-//! Finds the resolver's process, or starts it.
+//! Finds the running resolver process, or starts one.
 
-use crate::border::NetworkError;
 use crate::dns::process;
-use crate::dns::protocol::{self, Done, Order};
+use crate::dns::protocol::{self, ControlRequest, ControlResponse};
+use crate::interface::NetworkError;
 use crate::links::Namespace;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::fs::{DirBuilder, File};
@@ -17,34 +17,33 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-/// A process that does not answer for so long is broken.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// A resolver process that does not respond within this time is considered broken.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A process that ends lets go of its sockets within this time.
-const LAST_MOMENT: Duration = Duration::from_secs(1);
+/// An exiting resolver process releases its sockets within this time.
+const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The program that is the node's resolver.
+/// How to launch and reach the node's resolver process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ResolverProgram {
-    /// Its path.
+pub struct ResolverLauncher {
     pub program: PathBuf,
-    /// Its arguments before the directory.
+    /// The arguments that precede the directory.
     pub arguments: Vec<String>,
-    /// Where its socket and its log are: one for each network namespace.
+    /// Holds the control socket and the log. One per network namespace.
     pub directory: PathBuf,
-    /// The port that the node's agent serves on, by which one is known that does not know the resolver.
-    pub agent: Option<u16>,
+    /// The node agent's port, used to detect a legacy agent that does not know about the resolver process.
+    pub agent_port: Option<u16>,
 }
 
-impl ResolverProgram {
-    /// This program, by [`process::COMMAND`].
+impl ResolverLauncher {
+    /// Launches the current binary with [`process::COMMAND`].
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self {
-            // Not by `self`: another process may be asked to become it.
+            // Not `/proc/self`: another process may be asked to exec this path.
             program: format!("/proc/{}/exe", std::process::id()).into(),
             arguments: vec![process::COMMAND.to_owned()],
             directory: directory.into(),
-            agent: None,
+            agent_port: None,
         }
     }
 
@@ -52,80 +51,85 @@ impl ResolverProgram {
         self.arguments.iter().map(PathBuf::from).chain([self.directory.clone()]).collect()
     }
 
-    /// A connection to the process that an earlier agent started, if there is one. If it runs another program, it goes on as
-    /// this one first.
-    pub async fn find(&self) -> io::Result<Option<Link>> {
-        let Ok(mut link) = Link::open(&self.directory) else {
+    /// Connects to the resolver that an earlier agent started, if any. If it runs a different binary, it is first told
+    /// to exec this one.
+    pub async fn find(&self) -> io::Result<Option<ControlClient>> {
+        let Ok(mut client) = ControlClient::open(&self.directory) else {
             return Ok(None);
         };
-        if link.runs(&self.program)? {
-            return Ok(Some(link));
+        if client.is_running(&self.program)? {
+            return Ok(Some(client));
         }
-        let order = Order::Become { program: self.program.clone(), arguments: self.arguments() };
-        // The connection ends when the other program begins.
-        if let Ok(Err(refused)) = link.try_tell(&order).await {
-            return Err(io::Error::other(refused));
+        let request = ControlRequest::Become { program: self.program.clone(), arguments: self.arguments() };
+        // A successful exec closes the connection.
+        if let Ok(Err(reason)) = client.try_call(&request).await {
+            return Err(io::Error::other(reason));
         }
-        let link = Link::open(&self.directory)?;
-        if link.runs(&self.program)? { Ok(Some(link)) } else { Err(io::Error::other("it goes on as another program")) }
+        let client = ControlClient::open(&self.directory)?;
+        if client.is_running(&self.program)? {
+            Ok(Some(client))
+        } else {
+            Err(io::Error::other("the resolver still runs a different binary"))
+        }
     }
 
-    /// Starts a process that listens at this address in this namespace.
-    pub async fn start(&self, namespace: &Namespace, address: SocketAddr) -> Result<Link, NetworkError> {
+    /// Starts a resolver process that listens on `address` in `namespace`.
+    pub async fn start(&self, namespace: &Namespace, address: SocketAddr) -> Result<ControlClient, NetworkError> {
         let (program, directory, arguments) = (self.program.clone(), self.directory.clone(), self.arguments());
         let failed = |what: String| move |error: io::Error| NetworkError::Kernel { what, reason: error.to_string() };
         let start = move || {
-            let (udp, tcp) = free_questions(address).map_err(|error| NetworkError::Kernel {
+            let (udp, tcp) = bind_dns_sockets_with_retry(address).map_err(|error| NetworkError::Kernel {
                 what: format!("listen on {address} for DNS"),
                 reason: format!("{error}; is another name server on this host using it?"),
             })?;
-            let control = control(&directory).map_err(failed(format!("make a socket in {}", directory.display())))?;
+            let control = bind_control_socket(&directory)
+                .map_err(failed(format!("create a socket in {}", directory.display())))?;
             let mut command = process::command(&program, &arguments);
-            // Of its own group: whoever interrupts the agent from a terminal does not mean this one.
+            // In its own process group, so that Ctrl-C on the agent's terminal does not reach it.
             command.stdin(control).stdout(udp).stderr(tcp).process_group(0);
             let mut child = command.spawn().map_err(failed(format!("start the resolver {}", program.display())))?;
-            // Waited for as long as this process lives, by init afterwards.
+            // Reaped by this process while it lives, and by init afterwards.
             std::thread::spawn(move || child.wait());
             Ok(())
         };
         namespace.run(start).await?;
-        Link::open(&self.directory).map_err(failed("reach the node's resolver".to_owned()))
+        ControlClient::open(&self.directory).map_err(failed("connect to the node's resolver".to_owned()))
     }
 
-    /// What the process has counted, for Prometheus; nothing if there is none.
+    /// Returns the resolver's Prometheus metrics, or an empty string if it is not running.
     ///
     /// # Errors
-    /// It does not say.
-    pub async fn figures(&self) -> Result<String, NetworkError> {
-        let Ok(mut link) = Link::open(&self.directory) else {
+    /// The resolver does not respond.
+    pub async fn metrics(&self) -> Result<String, NetworkError> {
+        let Ok(mut client) = ControlClient::open(&self.directory) else {
             return Ok(String::new());
         };
         let failed =
-            |reason| NetworkError::Kernel { what: "ask the node's resolver for its counts".to_owned(), reason };
-        link.tell(&Order::Figures).await.map(Option::unwrap_or_default).map_err(failed)
+            |reason| NetworkError::Kernel { what: "fetch the metrics of the node's resolver".to_owned(), reason };
+        client.call(&ControlRequest::Figures).await.map(Option::unwrap_or_default).map_err(failed)
     }
 
-    /// Ends the process, if there is one, and takes its directory away.
-    pub async fn end(&self) {
+    /// Stops the process, if any, and removes its directory.
+    pub async fn stop(&self) {
         let directory = self.directory.clone();
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || end(&directory)).await {
-            tracing::warn!(%error, "the node's resolver does not end");
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || stop(&directory)).await {
+            tracing::warn!(%error, "failed to stop the DNS resolver");
         }
     }
 }
 
-/// Ends the resolver of a directory and removes the directory. None is fine.
+/// Stops the resolver that owns `directory` and removes the directory. Succeeds if there is none.
 ///
 /// # Errors
-/// It does not end.
-pub fn end(directory: &Path) -> io::Result<()> {
-    let Ok(place) = File::open(directory) else {
+/// The resolver does not exit.
+pub fn stop(directory: &Path) -> io::Result<()> {
+    let Ok(dir) = File::open(directory) else {
         return Ok(());
     };
-    if let Ok(mut stream) = StdStream::connect(protocol::socket(&place)) {
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.write_all(&protocol::frame(&Order::End)?)?;
-        // Its end closes the connection.
+    if let Ok(mut stream) = StdStream::connect(protocol::socket_path(&dir)) {
+        stream.set_read_timeout(Some(CONTROL_TIMEOUT))?;
+        stream.write_all(&protocol::encode_frame(&ControlRequest::End)?)?;
+        // The connection closes when the process exits.
         match stream.read(&mut [0]) {
             Err(error) if error.kind() != io::ErrorKind::ConnectionReset => return Err(error),
             _ => {}
@@ -137,44 +141,45 @@ pub fn end(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// A connection to the process.
-pub struct Link(UnixStream);
+/// A connection to the resolver's control socket.
+pub struct ControlClient(UnixStream);
 
-impl Link {
+impl ControlClient {
     fn open(directory: &Path) -> io::Result<Self> {
-        let stream = StdStream::connect(protocol::socket(&File::open(directory)?))?;
+        let stream = StdStream::connect(protocol::socket_path(&File::open(directory)?))?;
         stream.set_nonblocking(true)?;
         Ok(Self(UnixStream::from_std(stream)?))
     }
 
-    /// Whether the process is one of this program: of the same file, not only of the same path.
-    fn runs(&self, program: &Path) -> io::Result<bool> {
-        let pid = self.0.peer_cred()?.pid().ok_or_else(|| io::Error::other("nobody is there"))?;
-        let file = |path: &Path| std::fs::metadata(path).map(|it| (it.dev(), it.ino(), it.size(), it.mtime_nsec()));
+    /// Whether the peer process runs this binary: the same file, not just the same path.
+    fn is_running(&self, program: &Path) -> io::Result<bool> {
+        let pid = self.0.peer_cred()?.pid().ok_or_else(|| io::Error::other("the control socket has no peer PID"))?;
+        let file =
+            |path: &Path| std::fs::metadata(path).map(|meta| (meta.dev(), meta.ino(), meta.size(), meta.mtime_nsec()));
         Ok(file(Path::new(&format!("/proc/{pid}/exe")))? == file(program)?)
     }
 
-    async fn try_tell(&mut self, order: &Order) -> io::Result<Done> {
+    async fn try_call(&mut self, request: &ControlRequest) -> io::Result<ControlResponse> {
         let exchange = async {
-            protocol::write(&mut self.0, order).await?;
+            protocol::write(&mut self.0, request).await?;
             protocol::read(&mut self.0).await
         };
-        timeout(PATIENCE, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        timeout(CONTROL_TIMEOUT, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 
-    /// Has an order carried out.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
-    /// It was refused, or the process is gone.
-    pub async fn tell(&mut self, order: &Order) -> Done {
-        self.try_tell(order).await.map_err(|error| error.to_string())?
+    /// The request was rejected, or the process has exited.
+    pub async fn call(&mut self, request: &ControlRequest) -> ControlResponse {
+        self.try_call(request).await.map_err(|error| error.to_string())?
     }
 
-    /// Waits until the process has ended. It says nothing unasked.
-    pub async fn ended(&self) {
+    /// Waits until the process exits. It never sends unsolicited data.
+    pub async fn wait_for_exit(&self) {
         while self.0.readable().await.is_ok() {
             match self.0.try_read(&mut [0]) {
-                // It may have been readable before, and be no more.
+                // Readiness may be stale.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 _ => return,
             }
@@ -182,33 +187,33 @@ impl Link {
     }
 }
 
-/// The socket on which the agent speaks, for root alone.
-fn control(directory: &Path) -> io::Result<OwnedFd> {
+/// Binds the control socket, accessible only to root.
+fn bind_control_socket(directory: &Path) -> io::Result<OwnedFd> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    let place = File::open(directory)?;
-    let path = protocol::socket(&place);
+    let dir = File::open(directory)?;
+    let path = protocol::socket_path(&dir);
     let _ = std::fs::remove_file(&path);
     let listener = UnixListener::bind(path)?;
     listener.set_nonblocking(true)?;
     Ok(listener.into())
 }
 
-/// The sockets for questions. A resolver that has just ended may hold the address a moment longer.
-fn free_questions(address: SocketAddr) -> io::Result<(OwnedFd, OwnedFd)> {
-    let begun = std::time::Instant::now();
+/// Retries on `AddrInUse`: a resolver that has just exited may hold the address briefly.
+fn bind_dns_sockets_with_retry(address: SocketAddr) -> io::Result<(OwnedFd, OwnedFd)> {
+    let start = std::time::Instant::now();
     loop {
-        match questions(address) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && begun.elapsed() < LAST_MOMENT => {
+        match bind_dns_sockets(address) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && start.elapsed() < BIND_RETRY_TIMEOUT => {
                 std::thread::sleep(Duration::from_millis(10));
             }
-            done => return done,
+            result => return result,
         }
     }
 }
 
-fn questions(address: SocketAddr) -> io::Result<(OwnedFd, OwnedFd)> {
+fn bind_dns_sockets(address: SocketAddr) -> io::Result<(OwnedFd, OwnedFd)> {
     let udp = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
-    // Bursts of questions wait here rather than being lost.
+    // A large buffer absorbs bursts of queries.
     udp.set_recv_buffer_size(1 << 20)?;
     let tcp = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     tcp.set_reuse_address(true)?;

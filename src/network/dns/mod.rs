@@ -1,23 +1,24 @@
-//! The node's resolver: cluster names from the services, everything else from upstream. It is a process of its own.
+//! Node-local DNS resolver. Serves cluster names from the Services and forwards all other queries upstream. Runs as a
+//! separate process.
 
-mod answer;
 mod cache;
 mod exchange;
-mod figures;
+mod forwarder;
 mod launch;
-mod outside;
+mod legacy_agent;
+mod lookup;
+mod metrics;
 pub mod process;
 mod protocol;
 mod resolver;
 mod server;
 mod slots;
-mod stranger;
 mod table;
 mod upstream;
 mod wire;
 
-pub use launch::{ResolverProgram, end};
+pub use launch::{ResolverLauncher, stop};
 pub use resolver::{PORT, Resolver};
 
 #[cfg(test)]
-mod answer_tests;
+mod lookup_tests;

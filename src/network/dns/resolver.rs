@@ -1,8 +1,8 @@
-//! The agent's side of the resolver: keeps its process running and told.
+//! The agent's side of the resolver: supervises the resolver process and keeps it up to date.
 
-use crate::border::{NetworkError, NodeNetwork, ServiceEntry, ServiceKey, Services};
-use crate::dns::launch::{Link, ResolverProgram};
-use crate::dns::protocol::{Names, Order};
+use crate::dns::launch::{ControlClient, ResolverLauncher};
+use crate::dns::protocol::{ControlRequest, ResolverConfig};
+use crate::interface::{NetworkError, NodeNetwork, ServiceEntry, ServiceKey, ServiceUpdate};
 use crate::links::Namespace;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,149 +10,151 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// The port of DNS.
 pub const PORT: u16 = 53;
-/// A process that could not be started is tried again after this.
-const AGAIN: Duration = Duration::from_secs(1);
+/// Delay before retrying after the process failed to start.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// The node's resolver. Its process stays when this is dropped.
+/// Handle to the node's resolver. Dropping it leaves the process running.
 pub struct Resolver {
-    program: ResolverProgram,
-    wishes: mpsc::UnboundedSender<(Wish, oneshot::Sender<Result<(), NetworkError>>)>,
+    launcher: ResolverLauncher,
+    commands: mpsc::UnboundedSender<(Command, oneshot::Sender<Result<(), NetworkError>>)>,
 }
 
-enum Wish {
-    Names(Names),
-    Services(Services),
-    End,
+enum Command {
+    Configure(ResolverConfig),
+    Services(ServiceUpdate),
+    Stop,
 }
 
 impl Resolver {
-    /// A resolver that is not looked for yet.
-    pub fn new(program: ResolverProgram, namespace: Namespace) -> Self {
-        let (wishes, received) = mpsc::unbounded_channel();
-        let keeper = Keeper { program: program.clone(), namespace, names: None, services: None, link: None };
-        tokio::spawn(keeper.run(received));
-        Self { program, wishes }
+    /// Creates the handle. The process is not contacted or started until it is configured.
+    pub fn new(launcher: ResolverLauncher, namespace: Namespace) -> Self {
+        let (commands, receiver) = mpsc::unbounded_channel();
+        let supervisor =
+            ProcessSupervisor { launcher: launcher.clone(), namespace, config: None, services: None, client: None };
+        tokio::spawn(supervisor.run(receiver));
+        Self { launcher, commands }
     }
 
-    /// Has questions answered on the node's DNS address, which must be there already.
+    /// Serves DNS on the node's DNS address, which must already be assigned.
     ///
     /// # Errors
-    /// The address is taken, the process cannot be started.
+    /// The address is in use, or the process cannot be started.
     pub async fn configure(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
-        let mut outside = node.outside.clone();
-        // Asking ourselves would never end.
-        for servers in outside.stub_domains.values_mut().chain([&mut outside.upstreams]) {
+        let mut external_dns = node.external_dns.clone();
+        // Forwarding to this resolver itself would loop.
+        for servers in external_dns.stub_domains.values_mut().chain([&mut external_dns.upstreams]) {
             servers.retain(|server| server.ip() != node.dns_ip);
         }
-        let names = Names {
+        let config = ResolverConfig {
             address: SocketAddr::new(node.dns_ip, PORT),
             domain: node.cluster_domain.clone(),
             ranges: node.families.iter().flat_map(|family| [family.service_cidr, family.cluster_cidr]).collect(),
-            outside,
-            agent: self.program.agent,
+            outside: external_dns,
+            agent: self.launcher.agent_port,
         };
-        self.wish(Wish::Names(names)).await
+        self.send_command(Command::Configure(config)).await
     }
 
-    /// The services whose names it knows.
-    pub async fn set_services(&self, services: Services) -> Result<(), NetworkError> {
-        self.wish(Wish::Services(services)).await
+    pub async fn set_services(&self, services: ServiceUpdate) -> Result<(), NetworkError> {
+        self.send_command(Command::Services(services)).await
     }
 
-    /// What it has counted, for Prometheus.
-    pub async fn figures(&self) -> Result<String, NetworkError> {
-        self.program.figures().await
+    /// Returns the resolver's Prometheus metrics.
+    pub async fn metrics(&self) -> Result<String, NetworkError> {
+        self.launcher.metrics().await
     }
 
-    /// Ends the process.
-    pub async fn end(&self) -> Result<(), NetworkError> {
-        self.wish(Wish::End).await
+    /// Stops the process.
+    pub async fn stop(&self) -> Result<(), NetworkError> {
+        self.send_command(Command::Stop).await
     }
 
-    async fn wish(&self, wish: Wish) -> Result<(), NetworkError> {
-        let gone = || NetworkError::Invalid("the resolver's keeper has ended".to_owned());
-        let (done, answer) = oneshot::channel();
-        self.wishes.send((wish, done)).map_err(|_| gone())?;
-        answer.await.map_err(|_| gone())?
+    async fn send_command(&self, command: Command) -> Result<(), NetworkError> {
+        let gone = || NetworkError::Invalid("the resolver's supervisor task has stopped".to_owned());
+        let (done, response) = oneshot::channel();
+        self.commands.send((command, done)).map_err(|_| gone())?;
+        response.await.map_err(|_| gone())?
     }
 }
 
-/// Does the work, and starts the process anew when it ends by itself.
-struct Keeper {
-    program: ResolverProgram,
+/// Executes commands, and restarts the process if it exits unexpectedly.
+struct ProcessSupervisor {
+    launcher: ResolverLauncher,
     namespace: Namespace,
-    names: Option<Names>,
+    config: Option<ResolverConfig>,
     services: Option<BTreeMap<ServiceKey, Arc<ServiceEntry>>>,
-    link: Option<Link>,
+    client: Option<ControlClient>,
 }
 
-impl Keeper {
-    async fn run(mut self, mut wishes: mpsc::UnboundedReceiver<(Wish, oneshot::Sender<Result<(), NetworkError>>)>) {
+impl ProcessSupervisor {
+    async fn run(
+        mut self,
+        mut commands: mpsc::UnboundedReceiver<(Command, oneshot::Sender<Result<(), NetworkError>>)>,
+    ) {
         loop {
-            let ended = async {
-                match &self.link {
-                    Some(link) => link.ended().await,
-                    None => tokio::time::sleep(AGAIN).await,
+            let exited = async {
+                match &self.client {
+                    Some(client) => client.wait_for_exit().await,
+                    None => tokio::time::sleep(RESTART_DELAY).await,
                 }
             };
             tokio::select! {
-                biased; // Once the agent has let go, a process that ends is not started again.
-                wish = wishes.recv() => {
-                    let Some((wish, done)) = wish else { return };
-                    // Who asked may not wait any more.
-                    let _ = done.send(self.carry_out(wish).await);
+                biased; // Do not restart an exited process once the handle has been dropped.
+                command = commands.recv() => {
+                    let Some((command, done)) = command else { return };
+                    // The caller may have stopped waiting.
+                    let _ = done.send(self.handle(command).await);
                 }
-                () = ended, if self.names.is_some() => {
-                    if self.link.take().is_some() {
-                        tracing::warn!("the node's resolver has ended by itself; starting another one");
+                () = exited, if self.config.is_some() => {
+                    if self.client.take().is_some() {
+                        tracing::warn!("DNS resolver exited unexpectedly; restarting it");
                     }
-                    if let Err(error) = self.begin().await {
-                        tracing::error!(%error, "names do not resolve on this node");
+                    if let Err(error) = self.connect_or_start().await {
+                        tracing::error!(%error, "failed to start the DNS resolver; names do not resolve on this node");
                     }
                 }
             }
         }
     }
 
-    async fn carry_out(&mut self, wish: Wish) -> Result<(), NetworkError> {
-        let order = match wish {
-            Wish::Names(names) => {
-                if self.link.is_some() && self.names.as_ref() == Some(&names) {
+    async fn handle(&mut self, command: Command) -> Result<(), NetworkError> {
+        let request = match command {
+            Command::Configure(config) => {
+                if self.client.is_some() && self.config.as_ref() == Some(&config) {
                     return Ok(());
                 }
-                self.names = Some(names.clone());
-                Order::Names(names)
+                self.config = Some(config.clone());
+                ControlRequest::Names(config)
             }
-            Wish::Services(news) => {
-                self.note(&news);
-                Order::Services(news)
+            Command::Services(update) => {
+                self.record_services(&update);
+                ControlRequest::Services(update)
             }
-            Wish::End => {
-                (self.names, self.services, self.link) = (None, None, None);
-                self.program.end().await;
+            Command::Stop => {
+                (self.config, self.services, self.client) = (None, None, None);
+                self.launcher.stop().await;
                 return Ok(());
             }
         };
-        if let Some(link) = &mut self.link {
-            match link.tell(&order).await {
+        if let Some(client) = &mut self.client {
+            match client.call(&request).await {
                 Ok(_) => return Ok(()),
-                Err(error) => tracing::warn!(error, "the node's resolver did not follow; starting another one"),
+                Err(error) => tracing::warn!(error, "DNS resolver failed a control request; restarting it"),
             }
-            self.link = None;
-            self.program.end().await;
+            self.client = None;
+            self.launcher.stop().await;
         }
-        self.begin().await
+        self.connect_or_start().await
     }
 
-    /// What a new process must be told.
-    fn note(&mut self, news: &Services) {
-        match news {
-            Services::All(all) => {
+    /// Keeps a copy of the Services for replay to a new process.
+    fn record_services(&mut self, update: &ServiceUpdate) {
+        match update {
+            ServiceUpdate::All(all) => {
                 self.services = Some(all.iter().map(|service| (service.key(), Arc::clone(service))).collect());
             }
-            Services::Changed(changed) => {
+            ServiceUpdate::Changed(changed) => {
                 let known = self.services.get_or_insert_default();
                 for (key, service) in changed {
                     match service {
@@ -164,37 +166,40 @@ impl Keeper {
         }
     }
 
-    /// Finds the process or starts it, and tells it everything.
-    async fn begin(&mut self) -> Result<(), NetworkError> {
-        let Some(names) = self.names.clone() else { return Ok(()) };
-        let mut orders = vec![Order::Names(names.clone())];
-        orders
-            .extend(self.services.as_ref().map(|all| Order::Services(Services::All(all.values().cloned().collect()))));
-        match self.program.find().await {
-            Ok(Some(link)) => match tell(link, &orders).await {
-                Ok(link) => {
-                    self.link = Some(link);
+    /// Connects to the process or starts it, then sends it the full state.
+    async fn connect_or_start(&mut self) -> Result<(), NetworkError> {
+        let Some(config) = self.config.clone() else { return Ok(()) };
+        let mut requests = vec![ControlRequest::Names(config.clone())];
+        requests.extend(
+            self.services
+                .as_ref()
+                .map(|all| ControlRequest::Services(ServiceUpdate::All(all.values().cloned().collect()))),
+        );
+        match self.launcher.find().await {
+            Ok(Some(client)) => match send_all(client, &requests).await {
+                Ok(client) => {
+                    self.client = Some(client);
                     return Ok(());
                 }
-                Err(error) => tracing::info!(error, "the resolver that runs is replaced"),
+                Err(error) => tracing::info!(error, "replacing the running DNS resolver"),
             },
             Ok(None) => {}
-            Err(error) => tracing::warn!(%error, "the resolver that runs is replaced"),
+            Err(error) => tracing::warn!(%error, "replacing the running DNS resolver"),
         }
-        self.program.end().await;
-        let link = self.program.start(&self.namespace, names.address).await?;
-        let told = tell(link, &orders).await;
-        self.link = Some(told.map_err(|reason| NetworkError::Kernel {
-            what: format!("start the node's resolver (its log is in {})", self.program.directory.display()),
+        self.launcher.stop().await;
+        let client = self.launcher.start(&self.namespace, config.address).await?;
+        let result = send_all(client, &requests).await;
+        self.client = Some(result.map_err(|reason| NetworkError::Kernel {
+            what: format!("start the node's resolver (its log is in {})", self.launcher.directory.display()),
             reason,
         })?);
         Ok(())
     }
 }
 
-async fn tell(mut link: Link, orders: &[Order]) -> Result<Link, String> {
-    for order in orders {
-        link.tell(order).await?;
+async fn send_all(mut client: ControlClient, requests: &[ControlRequest]) -> Result<ControlClient, String> {
+    for request in requests {
+        client.call(request).await?;
     }
-    Ok(link)
+    Ok(client)
 }

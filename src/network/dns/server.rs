@@ -1,8 +1,8 @@
-//! Answers the node's questions on the resolver's sockets.
+//! UDP and TCP DNS servers.
 
 use crate::dns::exchange::{read_message, write_message};
-use crate::dns::figures::Figures;
-use crate::dns::outside::Outside;
+use crate::dns::forwarder::Forwarder;
+use crate::dns::metrics::Metrics;
 use crate::dns::table::Table;
 use crate::dns::wire::{self, Reply, Transport};
 use parking_lot::RwLock;
@@ -16,82 +16,84 @@ use tokio::time::timeout;
 
 /// TCP connections open at the same time, of all clients.
 const MAX_CONNECTIONS: usize = 512;
-/// How long a TCP client may be silent.
-const IDLE: Duration = Duration::from_secs(10);
+/// Idle timeout of a TCP client connection.
+const TCP_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What is known of names.
-pub struct Known {
-    /// The cluster's.
+/// State shared by the UDP and TCP servers.
+pub struct ServerState {
     pub table: RwLock<Table>,
-    /// The others'.
-    pub outside: Arc<Outside>,
-    /// How often it is asked for what.
-    figures: Arc<Figures>,
+    pub forwarder: Arc<Forwarder>,
+    metrics: Arc<Metrics>,
 }
 
-impl Default for Known {
+impl Default for ServerState {
     fn default() -> Self {
-        let figures = Arc::new(Figures::default());
-        Self { table: RwLock::default(), outside: Arc::new(Outside::new(Arc::clone(&figures))), figures }
+        let metrics = Arc::new(Metrics::default());
+        Self { table: RwLock::default(), forwarder: Arc::new(Forwarder::new(Arc::clone(&metrics))), metrics }
     }
 }
 
-impl Known {
-    /// What can be said at once.
+impl ServerState {
+    /// Handles a query as far as possible without waiting for upstream.
     fn reply(&self, packet: &[u8], transport: Transport, client: IpAddr) -> Reply {
         let reply = wire::handle(packet, &self.table.read(), transport);
         match reply {
-            Reply::Ask(pending) => match self.outside.at_once(&pending.wanted, client) {
+            Reply::Forward(pending) => match self.forwarder.cached(&pending.key, client) {
                 Some(found) => Reply::Send(pending.finish(Some(found))),
-                None => Reply::Ask(pending),
+                None => Reply::Forward(pending),
             },
             reply => reply,
         }
     }
 
-    /// The whole answer, when upstream has said what it knows.
+    /// Completes the reply, waiting for upstream if necessary.
     async fn finish(&self, reply: Reply, client: IpAddr) -> Option<Vec<u8>> {
         match reply {
             Reply::Ignore => None,
             Reply::Send(bytes) => Some(bytes),
-            Reply::Ask(pending) => {
-                let found = self.outside.ask(&pending.wanted, client).await;
+            Reply::Forward(pending) => {
+                let found = self.forwarder.resolve(&pending.key, client).await;
                 Some(pending.finish(found))
             }
         }
     }
 
-    fn count(&self, transport: Transport, answer: &[u8], begun: Instant) {
-        self.figures.answered(transport, wire::asked_for(answer), wire::code(answer), begun.elapsed());
+    fn record_metrics(&self, transport: Transport, response: &[u8], start: Instant) {
+        self.metrics.record_response(
+            transport,
+            wire::query_type(response),
+            wire::response_code(response),
+            start.elapsed(),
+        );
     }
 }
 
-/// Answers what comes by UDP.
-pub async fn serve_udp(socket: Arc<UdpSocket>, known: Arc<Known>) {
+/// Serves DNS over UDP.
+pub async fn serve_udp(socket: Arc<UdpSocket>, state: Arc<ServerState>) {
     let mut buffer = vec![0; 65_536];
     loop {
         let (length, client) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
             Err(error) => {
-                // An earlier answer's ICMP error, or no memory for a moment.
-                tracing::debug!(%error, "DNS socket");
+                // An ICMP error for an earlier response, or a transient lack of memory.
+                tracing::debug!(%error, "failed to receive a DNS query");
                 tokio::task::yield_now().await;
                 continue;
             }
         };
-        let begun = Instant::now();
-        match known.reply(&buffer[..length], Transport::Udp, client.ip()) {
+        let start = Instant::now();
+        match state.reply(&buffer[..length], Transport::Udp, client.ip()) {
             Reply::Ignore => {}
             Reply::Send(bytes) => {
-                answer(&socket, &bytes, client).await;
-                known.count(Transport::Udp, &bytes, begun);
+                send_response(&socket, &bytes, client).await;
+                state.record_metrics(Transport::Udp, &bytes, start);
             }
-            waiting @ Reply::Ask(_) => {
-                let (socket, known) = (Arc::clone(&socket), Arc::clone(&known));
+            pending @ Reply::Forward(_) => {
+                let (socket, state) = (Arc::clone(&socket), Arc::clone(&state));
                 tokio::spawn(async move {
-                    if let Some(bytes) = known.finish(waiting, client.ip()).await {
-                        answer(&socket, &bytes, client).await;
-                        known.count(Transport::Udp, &bytes, begun);
+                    if let Some(bytes) = state.finish(pending, client.ip()).await {
+                        send_response(&socket, &bytes, client).await;
+                        state.record_metrics(Transport::Udp, &bytes, start);
                     }
                 });
             }
@@ -99,19 +101,19 @@ pub async fn serve_udp(socket: Arc<UdpSocket>, known: Arc<Known>) {
     }
 }
 
-async fn answer(socket: &UdpSocket, bytes: &[u8], client: SocketAddr) {
+async fn send_response(socket: &UdpSocket, bytes: &[u8], client: SocketAddr) {
     if let Err(error) = socket.send_to(bytes, client).await {
-        tracing::debug!(%client, %error, "DNS answer");
+        tracing::debug!(%client, %error, "failed to send a DNS response");
     }
 }
 
-/// Answers clients that connect by TCP.
-pub async fn serve_tcp(listener: TcpListener, known: Arc<Known>) {
-    accept_connections(listener, known, MAX_CONNECTIONS).await;
+/// Serves DNS over TCP.
+pub async fn serve_tcp(listener: TcpListener, state: Arc<ServerState>) {
+    accept_connections(listener, state, MAX_CONNECTIONS).await;
 }
 
 /// Never stops accepting: the backlog is shared, so one client's connections would keep all others waiting there.
-async fn accept_connections(listener: TcpListener, known: Arc<Known>, limit: usize) {
+async fn accept_connections(listener: TcpListener, state: Arc<ServerState>, limit: usize) {
     let mut tasks = JoinSet::new();
     // Oldest first.
     let mut open: Vec<(IpAddr, AbortHandle)> = Vec::new();
@@ -120,13 +122,13 @@ async fn accept_connections(listener: TcpListener, known: Arc<Known>, limit: usi
             Ok((stream, client)) => {
                 while tasks.try_join_next().is_some() {}
                 open.retain(|(_, task)| !task.is_finished());
-                open.push((client.ip(), tasks.spawn(serve_stream(stream, client.ip(), Arc::clone(&known)))));
+                open.push((client.ip(), tasks.spawn(serve_stream(stream, client.ip(), Arc::clone(&state)))));
                 if open.len() > limit {
                     evict(&mut open);
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "DNS listener");
+                tracing::debug!(%error, "failed to accept a DNS connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
@@ -139,26 +141,26 @@ fn evict(open: &mut Vec<(IpAddr, AbortHandle)>) {
     for (client, _) in open.iter() {
         *counts.entry(*client).or_default() += 1;
     }
-    let most = counts.values().max();
-    if let Some(index) = open.iter().position(|(client, _)| counts.get(client) == most) {
+    let max_count = counts.values().max();
+    if let Some(index) = open.iter().position(|(client, _)| counts.get(client) == max_count) {
         let (client, task) = open.remove(index);
         tracing::debug!(%client, "too many DNS connections; closing the oldest of this client");
         task.abort();
     }
 }
 
-async fn serve_stream(mut stream: TcpStream, client: IpAddr, known: Arc<Known>) {
+async fn serve_stream(mut stream: TcpStream, client: IpAddr, state: Arc<ServerState>) {
     loop {
-        let Ok(Ok(packet)) = timeout(IDLE, read_message(&mut stream)).await else {
+        let Ok(Ok(packet)) = timeout(TCP_IDLE_TIMEOUT, read_message(&mut stream)).await else {
             return;
         };
-        let begun = Instant::now();
-        let reply = known.reply(&packet, Transport::Tcp, client);
-        let Some(bytes) = known.finish(reply, client).await else {
+        let start = Instant::now();
+        let reply = state.reply(&packet, Transport::Tcp, client);
+        let Some(bytes) = state.finish(reply, client).await else {
             return;
         };
-        known.count(Transport::Tcp, &bytes, begun);
-        let Ok(Ok(())) = timeout(IDLE, write_message(&mut stream, &bytes)).await else {
+        state.record_metrics(Transport::Tcp, &bytes, start);
+        let Ok(Ok(())) = timeout(TCP_IDLE_TIMEOUT, write_message(&mut stream, &bytes)).await else {
             return;
         };
     }

@@ -1,4 +1,4 @@
-//! A fixed number of slots that no single client can exhaust.
+//! A concurrency limit with per-client fairness: no single client can take all slots.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -21,12 +21,11 @@ pub struct Slot {
 }
 
 impl Slots {
-    /// All of them free.
     pub fn new(count: usize) -> Self {
         Self(Arc::new(Mutex::new(Usage { free: count, held: HashMap::new() })))
     }
 
-    /// `None` if the client has its share.
+    /// Returns `None` if the client already holds its share.
     pub fn try_acquire(&self, client: IpAddr) -> Option<Slot> {
         let mut usage = self.0.lock();
         let held = usage.held.get(&client).copied().unwrap_or(0);

@@ -1,21 +1,21 @@
-//! The names that the services make. The records themselves are made when somebody asks.
+//! Index of the Services for DNS lookups. Records are generated per query.
 
-use crate::border::{ServiceEntry, ServiceKey, Services};
+use crate::interface::{ServiceEntry, ServiceKey, ServiceUpdate};
 use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The services by name, and the owners of addresses.
+/// Services indexed by name and by address.
 #[derive(Debug, Default)]
 pub struct Table {
     /// The cluster's domain, lower case, without dots at its ends.
     domain: String,
-    /// Where questions are asked.
+    /// The resolver's own address.
     address: Option<IpAddr>,
-    /// Addresses whose names only we know.
+    /// CIDRs whose reverse lookups are answered authoritatively.
     ranges: Vec<IpNet>,
-    /// Names outside the cluster, lower case, whose addresses the cluster's configuration says.
+    /// Static host entries from the cluster configuration, in lower case.
     hosts: HashMap<String, Vec<IpAddr>>,
     services: HashMap<ServiceKey, Arc<ServiceEntry>>,
     namespaces: HashMap<String, usize>,
@@ -23,7 +23,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Sets the domain, the resolver's address, the ranges that reverse look-ups are answered for, and names outside the cluster.
+    /// Sets the domain, the resolver's address, the reverse lookup CIDRs and the static host entries.
     pub fn configure(
         &mut self,
         domain: &str,
@@ -31,11 +31,11 @@ impl Table {
         ranges: Vec<IpNet>,
         hosts: &BTreeMap<String, Vec<IpAddr>>,
     ) {
-        let plain = |name: &str| name.trim_matches('.').to_ascii_lowercase();
-        self.domain = plain(domain);
+        let normalize = |name: &str| name.trim_matches('.').to_ascii_lowercase();
+        self.domain = normalize(domain);
         self.address = Some(address);
         self.ranges = ranges;
-        self.hosts = hosts.iter().map(|(name, addresses)| (plain(name), addresses.clone())).collect();
+        self.hosts = hosts.iter().map(|(name, addresses)| (normalize(name), addresses.clone())).collect();
     }
 
     /// The resolver's address.
@@ -43,33 +43,31 @@ impl Table {
         self.address
     }
 
-    /// The addresses of a name outside the cluster, by its labels in lower case, if the cluster's configuration says them.
+    /// Looks up a static host entry by its lower-case labels.
     pub fn host(&self, labels: &[&str]) -> Option<&[IpAddr]> {
-        // Mostly there are none, and then nothing is joined.
+        // Skip the join in the common case of no entries.
         if self.hosts.is_empty() { None } else { self.hosts.get(&labels.join(".")).map(Vec::as_slice) }
     }
 
-    /// The names outside the cluster that have this address.
+    /// Returns the names of the static host entries with this address.
     pub fn hosts_at(&self, ip: IpAddr) -> BTreeSet<&str> {
-        let there = self.hosts.iter().filter(|(_, addresses)| addresses.contains(&ip));
-        there.map(|(name, _)| name.as_str()).collect()
+        let matching = self.hosts.iter().filter(|(_, addresses)| addresses.contains(&ip));
+        matching.map(|(name, _)| name.as_str()).collect()
     }
 
-    /// The cluster's domain.
     pub fn domain(&self) -> &str {
         &self.domain
     }
 
-    /// Takes the news in.
-    pub fn update(&mut self, services: Services) {
+    pub fn update(&mut self, services: ServiceUpdate) {
         match services {
-            Services::All(all) => {
+            ServiceUpdate::All(all) => {
                 self.services.clear();
                 self.namespaces.clear();
                 self.addresses.clear();
                 all.into_iter().for_each(|service| self.insert(service.key(), service));
             }
-            Services::Changed(changed) => {
+            ServiceUpdate::Changed(changed) => {
                 for (key, service) in changed {
                     match service {
                         Some(service) => self.insert(key, service),
@@ -80,7 +78,7 @@ impl Table {
         }
     }
 
-    /// The service of a name, lower case.
+    /// Looks up a Service by lower-case namespace and name.
     pub fn service(&self, namespace: &str, name: &str) -> Option<&ServiceEntry> {
         // Keys are pairs of owned strings; a look-up has to make one.
         self.services.get(&(namespace.to_owned(), name.to_owned())).map(Arc::as_ref)
@@ -97,8 +95,8 @@ impl Table {
         keys.filter_map(|key| self.services.get(key)).map(Arc::as_ref)
     }
 
-    /// True if nobody else knows the address's name.
-    pub fn is_ours(&self, ip: IpAddr) -> bool {
+    /// Whether the address is in one of the cluster's CIDRs, so that upstream cannot know its name.
+    pub fn is_cluster_address(&self, ip: IpAddr) -> bool {
         self.ranges.iter().any(|range| range.contains(&ip))
     }
 
@@ -132,7 +130,7 @@ impl Table {
     }
 }
 
-/// True if the service's name leads to its endpoints.
+/// Whether the Service's name resolves to its endpoints.
 pub fn is_headless(service: &ServiceEntry) -> bool {
     service.cluster_ips.is_empty() && service.external_name.is_none()
 }

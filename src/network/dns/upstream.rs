@@ -1,11 +1,11 @@
-//! Name servers that know the same names, asked in their order.
+//! Upstream name servers, queried in order with failover and health tracking.
 //!
-//! Not by a resolver library: those choose among servers by speed, while the order in resolv.conf means something. Often only
-//! the first knows a company's own names.
+//! Resolver libraries are not used because they pick servers by latency, whereas the order in resolv.conf matters:
+//! often only the first server knows a company's internal names.
 
-use crate::dns::cache::Wanted;
+use crate::dns::cache::QueryKey;
 use crate::dns::exchange::exchange;
-use crate::dns::figures::Figures;
+use crate::dns::metrics::Metrics;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::{Message, ResponseCode};
@@ -15,56 +15,57 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// For one server. One that says nothing for so long is asked last from then on.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// After this the next server is asked too.
-const STEP: Duration = Duration::from_secs(1);
-/// A silent server gets a question beside the others this often: once it answers it has its place again.
-const TRIAL: Duration = Duration::from_secs(5);
+/// Timeout for one server. A server that exceeds it is marked unhealthy and queried last.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Delay before the next server is queried as well.
+const FAILOVER_DELAY: Duration = Duration::from_secs(1);
+/// How often an unhealthy server is probed in parallel with the others. It regains its position once it responds.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Another server may know more than one that says this.
-pub fn helps(message: &Message) -> bool {
+/// Returns `false` for failures where another server may do better.
+pub fn is_usable(message: &Message) -> bool {
     !matches!(message.metadata.response_code, ResponseCode::ServFail | ResponseCode::Refused | ResponseCode::NotImp)
 }
 
-/// Servers that know the same names.
+/// A group of servers for the same names.
 #[derive(Debug, Default)]
 pub struct Upstream {
-    /// In their order.
+    /// In order of preference.
     pub servers: Vec<Arc<Server>>,
-    /// All are asked at once.
+    /// Query all healthy servers concurrently.
     pub race: bool,
 }
 
 impl Upstream {
-    /// The first answer that helps, or else any; none if nobody answers.
-    pub async fn find(&self, wanted: &Wanted) -> Option<Message> {
-        let (heard, silent): (Vec<_>, Vec<_>) = self.servers.iter().cloned().partition(|server| server.is_heard());
-        if !heard.is_empty() {
-            for server in silent.iter().filter(|server| server.is_due()) {
-                tokio::spawn(Arc::clone(server).ask(wanted.clone()));
+    /// Returns the first usable response, otherwise any response, or `None` if no server responds.
+    pub async fn resolve(&self, key: &QueryKey) -> Option<Message> {
+        let (healthy, unhealthy): (Vec<_>, Vec<_>) =
+            self.servers.iter().cloned().partition(|server| server.is_healthy());
+        if !healthy.is_empty() {
+            for server in unhealthy.iter().filter(|server| server.try_start_probe()) {
+                tokio::spawn(Arc::clone(server).query(key.clone()));
             }
         }
-        let mut next = heard.into_iter().chain(silent).peekable();
-        // What is still asked when an answer has come goes on, to learn which servers are silent.
-        let mut asked = FuturesUnordered::new();
-        let mut helpless = None;
+        let mut next = healthy.into_iter().chain(unhealthy).peekable();
+        // Queries are spawned and continue after a response arrives, so that unhealthy servers are detected.
+        let mut in_flight = FuturesUnordered::new();
+        let mut unusable = None;
         loop {
             match next.next() {
-                Some(server) => asked.push(tokio::spawn(server.ask(wanted.clone()))),
-                None if asked.is_empty() => return helpless,
+                Some(server) => in_flight.push(tokio::spawn(server.query(key.clone()))),
+                None if in_flight.is_empty() => return unusable,
                 None => {}
             }
-            if self.race && next.peek().is_some_and(|server| server.is_heard()) {
+            if self.race && next.peek().is_some_and(|server| server.is_healthy()) {
                 continue;
             }
             tokio::select! {
-                Some(answer) = asked.next() => match answer.ok().flatten() {
-                    Some(message) if helps(&message) => return Some(message),
-                    Some(message) => helpless = Some(message),
+                Some(response) = in_flight.next() => match response.ok().flatten() {
+                    Some(message) if is_usable(&message) => return Some(message),
+                    Some(message) => unusable = Some(message),
                     None => {}
                 },
-                () = tokio::time::sleep(STEP), if next.peek().is_some() => {}
+                () = tokio::time::sleep(FAILOVER_DELAY), if next.peek().is_some() => {}
             }
         }
     }
@@ -73,50 +74,53 @@ impl Upstream {
 /// A name server.
 #[derive(Debug)]
 pub struct Server {
-    /// Where it is.
     pub address: SocketAddr,
-    figures: Arc<Figures>,
-    /// If it is silent: when it was last asked.
-    silent: Mutex<Option<Instant>>,
+    metrics: Arc<Metrics>,
+    /// `None` while healthy; otherwise when the server was last queried.
+    last_probe: Mutex<Option<Instant>>,
 }
 
 impl Server {
-    /// One that is thought to answer.
-    pub fn new(address: SocketAddr, figures: Arc<Figures>) -> Self {
-        Self { address, figures, silent: Mutex::default() }
+    /// Creates a server that is assumed to be healthy.
+    pub fn new(address: SocketAddr, metrics: Arc<Metrics>) -> Self {
+        Self { address, metrics, last_probe: Mutex::default() }
     }
 
-    fn is_heard(&self) -> bool {
-        self.silent.lock().is_none()
+    fn is_healthy(&self) -> bool {
+        self.last_probe.lock().is_none()
     }
 
-    /// A silent server that was not asked for a while; it counts as asked now.
-    fn is_due(&self) -> bool {
-        let mut silent = self.silent.lock();
-        let due = silent.is_some_and(|last| last.elapsed() >= TRIAL);
+    /// Returns `true`, and records the probe, if the server is unhealthy and a probe is due.
+    fn try_start_probe(&self) -> bool {
+        let mut last_probe = self.last_probe.lock();
+        let due = last_probe.is_some_and(|last| last.elapsed() >= PROBE_INTERVAL);
         if due {
-            *silent = Some(Instant::now());
+            *last_probe = Some(Instant::now());
         }
         due
     }
 
-    async fn ask(self: Arc<Self>, wanted: Wanted) -> Option<Message> {
-        let (address, begun) = (self.address, Instant::now());
-        let answer = match timeout(PATIENCE, exchange(address, &wanted)).await {
+    async fn query(self: Arc<Self>, key: QueryKey) -> Option<Message> {
+        let (address, start) = (self.address, Instant::now());
+        let response = match timeout(QUERY_TIMEOUT, exchange(address, &key)).await {
             Ok(Ok(message)) => Some(message),
             Ok(Err(error)) => {
-                tracing::debug!(%address, %error, "upstream name server");
+                tracing::debug!(%address, %error, "upstream DNS query failed");
                 None
             }
             Err(_) => None,
         };
-        self.figures.asked(address, answer.as_ref().map(|message| message.metadata.response_code), begun.elapsed());
-        let before = std::mem::replace(&mut *self.silent.lock(), answer.is_none().then(Instant::now));
-        match (before, &answer) {
-            (None, None) => tracing::warn!(%address, "this upstream name server does not answer; it is asked last"),
-            (Some(_), Some(_)) => tracing::info!(%address, "this upstream name server answers again"),
+        self.metrics.record_upstream_query(
+            address,
+            response.as_ref().map(|message| message.metadata.response_code),
+            start.elapsed(),
+        );
+        let before = std::mem::replace(&mut *self.last_probe.lock(), response.is_none().then(Instant::now));
+        match (before, &response) {
+            (None, None) => tracing::warn!(%address, "upstream DNS server is not responding; querying it last"),
+            (Some(_), Some(_)) => tracing::info!(%address, "upstream DNS server is responding again"),
             _ => {}
         }
-        answer
+        response
     }
 }

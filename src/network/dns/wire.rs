@@ -1,53 +1,53 @@
-//! Packets in and out. Nothing here panics on what a client or an upstream sends.
+//! DNS message parsing and encoding. Never panics on input from a client or an upstream.
 
-use crate::dns::answer::{Answer, answer};
-use crate::dns::cache::Wanted;
+use crate::dns::cache::QueryKey;
+use crate::dns::lookup::{Resolution, resolve};
 use crate::dns::table::Table;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 
-/// What we send and take by UDP at most (the DNS flag day's value).
-pub const UDP_PAYLOAD: u16 = 1232;
-/// Without EDNS (RFC 1035).
-const UDP_PLAIN: u16 = 512;
-const HEADER: usize = 12;
+/// Largest UDP payload sent or accepted (the DNS Flag Day value).
+pub const MAX_UDP_PAYLOAD: u16 = 1232;
+/// RFC 1035.
+const MAX_UDP_PAYLOAD_WITHOUT_EDNS: u16 = 512;
+const HEADER_LEN: usize = 12;
 /// An OPT record without options (RFC 6891).
-const OPT: u16 = 11;
+const OPT_RECORD_LEN: u16 = 11;
 
-/// By which transport a client asked.
+/// The transport of a client's query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// Answers are bounded, longer ones cut.
+    /// Responses are size-limited and truncated if necessary.
     Udp,
-    /// Answers are whole.
+    /// Responses are never truncated.
     Tcp,
 }
 
-/// What becomes of a packet.
+/// The result of handling a client's packet.
 #[derive(Debug, PartialEq)]
 pub enum Reply {
-    /// Not worth an answer.
+    /// Drop the packet without a response.
     Ignore,
-    /// The answer.
+    /// An encoded response.
     Send(Vec<u8>),
-    /// Upstream knows the answer, or the rest of it.
-    Ask(Box<Pending>),
+    /// The response, or the rest of it, must come from upstream.
+    Forward(Box<PendingResponse>),
 }
 
-/// An answer that waits for an upstream's.
+/// A response that is waiting for upstream.
 #[derive(Debug, PartialEq)]
-pub struct Pending {
+pub struct PendingResponse {
     request: Message,
     response: Message,
     transport: Transport,
-    /// What upstream is to be asked.
-    pub wanted: Wanted,
+    /// The query to send upstream.
+    pub key: QueryKey,
 }
 
-/// Handles a client's packet as far as that goes without upstream.
+/// Handles a client's packet as far as possible without upstream.
 pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
-    if packet.len() < HEADER || packet[2] & 0x80 != 0 {
+    if packet.len() < HEADER_LEN || packet[2] & 0x80 != 0 {
         return Reply::Ignore;
     }
     let Ok(request) = Message::from_vec(packet) else {
@@ -67,25 +67,25 @@ pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
     if question.query_class() != DNSClass::IN {
         return Reply::Send(encode(&request, respond(&request, ResponseCode::Refused), transport));
     }
-    match answer(table, question.name(), question.query_type()) {
-        Answer::Outside { records, target } => {
-            let wanted = Wanted {
+    match resolve(table, question.name(), question.query_type()) {
+        Resolution::Forward { records, target } => {
+            let key = QueryKey {
                 query: Query::query(target, question.query_type()),
                 dnssec_ok: request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok),
                 checking_disabled: request.metadata.checking_disabled,
             };
             let mut response = respond(&request, ResponseCode::NoError);
             response.add_answers(records);
-            Reply::Ask(Box::new(Pending { request, response, transport, wanted }))
+            Reply::Forward(Box::new(PendingResponse { request, response, transport, key }))
         }
-        Answer::Local { code, mut records, additionals, soa } => {
+        Resolution::Local { code, mut records, additionals, soa } => {
             let mut response = respond(&request, code);
             response.metadata.authoritative = true;
-            // Clients take the first; take turns.
-            if let Some(turn) = usize::from(request.metadata.id).checked_rem(records.len())
+            // Round-robin the records, because clients use the first.
+            if let Some(offset) = usize::from(request.metadata.id).checked_rem(records.len())
                 && !records.iter().any(|r| r.record_type() == RecordType::CNAME)
             {
-                records.rotate_left(turn);
+                records.rotate_left(offset);
             }
             response.add_answers(records).add_additionals(additionals);
             if let Some(soa) = soa {
@@ -96,20 +96,21 @@ pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
     }
 }
 
-impl Pending {
-    /// The whole answer, given upstream's; none: nobody there could help.
+impl PendingResponse {
+    /// Completes the response with upstream's. `None` yields SERVFAIL.
     pub fn finish(mut self, upstream: Option<Message>) -> Vec<u8> {
         match upstream {
             Some(mut message) => {
-                // The answer may be to another client, who wrote the name in another case. Some compare that.
-                let name = self.wanted.query.name();
+                // The response may be for another client's query, with different letter case. Some clients compare the
+                // case.
+                let name = self.key.query.name();
                 for record in message.answers.iter_mut().filter(|record| record.name == *name) {
                     record.name.clone_from(name);
                 }
                 self.response.metadata.response_code = message.metadata.response_code;
                 self.response.metadata.authentic_data =
                     message.metadata.authentic_data && self.response.answers.is_empty();
-                self.response.metadata.checking_disabled = self.wanted.checking_disabled;
+                self.response.metadata.checking_disabled = self.key.checking_disabled;
                 self.response.add_answers(message.answers);
                 self.response.add_authorities(message.authorities);
                 self.response.add_additionals(message.additionals);
@@ -120,39 +121,39 @@ impl Pending {
     }
 }
 
-/// The question for an upstream, with an id.
-pub fn question(wanted: &Wanted, id: u16) -> Option<Vec<u8>> {
+/// Encodes the upstream query with the given ID.
+pub fn encode_query(key: &QueryKey, id: u16) -> Option<Vec<u8>> {
     let mut message = Message::new(id, MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;
-    message.metadata.checking_disabled = wanted.checking_disabled;
-    message.add_query(wanted.query.clone());
+    message.metadata.checking_disabled = key.checking_disabled;
+    message.add_query(key.query.clone());
     let mut edns = edns();
-    edns.set_dnssec_ok(wanted.dnssec_ok);
+    edns.set_dnssec_ok(key.dnssec_ok);
     message.set_edns(edns);
     message.to_vec().ok()
 }
 
-/// An upstream's packet, if it answers this question of ours with this id.
-pub fn answers(wanted: &Wanted, id: u16, packet: &[u8]) -> Option<Message> {
+/// Parses an upstream packet, if it is the response to this query and ID.
+pub fn parse_response(key: &QueryKey, id: u16, packet: &[u8]) -> Option<Message> {
     let message = Message::from_vec(packet).ok()?;
-    let ours = message.metadata.id == id
+    let matches = message.metadata.id == id
         && message.metadata.message_type == MessageType::Response
         && match message.queries.first() {
-            Some(query) => *query == wanted.query,
-            // Servers that understood nothing repeat no question, and know no answer.
+            Some(query) => *query == key.query,
+            // A server that could not parse the query omits the question, and can only return an error.
             None => !matches!(message.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain),
         };
-    ours.then_some(message)
+    matches.then_some(message)
 }
 
-/// The code that an answer of ours says.
-pub fn code(answer: &[u8]) -> ResponseCode {
-    ResponseCode::from_low(answer.get(3).copied().unwrap_or_default() & 0x0f)
+/// Reads the response code of an encoded response.
+pub fn response_code(response: &[u8]) -> ResponseCode {
+    ResponseCode::from_low(response.get(3).copied().unwrap_or_default() & 0x0f)
 }
 
-/// The kind of record that an answer of ours is about, if it repeats the question.
-pub fn asked_for(answer: &[u8]) -> Option<RecordType> {
-    let mut rest = answer.get(HEADER..)?;
+/// Reads the queried record type from an encoded response, if it includes the question.
+pub fn query_type(response: &[u8]) -> Option<RecordType> {
+    let mut rest = response.get(HEADER_LEN..)?;
     loop {
         let length = usize::from(*rest.first()?);
         rest = rest.get(1 + length..)?;
@@ -168,9 +169,9 @@ fn respond(request: &Message, code: ResponseCode) -> Message {
     response.metadata.recursion_available = true;
     response.metadata.response_code = code;
     response.add_queries(request.queries.clone());
-    if let Some(asked) = &request.edns {
+    if let Some(request_edns) = &request.edns {
         let mut edns = edns();
-        edns.set_dnssec_ok(asked.flags().dnssec_ok);
+        edns.set_dnssec_ok(request_edns.flags().dnssec_ok);
         response.set_edns(edns);
     }
     response
@@ -178,24 +179,27 @@ fn respond(request: &Message, code: ResponseCode) -> Message {
 
 fn edns() -> Edns {
     let mut edns = Edns::new();
-    edns.set_max_payload(UDP_PAYLOAD);
+    edns.set_max_payload(MAX_UDP_PAYLOAD);
     edns
 }
 
-fn limit(request: &Message) -> u16 {
-    request.edns.as_ref().map_or(UDP_PLAIN, |edns| edns.max_payload().clamp(UDP_PLAIN, UDP_PAYLOAD))
+fn udp_limit(request: &Message) -> u16 {
+    request.edns.as_ref().map_or(MAX_UDP_PAYLOAD_WITHOUT_EDNS, |edns| {
+        edns.max_payload().clamp(MAX_UDP_PAYLOAD_WITHOUT_EDNS, MAX_UDP_PAYLOAD)
+    })
 }
 
-/// The answer's bytes. By UDP at most what the client takes: first without further data, then with as many answers as fit and
-/// the mark that there are more. Clients that do not ask again by TCP (musl before 1.2.4) work with those.
+/// Encodes the response. Over UDP it must fit the client's limit: additional records are dropped first, then as many
+/// answers as fit are kept and the TC bit is set. Clients that do not retry over TCP (musl before 1.2.4) use those
+/// answers.
 fn encode(request: &Message, mut response: Message, transport: Transport) -> Vec<u8> {
-    let limit = limit(request);
+    let limit = udp_limit(request);
     let encode = |response: &Message| {
-        response.to_vec().map_err(|error| tracing::debug!(%error, "an answer that cannot be encoded")).ok()
+        response.to_vec().map_err(|error| tracing::debug!(%error, "failed to encode a DNS response")).ok()
     };
     let fits = |bytes: &Vec<u8>| transport == Transport::Tcp || bytes.len() <= usize::from(limit);
-    let whole = encode(&response);
-    match whole {
+    let full = encode(&response);
+    match full {
         Some(bytes) if fits(&bytes) => return bytes,
         None => return respond(request, ResponseCode::ServFail).to_vec().unwrap_or_default(),
         Some(_) => {}
@@ -208,7 +212,7 @@ fn encode(request: &Message, mut response: Message, transport: Transport) -> Vec
         return bytes;
     }
     response.authorities.clear();
-    response.answers.truncate(fitting(&response, limit));
+    response.answers.truncate(count_fitting_answers(&response, limit));
     response.metadata.truncation = true;
     encode(&response).filter(fits).unwrap_or_else(|| {
         response.answers.clear();
@@ -216,23 +220,23 @@ fn encode(request: &Message, mut response: Message, transport: Transport) -> Vec
     })
 }
 
-/// How many of the answers fit.
-fn fitting(response: &Message, limit: u16) -> usize {
-    let mut plain = response.clone();
-    plain.edns = None;
+/// Returns how many answer records fit in `limit` bytes.
+fn count_fitting_answers(response: &Message, limit: u16) -> usize {
+    let mut without_edns = response.clone();
+    without_edns.edns = None;
     let mut bytes = Vec::new();
     let mut encoder = BinEncoder::new(&mut bytes);
-    encoder.set_max_size(limit - if response.edns.is_some() { OPT } else { 0 });
-    match plain.emit(&mut encoder) {
-        // The header's third count.
+    encoder.set_max_size(limit - if response.edns.is_some() { OPT_RECORD_LEN } else { 0 });
+    match without_edns.emit(&mut encoder) {
+        // ANCOUNT in the header.
         Ok(()) => bytes.get(6..8).map_or(0, |count| usize::from(u16::from_be_bytes([count[0], count[1]]))),
         Err(_) => 0,
     }
 }
 
-/// An answer to what could not be read: the client's id and a code.
+/// Builds a header-only response to an unusable query: the client's ID and a code.
 fn header_only(packet: &[u8], code: ResponseCode) -> Vec<u8> {
-    let mut bytes = vec![0; HEADER];
+    let mut bytes = vec![0; HEADER_LEN];
     if let Some(head) = packet.get(..4) {
         bytes[..2].copy_from_slice(&head[..2]);
         bytes[2] = 0x80 | (head[2] & 0x79);

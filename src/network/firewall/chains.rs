@@ -1,6 +1,6 @@
-//! The chains that there are, whoever made them.
+//! Lists the nftables chains of all tables, including third-party ones.
 
-use crate::border::IpFamily;
+use crate::interface::IpFamily;
 use crate::nft::{Attrs, Family, Hook, NftError, NftSocket, attribute};
 use std::fmt;
 
@@ -9,73 +9,69 @@ const GET_CHAINS: u16 = (10 << 8) | 4;
 /// `NFPROTO_INET`.
 const INET: u8 = 1;
 
-/// A chain, as far as it tells what becomes of pods' packets.
+/// The properties of a chain that determine whether it can drop pod traffic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chain {
     /// `NFPROTO_*`.
     pub family: u8,
-    /// Its table.
     pub table: String,
-    /// Its name.
     pub name: String,
-    /// Forwarded packets begin here.
-    pub forwards: Option<Ruler>,
-    /// Packets for this host begin here.
-    pub receives: Option<Ruler>,
-    /// Rules in it and to it.
-    pub uses: u32,
+    /// Set if this is a filter base chain on the forward hook.
+    pub forward_policy: Option<ChainPolicy>,
+    /// Set if this is a filter base chain on the input hook.
+    pub input_policy: Option<ChainPolicy>,
+    /// Number of rules in the chain and of jumps to it.
+    pub use_count: u32,
 }
 
-/// What a base chain does with what no rule decides on.
+/// A base chain's verdict for packets that no rule decides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ruler {
-    /// It goes on.
-    Accepts,
-    /// It is dropped.
-    Drops,
+pub enum ChainPolicy {
+    Accept,
+    Drop,
 }
 
 impl Chain {
-    /// All chains of the tables of IP.
-    pub fn all(socket: &mut NftSocket) -> Result<Vec<Self>, NftError> {
+    /// Lists the chains of all `ip`, `ip6` and `inet` tables.
+    pub fn list(socket: &mut NftSocket) -> Result<Vec<Self>, NftError> {
         let mut all = Vec::new();
         socket.dump(Family::Any, GET_CHAINS, &Attrs::default(), "list the firewall's chains", |family, body| {
             all.extend(
-                Self::read(family, body)
+                Self::parse(family, body)
                     .filter(|chain| [INET, Family::Ip as u8, Family::Ip6 as u8].contains(&chain.family)),
             );
         })?;
         Ok(all)
     }
 
-    fn read(family: u8, body: &[u8]) -> Option<Self> {
+    fn parse(family: u8, body: &[u8]) -> Option<Self> {
         let number = |buffer, kind| Some(u32::from_be_bytes(attribute(buffer, kind)?.try_into().ok()?));
-        let at = attribute(body, 4).and_then(|hook| number(hook, 1));
-        let filters = attribute(body, 7).map(text).as_deref() == Some("filter");
-        let ruler = if number(body, 5) == Some(0) { Ruler::Drops } else { Ruler::Accepts };
+        let hook_number = attribute(body, 4).and_then(|hook| number(hook, 1));
+        let is_filter = attribute(body, 7).map(parse_string).as_deref() == Some("filter");
+        let policy = if number(body, 5) == Some(0) { ChainPolicy::Drop } else { ChainPolicy::Accept };
         Some(Self {
             family,
-            table: text(attribute(body, 1)?),
-            name: text(attribute(body, 3)?),
-            forwards: (at == Some(Hook::Forward as u32) && filters).then_some(ruler),
-            receives: (at == Some(Hook::Input as u32) && filters).then_some(ruler),
-            uses: number(body, 6).unwrap_or_default(),
+            table: parse_string(attribute(body, 1)?),
+            name: parse_string(attribute(body, 3)?),
+            forward_policy: (hook_number == Some(Hook::Forward as u32) && is_filter).then_some(policy),
+            input_policy: (hook_number == Some(Hook::Input as u32) && is_filter).then_some(policy),
+            use_count: number(body, 6).unwrap_or_default(),
         })
     }
 
-    /// It is in the table that iptables keeps for this family.
-    pub fn is_of_iptables(&self, family: IpFamily) -> bool {
+    /// Whether the chain is in the iptables filter table of this family.
+    pub fn is_iptables_filter(&self, family: IpFamily) -> bool {
         self.family == Family::from(family) as u8 && self.table == super::FILTER
     }
 
-    /// By its policy, or by a rule.
+    /// Whether the chain can drop packets, by its policy or by a rule.
     pub fn may_drop(&self) -> bool {
-        self.drops_by_policy() || self.uses > 0
+        self.drops_by_policy() || self.use_count > 0
     }
 
     /// Whether it drops what no rule accepts.
     pub fn drops_by_policy(&self) -> bool {
-        self.forwards.or(self.receives) == Some(Ruler::Drops)
+        self.forward_policy.or(self.input_policy) == Some(ChainPolicy::Drop)
     }
 }
 
@@ -91,7 +87,7 @@ impl fmt::Display for Chain {
     }
 }
 
-/// A string attribute's text.
-pub fn text(bytes: &[u8]) -> String {
+/// Parses a NUL-terminated string attribute.
+pub fn parse_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).trim_end_matches('\0').to_owned()
 }

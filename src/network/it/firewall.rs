@@ -1,102 +1,102 @@
-//! Hosts whose own firewall drops what they forward.
+//! Hosts whose own firewall drops forwarded packets.
 
-use crate::lab::{Host, Lab, program};
-use crate::traffic::{ask, connect, tcp_server, try_ask};
-use raftsman_network::border::{Network, NetworkError};
+use crate::lab::{Host, Lab, run_optional_tool};
+use crate::traffic::{connect, probe, tcp_server, try_probe};
+use raftsman_network::interface::{Network, NetworkError};
 
-/// Has the nft program carry out a script on the host, as Docker, ufw and administrators do.
-fn rules(host: &Host, script: &str) -> Option<String> {
+/// Runs an nft script on the host, as Docker, ufw and administrators do.
+fn run_nft(host: &Host, script: &str) -> Option<String> {
     let script = script.to_owned();
     host.netns.run(move || {
-        let done = program("nft", &[&script])?;
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-        Some(String::from_utf8_lossy(&done.stdout).into_owned())
+        let output = run_optional_tool("nft", &[&script])?;
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Some(String::from_utf8_lossy(&output.stdout).into_owned())
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pods_pass_a_firewall_that_iptables_keeps() {
+async fn pods_pass_iptables_firewall() {
     let lab = Lab::new(2).await;
     let (a, b, c) = (lab.pod(0, "a").await, lab.pod(0, "b").await, lab.pod(1, "c").await);
     tcp_server(&b.netns, "b", 8080);
     tcp_server(&c.netns, "c", 8080);
     let host = &lab.hosts[0];
-    host.network.forwards().await.unwrap();
-    // What `iptables -P FORWARD DROP` makes.
+    host.network.ensure_forwarding().await.unwrap();
+    // Equivalent to `iptables -P FORWARD DROP`.
     let forward = "add table ip filter; \
                    add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }";
-    if rules(host, forward).is_none() {
+    if run_nft(host, forward).is_none() {
         return;
     }
     let (near, far) = (format!("{}:8080", b.ip), format!("{}:8080", c.ip));
-    assert!(try_ask(&a.netns, &near).is_err());
-    host.network.forwards().await.unwrap();
-    assert_eq!((ask(&a.netns, &near).server, ask(&a.netns, &far).server), ("b".to_owned(), "c".to_owned()));
-    // Docker starts: its own chain for others comes first. It has flushed what was there.
-    rules(
+    assert!(try_probe(&a.netns, &near).is_err());
+    host.network.ensure_forwarding().await.unwrap();
+    assert_eq!((probe(&a.netns, &near).server, probe(&a.netns, &far).server), ("b".to_owned(), "c".to_owned()));
+    // Docker starts: it flushes the chain and jumps to DOCKER-USER first.
+    run_nft(
         host,
         "flush chain ip filter FORWARD; add chain ip filter DOCKER-USER; add rule ip filter FORWARD jump DOCKER-USER",
     );
-    assert!(try_ask(&a.netns, &near).is_err());
-    host.network.forwards().await.unwrap();
-    assert_eq!(ask(&a.netns, &near).server, "b");
-    let listing = rules(host, "list chain ip filter DOCKER-USER").unwrap();
+    assert!(try_probe(&a.netns, &near).is_err());
+    host.network.ensure_forwarding().await.unwrap();
+    assert_eq!(probe(&a.netns, &near).server, "b");
+    let listing = run_nft(host, "list chain ip filter DOCKER-USER").unwrap();
     for part in
         ["ip saddr 10.244.0.0/16 counter", "ip daddr 10.244.0.0/16 counter", "accept comment \"raftsman: pods\""]
     {
         assert!(listing.contains(part), "{listing}");
     }
-    host.network.forwards().await.unwrap();
+    host.network.ensure_forwarding().await.unwrap();
     assert_eq!(
-        rules(host, "list chain ip filter DOCKER-USER").unwrap().matches("accept").count(),
+        run_nft(host, "list chain ip filter DOCKER-USER").unwrap().matches("accept").count(),
         2,
-        "not again and again"
+        "rules are not duplicated"
     );
     host.network.teardown().await.unwrap();
-    assert!(!rules(host, "list table ip filter").unwrap().contains("accept"), "ours go, the others' stay");
+    assert!(!run_nft(host, "list table ip filter").unwrap().contains("accept"), "teardown removes only our rules");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_drops_the_packets_of_pods_is_named_where_we_may_not_interfere() {
+async fn reports_native_nftables_firewall_that_drops_pod_traffic() {
     let lab = Lab::new(1).await;
     let host = &lab.hosts[0];
     let strict = "add table inet company; \
                   add chain inet company routed { type filter hook forward priority 10; policy drop; }";
-    if rules(host, strict).is_none() {
+    if run_nft(host, strict).is_none() {
         return;
     }
-    match host.network.forwards().await {
-        Err(NetworkError::Blocked(by)) => {
-            assert!(by.contains("chain routed of table inet company (policy drop)"), "{by}");
-            assert!(by.contains("10.244.0.0/16"), "what to let pass: {by}");
+    match host.network.ensure_forwarding().await {
+        Err(NetworkError::Blocked(message)) => {
+            assert!(message.contains("chain routed of table inet company (policy drop)"), "{message}");
+            assert!(message.contains("10.244.0.0/16"), "the message names the CIDR to allow: {message}");
         }
         other => panic!("{other:?}"),
     }
-    assert!(host.network.attached().await.unwrap().is_empty(), "the trial leaves nothing");
-    rules(
+    assert!(host.network.attached().await.unwrap().is_empty(), "the probe leaves nothing behind");
+    run_nft(
         host,
         "add rule inet company routed ip saddr 10.244.0.0/16 accept; add rule inet company routed ip daddr 10.244.0.0/16 accept",
     );
-    host.network.forwards().await.unwrap();
+    host.network.ensure_forwarding().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_firewall_fixed_in_a_nested_chain_is_no_longer_reported() {
     let lab = Lab::new(1).await;
     let host = &lab.hosts[0];
-    host.network.forwards().await.unwrap();
-    // As firewalld has it: the base chain never changes.
+    host.network.ensure_forwarding().await.unwrap();
+    // Like firewalld: the base chain never changes.
     let zones = "add table inet zones; add chain inet zones public; \
                  add chain inet zones routed { type filter hook forward priority 10; }; \
                  add rule inet zones routed jump public";
-    if rules(host, zones).is_none() {
+    if run_nft(host, zones).is_none() {
         return;
     }
-    host.network.forwards().await.unwrap();
-    rules(host, "add rule inet zones public reject");
-    assert!(matches!(host.network.forwards().await, Err(NetworkError::Blocked(_))));
-    rules(host, "flush chain inet zones public; add rule inet zones public accept");
-    host.network.forwards().await.unwrap();
+    host.network.ensure_forwarding().await.unwrap();
+    run_nft(host, "add rule inet zones public reject");
+    assert!(matches!(host.network.ensure_forwarding().await, Err(NetworkError::Blocked(_))));
+    run_nft(host, "flush chain inet zones public; add rule inet zones public accept");
+    host.network.ensure_forwarding().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,34 +104,34 @@ async fn pods_reach_the_resolver_and_nothing_else_behind_a_closed_input_chain() 
     let lab = Lab::new(1).await;
     let (host, pod) = (&lab.hosts[0], lab.pod(0, "a").await);
     tcp_server(&host.netns, "sshd", 22);
-    // As ufw has it.
+    // Like ufw.
     let input = "add table ip filter; add chain ip filter INPUT { type filter hook input priority 0; policy drop; }; \
                  add rule ip filter INPUT iifname lo accept";
-    if rules(host, input).is_none() {
+    if run_nft(host, input).is_none() {
         return;
     }
     let reaches_resolver = || pod.netns.run(|| connect("10.96.0.10:53".parse().unwrap()).is_ok());
     assert!(!reaches_resolver());
-    host.network.forwards().await.unwrap();
+    host.network.ensure_forwarding().await.unwrap();
     assert!(reaches_resolver());
-    assert!(try_ask(&pod.netns, "10.96.0.10:22").is_err() && try_ask(&pod.netns, "10.89.0.21:22").is_err());
+    assert!(try_probe(&pod.netns, "10.96.0.10:22").is_err() && try_probe(&pod.netns, "10.89.0.21:22").is_err());
     host.network.teardown().await.unwrap();
-    assert!(!rules(host, "list table ip filter").unwrap().contains("raftsman"));
+    assert!(!run_nft(host, "list table ip filter").unwrap().contains("raftsman"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_firewall_that_drops_dns_is_named_until_udp_passes() {
+async fn reports_firewall_that_drops_dns_until_udp_passes() {
     let lab = Lab::new(1).await;
     let host = &lab.hosts[0];
     host.serve(&[]).await;
     let strict = "add table inet company; add chain inet company incoming { type filter hook input priority 0; policy drop; }; \
                   add rule inet company incoming iifname lo accept";
-    if rules(host, strict).is_none() {
+    if run_nft(host, strict).is_none() {
         return;
     }
-    let error = host.network.forwards().await.unwrap_err().to_string();
+    let error = host.network.ensure_forwarding().await.unwrap_err().to_string();
     assert!(error.contains("DNS queries of pods (chain incoming of table inet company (policy drop))"), "{error}");
     assert!(error.contains("to 10.96.0.10") && !error.contains("forwarded"), "{error}");
-    rules(host, "add rule inet company incoming udp dport 53 accept");
-    host.network.forwards().await.unwrap();
+    run_nft(host, "add rule inet company incoming udp dport 53 accept");
+    host.network.ensure_forwarding().await.unwrap();
 }

@@ -1,14 +1,14 @@
-//! A machine room: one namespace with a bridge, a namespace per host, a namespace per pod.
+//! Test topology: one network namespace with a bridge, one per host and one per pod.
 
 use futures::TryStreamExt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
-use raftsman_api::backend::Reach;
-use raftsman_network::border::{
-    Affinity, Endpoint, FamilyNetwork, Network, NodeNetwork, OutsideNames, PeerNode, PodInterface, Protocol,
-    ServiceEntry, ServicePort, Services,
+use raftsman_api::backend::Reachability;
+use raftsman_network::interface::{
+    Affinity, Endpoint, ExternalDnsConfig, FamilyNetwork, Network, NodeNetwork, PeerNode, PodInterface, Protocol,
+    ServiceEntry, ServicePort, ServiceUpdate,
 };
-use raftsman_network::{LinuxConfig, LinuxNetwork, ResolverProgram};
+use raftsman_network::{LinuxConfig, LinuxNetwork, ResolverLauncher};
 use rtnetlink::{LinkBridge, LinkUnspec, LinkVeth};
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -36,7 +36,7 @@ impl Netns {
         &self.0
     }
 
-    /// Runs on a thread inside, with the caller's runtime at hand.
+    /// Runs `work` on a thread inside the namespace, within the caller's runtime context.
     pub fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let path = self.0.clone();
         let runtime = tokio::runtime::Handle::current();
@@ -49,8 +49,8 @@ impl Netns {
         tokio::task::block_in_place(|| thread.join()).unwrap()
     }
 
-    /// Runs on a blocking thread inside, beside everything else.
-    pub fn start<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> tokio::task::JoinHandle<T> {
+    /// Runs `work` in the background on a thread inside the namespace.
+    pub fn spawn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> tokio::task::JoinHandle<T> {
         let path = self.0.clone();
         let (sender, receiver) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || {
@@ -66,7 +66,7 @@ impl Netns {
         handle
     }
 
-    /// What the namespace has: interface names, our routes, local /32 addresses.
+    /// Lists the namespace's interface names, main-table routes and /32 addresses.
     pub async fn inventory(&self) -> Vec<String> {
         let handle = self.handle();
         let mut found = Vec::new();
@@ -96,25 +96,24 @@ impl Drop for Netns {
 /// A node: its namespace and its network.
 pub struct Host {
     pub ip: Ipv4Addr,
-    /// In a lab with both families.
+    /// Set in a dual-stack lab.
     pub ip6: Option<Ipv6Addr>,
     pub number: u8,
     pub netns: Netns,
     pub network: LinuxNetwork,
-    /// Dropped after the network, which starts a resolver again that ends before it.
-    _resolver: EndResolver,
+    /// Dropped after `network`, which would restart a resolver that stopped earlier.
+    _resolver: ResolverGuard,
 }
 
-/// Ends the resolver of a directory when it is dropped.
-struct EndResolver(PathBuf);
+/// Stops the directory's resolver when dropped.
+struct ResolverGuard(PathBuf);
 
 impl Host {
     pub async fn restart(&mut self) {
         self.network = network(&self.netns).await;
     }
 
-    /// What answers names on this host.
-    pub fn resolver(&self) -> ResolverProgram {
+    pub fn resolver(&self) -> ResolverLauncher {
         resolver(&self.netns)
     }
 
@@ -135,29 +134,28 @@ impl Host {
             families,
             dns_ip: "10.96.0.10".parse().unwrap(),
             cluster_domain: "cluster.local".to_owned(),
-            outside: asking(&["10.89.0.1:53"]),
+            external_dns: external_dns_config(&["10.89.0.1:53"]),
         }
     }
 
     pub async fn serve(&self, services: &[ServiceEntry]) {
-        let services = services.iter().map(|s| Arc::new(local(s, self.number))).collect();
-        self.network.set_services(Services::All(services)).await.unwrap();
+        let services = services.iter().map(|s| Arc::new(with_local_endpoints(s, self.number))).collect();
+        self.network.set_services(ServiceUpdate::All(services)).await.unwrap();
     }
 }
 
-impl Drop for EndResolver {
+impl Drop for ResolverGuard {
     fn drop(&mut self) {
         raftsman_network::end_resolver(&self.0).ok();
     }
 }
 
-/// The resolver's program for a namespace.
-pub fn resolver(netns: &Netns) -> ResolverProgram {
-    ResolverProgram {
+pub fn resolver(netns: &Netns) -> ResolverLauncher {
+    ResolverLauncher {
         program: env!("CARGO_BIN_EXE_raftsman-test-resolver").into(),
         arguments: Vec::new(),
         directory: netns.path().with_extension("names"),
-        agent: None,
+        agent_port: None,
     }
 }
 
@@ -167,21 +165,21 @@ async fn network(netns: &Netns) -> LinuxNetwork {
     LinuxNetwork::new(LinuxConfig { netns: Some(netns.path().to_owned()), ..config }).await.unwrap()
 }
 
-/// Names outside the cluster, if these servers know them.
-pub fn asking(upstreams: &[&str]) -> OutsideNames {
+/// Builds a configuration with these upstream servers.
+pub fn external_dns_config(upstreams: &[&str]) -> ExternalDnsConfig {
     let upstreams = upstreams.iter().map(|server| server.parse().unwrap()).collect();
-    OutsideNames { upstreams, ..OutsideNames::default() }
+    ExternalDnsConfig { upstreams, ..ExternalDnsConfig::default() }
 }
 
-/// One service changes, and nothing else.
-pub fn change(service: ServiceEntry) -> Services {
-    Services::Changed(vec![(service.key(), Some(Arc::new(service)))])
+/// Builds an incremental update of one Service.
+pub fn service_update(service: ServiceEntry) -> ServiceUpdate {
+    ServiceUpdate::Changed(vec![(service.key(), Some(Arc::new(service)))])
 }
 
 /// A pod: a namespace with an address.
 pub struct Pod {
     pub ip: Ipv4Addr,
-    /// In a lab with both families.
+    /// Set in a dual-stack lab.
     pub ip6: Option<Ipv6Addr>,
     pub uid: String,
     pub netns: Netns,
@@ -195,9 +193,9 @@ impl Pod {
 
 pub struct Lab {
     pub hosts: Vec<Host>,
-    /// The machine that the hosts are on; not part of the cluster.
+    /// The namespace with the bridge. It is not part of the cluster.
     pub outside: Netns,
-    /// Hosts and pods have addresses of IPv6 too.
+    /// Hosts and pods also have IPv6 addresses.
     dual: bool,
     dir: tempfile::TempDir,
 }
@@ -206,12 +204,12 @@ pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 89, 0, 1);
 pub const OUTSIDE6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x89, 0, 0, 0, 0, 0, 1);
 
 impl Lab {
-    /// So many hosts with IPv4, configured, each with routes to the others.
+    /// Creates configured IPv4 hosts, each with routes to the others.
     pub async fn new(hosts: u8) -> Self {
         Self::with(hosts, false).await
     }
 
-    /// The same with both families.
+    /// Like [`Lab::new`], but dual-stack.
     pub async fn dual(hosts: u8) -> Self {
         Self::with(hosts, true).await
     }
@@ -241,14 +239,14 @@ impl Lab {
             name: format!("n{}", host.number),
             ips: host.node().families.iter().map(|family| family.node_ip).collect(),
             pod_cidrs: host.node().families.iter().map(|family| family.pod_cidr).collect(),
-            reach: Reach::by_host_gw(),
+            reach: Reachability::host_gw_only(),
         };
         self.hosts.iter().map(peer).collect()
     }
 
     pub async fn host(&self, number: u8) -> Host {
         let netns = Netns::new(self.dir.path(), &format!("n{number}"));
-        // Until its link-local address is known to be nobody else's, a host finds no neighbours: a second or two.
+        // Disable duplicate address detection, which blocks neighbour discovery for a second or two.
         netns.run(|| std::fs::write("/proc/sys/net/ipv6/conf/default/dad_transmits", "0").unwrap());
         let ip = Ipv4Addr::new(10, 89, 0, 20 + number);
         let ip6 = self.dual.then_some(Ipv6Addr::new(0xfd00, 0x89, 0, 0, 0, 0, 0, 0x20 + u16::from(number)));
@@ -271,7 +269,7 @@ impl Lab {
             handle.route().add(default).execute().await.unwrap();
         }
         let network = network(&netns).await;
-        Host { ip, ip6, number, _resolver: EndResolver(resolver(&netns).directory), netns, network }
+        Host { ip, ip6, number, _resolver: ResolverGuard(resolver(&netns).directory), netns, network }
     }
 
     pub async fn pod(&self, host: usize, name: &str) -> Pod {
@@ -319,7 +317,7 @@ async fn up(handle: &rtnetlink::Handle, name: &str, ips: &[IpAddr]) {
 }
 
 /// The service as a host sees it: its own pods are local.
-pub fn local(service: &ServiceEntry, number: u8) -> ServiceEntry {
+pub fn with_local_endpoints(service: &ServiceEntry, number: u8) -> ServiceEntry {
     let mut service = service.clone();
     for endpoint in service.ports.iter_mut().flat_map(|p| &mut p.endpoints) {
         endpoint.local = match endpoint.ip {
@@ -343,7 +341,7 @@ pub fn endpoint(ip: impl Into<IpAddr>, port: u16) -> Endpoint {
     }
 }
 
-/// A service of one port: 80 leads to port 8080 of the pods.
+/// Builds a Service that maps port 80 to port 8080 of the pods.
 pub fn service(name: &str, vip: &str, pods: &[&Pod]) -> ServiceEntry {
     ServiceEntry {
         namespace: "default".to_owned(),
@@ -369,9 +367,9 @@ pub fn service(name: &str, vip: &str, pods: &[&Pod]) -> ServiceEntry {
     }
 }
 
-/// What a program says, where it is installed: nothing of ours needs it, so elsewhere less is proved. Where everything is
-/// to be proved, it must be there.
-pub fn program(name: &str, arguments: &[&str]) -> Option<std::process::Output> {
+/// Runs a tool that raftsman itself does not need. If it is missing, returns `None` so that the check is skipped, or
+/// panics in CI.
+pub fn run_optional_tool(name: &str, arguments: &[&str]) -> Option<std::process::Output> {
     match std::process::Command::new(name).args(arguments).output() {
         Ok(output) => Some(output),
         Err(error) if std::env::var_os("CI").is_none() => {

@@ -1,22 +1,22 @@
-//! The data plane for real: hosts and pods are network namespaces on a bridge. Needs root.
+//! Data plane integration tests: hosts and pods are network namespaces on a bridge. Needs root.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod backends;
-mod balanced;
-mod families;
+mod cluster_dns;
+mod connectivity;
+mod dns_availability;
+mod dual_stack;
 mod firewall;
 mod host_ports;
-mod isolation;
 mod lab;
-mod life;
-mod names;
-mod policies;
-mod reach;
+mod lifecycle;
+mod load_balancer;
+mod network_policy;
 mod repair;
-mod resolving;
 mod sctp;
 mod stub_resolver;
 mod traffic;
+mod traffic_policy;
 mod updates;
 mod vip;

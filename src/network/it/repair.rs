@@ -1,16 +1,16 @@
 //! Changes by other programs are noticed through netlink notifications.
 
-use crate::lab::{Host, Lab, change, program, service};
-use crate::traffic::{ask, tcp_server};
-use raftsman_network::border::Network;
+use crate::lab::{Host, Lab, run_optional_tool, service, service_update};
+use crate::traffic::{probe, tcp_server};
+use raftsman_network::interface::Network;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Notifications are queued before the change returns, so this only covers the task that reads them.
-const QUIET: Duration = Duration::from_millis(300);
+const QUIET_PERIOD: Duration = Duration::from_millis(300);
 
 async fn is_quiet(host: &Host) -> bool {
-    timeout(QUIET, host.network.changed_externally()).await.is_err()
+    timeout(QUIET_PERIOD, host.network.changed_externally()).await.is_err()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,10 +23,10 @@ async fn external_changes_are_noticed_and_routine_work_is_not() {
     while !is_quiet(host).await {}
 
     let other = lab.pod(0, "other").await;
-    host.network.set_services(change(service("other", "10.96.1.2", &[&other, &server]))).await.unwrap();
+    host.network.set_services(service_update(service("other", "10.96.1.2", &[&other, &server]))).await.unwrap();
     host.network.detach(&other.uid).await.unwrap();
     host.network.verify().await.unwrap();
-    host.network.forwards().await.unwrap();
+    host.network.ensure_forwarding().await.unwrap();
     assert!(is_quiet(host).await, "the agent's own work would trigger a repair");
 
     for commands in [
@@ -37,14 +37,14 @@ async fn external_changes_are_noticed_and_routine_work_is_not() {
         &["ip addr del 10.89.0.21/24 dev eth0x", "ip addr add 10.89.0.21/24 dev eth0x"],
     ] {
         for &command in commands {
-            let words: Vec<&str> = command.split(' ').collect();
-            let Some(output) = host.netns.run(move || program(words[0], &words[1..])) else { return };
+            let args: Vec<&str> = command.split(' ').collect();
+            let Some(output) = host.netns.run(move || run_optional_tool(args[0], &args[1..])) else { return };
             assert!(output.status.success(), "{command}: {output:?}");
             timeout(Duration::from_secs(30), host.network.changed_externally()).await.expect(command);
             while !is_quiet(host).await {}
         }
         host.network.verify().await.unwrap();
         assert!(is_quiet(host).await, "{commands:?}: a repair triggers another");
-        assert_eq!(ask(&client.netns, "10.96.1.1:80").server, "server", "{commands:?}");
+        assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "server", "{commands:?}");
     }
 }

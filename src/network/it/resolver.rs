@@ -1,4 +1,4 @@
-//! The node's resolver, for the tests.
+//! The resolver binary for the integration tests.
 
 fn main() -> std::io::Result<()> {
     let directory = std::env::args_os().nth(1).unwrap_or_default();

@@ -1,11 +1,11 @@
-//! Servers that say who they are and whom they see, and clients that ask.
+//! Test servers that report their name and the client's address, and clients for them.
 
 use crate::lab::Netns;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-pub const PATIENCE: Duration = Duration::from_millis(1500);
+pub const IO_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Answers TCP connections with its name and the client's address, then echoes, until the process ends.
 pub fn tcp_server(netns: &Netns, name: &str, port: u16) {
@@ -42,18 +42,18 @@ pub fn udp_server(netns: &Netns, name: &str, port: u16) {
 
 /// The server's name and the client's address as the server saw it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct Greeting {
     pub server: String,
     pub client: String,
 }
 
 pub fn connect(to: SocketAddr) -> std::io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let stream = TcpStream::connect_timeout(&to, IO_TIMEOUT)?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
     Ok(stream)
 }
 
-pub fn greeting(stream: &mut TcpStream) -> std::io::Result<Seen> {
+pub fn read_greeting(stream: &mut TcpStream) -> std::io::Result<Greeting> {
     let mut line = Vec::new();
     let mut byte = [0];
     while stream.read(&mut byte)? == 1 && byte[0] != b'\n' {
@@ -61,31 +61,31 @@ pub fn greeting(stream: &mut TcpStream) -> std::io::Result<Seen> {
     }
     let line = String::from_utf8_lossy(&line).into_owned();
     let (server, client) = line.split_once(' ').ok_or_else(|| std::io::Error::from(ErrorKind::UnexpectedEof))?;
-    Ok(Seen { server: server.to_owned(), client: client.to_owned() })
+    Ok(Greeting { server: server.to_owned(), client: client.to_owned() })
 }
 
-fn fetch(to: SocketAddr) -> std::io::Result<Seen> {
-    greeting(&mut connect(to)?)
+fn fetch(to: SocketAddr) -> std::io::Result<Greeting> {
+    read_greeting(&mut connect(to)?)
 }
 
 /// Connects from a namespace.
-pub fn try_ask(from: &Netns, to: &str) -> std::io::Result<Seen> {
+pub fn try_probe(from: &Netns, to: &str) -> std::io::Result<Greeting> {
     let to: SocketAddr = to.parse().unwrap();
     from.run(move || fetch(to))
 }
 
 #[track_caller]
-pub fn ask(from: &Netns, to: &str) -> Seen {
-    try_ask(from, to).unwrap_or_else(|e| panic!("{to}: {e}"))
+pub fn probe(from: &Netns, to: &str) -> Greeting {
+    try_probe(from, to).unwrap_or_else(|e| panic!("{to}: {e}"))
 }
 
-/// Connects often and gathers the servers' names.
+/// Connects `times` times and returns the servers' names, sorted.
 #[track_caller]
-pub fn ask_often(from: &Netns, to: &str, times: usize) -> Vec<String> {
+pub fn probe_many(from: &Netns, to: &str, times: usize) -> Vec<String> {
     let address: SocketAddr = to.parse().unwrap();
     let all = from.run(move || (0..times).map(|_| fetch(address)).collect::<Vec<_>>());
     let mut names: Vec<String> =
-        all.into_iter().map(|seen| seen.unwrap_or_else(|e| panic!("{to}: {e}")).server).collect();
+        all.into_iter().map(|result| result.unwrap_or_else(|e| panic!("{to}: {e}")).server).collect();
     names.sort();
     names
 }
@@ -102,12 +102,12 @@ pub fn udp_client(from: &Netns, to: &str) -> UdpSocket {
         let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
         let socket = UdpSocket::bind(any).unwrap();
         socket.connect(to).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(IO_TIMEOUT)).unwrap();
         socket
     })
 }
 
-pub fn udp_ask(socket: &UdpSocket) -> std::io::Result<String> {
+pub fn udp_probe(socket: &UdpSocket) -> std::io::Result<String> {
     socket.send(b"who")?;
     let mut buffer = [0; 64];
     let length = socket.recv(&mut buffer)?;

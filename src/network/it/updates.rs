@@ -1,9 +1,9 @@
-//! Changes under load, and many services.
+//! Service updates under load and at scale.
 
-use crate::lab::{Lab, change, endpoint, service};
-use crate::life::nft;
-use crate::traffic::{ask, connect, greeting, tcp_server};
-use raftsman_network::border::{Affinity, Network, Protocol, Services};
+use crate::lab::{Lab, endpoint, service, service_update};
+use crate::lifecycle::nft;
+use crate::traffic::{connect, probe, read_greeting, tcp_server};
+use raftsman_network::interface::{Affinity, Network, Protocol, ServiceUpdate};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,69 +19,69 @@ async fn endpoints_come_and_go_without_a_failed_connection() {
         pods.push(pod);
     }
     let client = lab.pod(0, "client").await;
-    let with = |mask: usize| {
+    let with_endpoints = |mask: usize| {
         let chosen: Vec<_> = pods.iter().enumerate().filter(|(i, _)| mask & (1 << i) != 0).map(|(_, p)| p).collect();
         service("web", "10.96.1.1", &chosen)
     };
     let host = &lab.hosts[0];
-    host.network.set_services(Services::All(vec![Arc::new(with(15))])).await.unwrap();
+    host.network.set_services(ServiceUpdate::All(vec![Arc::new(with_endpoints(15))])).await.unwrap();
     let stop = Arc::new(AtomicBool::new(false));
-    let made = Arc::new(AtomicUsize::new(0));
+    let connections = Arc::new(AtomicUsize::new(0));
     let clients: Vec<_> = (0..3)
         .map(|_| {
-            let (stop, made) = (Arc::clone(&stop), Arc::clone(&made));
-            client.netns.start(move || {
+            let (stop, connections) = (Arc::clone(&stop), Arc::clone(&connections));
+            client.netns.spawn(move || {
                 let to: SocketAddr = "10.96.1.1:80".parse().unwrap();
                 let mut failed = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
-                    // A lost SYN is sent again after a second: that is a failure too.
-                    let begun = Instant::now();
-                    match connect(to).and_then(|mut stream| greeting(&mut stream)) {
-                        Ok(_) if begun.elapsed() < Duration::from_millis(900) => {}
+                    // A lost SYN is retransmitted after a second, which also counts as a failure.
+                    let start = Instant::now();
+                    match connect(to).and_then(|mut stream| read_greeting(&mut stream)) {
+                        Ok(_) if start.elapsed() < Duration::from_millis(900) => {}
                         Ok(_) => failed.push("late".to_owned()),
                         Err(error) => failed.push(error.to_string()),
                     }
-                    made.fetch_add(1, Ordering::Relaxed);
+                    connections.fetch_add(1, Ordering::Relaxed);
                 }
                 failed
             })
         })
         .collect();
     let mut round = 0usize;
-    while made.load(Ordering::Relaxed) < 8000 {
+    while connections.load(Ordering::Relaxed) < 8000 {
         // Never empty, and every size from 1 to 4.
         let mask = (round * 7 + round / 15) % 15 + 1;
-        host.network.set_services(change(with(mask))).await.unwrap();
+        host.network.set_services(service_update(with_endpoints(mask))).await.unwrap();
         round += 1;
     }
     stop.store(true, Ordering::Relaxed);
     for client in clients {
         assert_eq!(client.await.unwrap(), Vec::<String>::new(), "after {round} changes");
     }
-    println!("{round} changes, {} connections", made.load(Ordering::Relaxed));
+    println!("{round} changes, {} connections", connections.load(Ordering::Relaxed));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_connects_to_an_endpoint_that_is_lost_gets_another() {
+async fn pending_connection_moves_off_removed_endpoint() {
     let lab = Lab::new(1).await;
-    let (lost, well, client) = (lab.pod(0, "lost").await, lab.pod(0, "well").await, lab.pod(0, "client").await);
-    tcp_server(&well.netns, "well", 8080);
-    // It hears, and its answers go nowhere.
+    let (lost, healthy, client) = (lab.pod(0, "lost").await, lab.pod(0, "well").await, lab.pod(0, "client").await);
+    tcp_server(&healthy.netns, "well", 8080);
+    // The pod receives packets, but its replies are dropped.
     lost.netns.run(|| {
-        let mute = ["route", "replace", "blackhole", "default"];
-        assert!(std::process::Command::new("ip").args(mute).status().unwrap().success());
+        let blackhole = ["route", "replace", "blackhole", "default"];
+        assert!(std::process::Command::new("ip").args(blackhole).status().unwrap().success());
     });
     let host = &lab.hosts[0];
     host.serve(&[service("web", "10.96.1.1", &[&lost])]).await;
-    let connecting = client.netns.start(|| {
+    let connecting = client.netns.spawn(|| {
         let to = "10.96.1.1:80".parse().unwrap();
-        greeting(&mut std::net::TcpStream::connect_timeout(&to, Duration::from_secs(30)).unwrap()).unwrap()
+        read_greeting(&mut std::net::TcpStream::connect_timeout(&to, Duration::from_secs(30)).unwrap()).unwrap()
     });
     // `02` is SYN_SENT.
     while !client.netns.run(|| std::fs::read_to_string("/proc/thread-self/net/tcp").unwrap().contains(":0050 02 ")) {
         assert!(!connecting.is_finished());
     }
-    host.network.set_services(change(service("web", "10.96.1.1", &[&well]))).await.unwrap();
+    host.network.set_services(service_update(service("web", "10.96.1.1", &[&healthy]))).await.unwrap();
     assert_eq!(connecting.await.unwrap().server, "well");
 }
 
@@ -98,25 +98,25 @@ async fn a_thousand_services_load_and_change() {
             Arc::new(entry)
         })
         .collect();
-    let begun = std::time::Instant::now();
-    lab.hosts[0].network.set_services(Services::All(services.clone())).await.unwrap();
-    println!("1,000 services: {:?}", begun.elapsed());
-    assert_eq!(ask(&client.netns, "10.96.10.1:80").server, "a");
-    assert_eq!(ask(&lab.outside, &format!("{}:30000", lab.hosts[0].ip)).server, "a");
+    let start = std::time::Instant::now();
+    lab.hosts[0].network.set_services(ServiceUpdate::All(services.clone())).await.unwrap();
+    println!("1,000 services: {:?}", start.elapsed());
+    assert_eq!(probe(&client.netns, "10.96.10.1:80").server, "a");
+    assert_eq!(probe(&lab.outside, &format!("{}:30000", lab.hosts[0].ip)).server, "a");
     let mut changed = (*services[0]).clone();
     changed.cluster_ips = vec!["10.96.99.99".parse().unwrap()];
-    let begun = std::time::Instant::now();
-    lab.hosts[0].network.set_services(change(changed)).await.unwrap();
-    println!("one change: {:?}", begun.elapsed());
-    assert_eq!(ask(&client.netns, "10.96.99.99:80").server, "a");
-    assert_eq!(ask(&client.netns, "10.96.13.1:80").server, "a");
-    let begun = std::time::Instant::now();
-    lab.hosts[0].network.set_services(Services::All(Vec::new())).await.unwrap();
-    println!("all gone: {:?}", begun.elapsed());
+    let start = std::time::Instant::now();
+    lab.hosts[0].network.set_services(service_update(changed)).await.unwrap();
+    println!("one change: {:?}", start.elapsed());
+    assert_eq!(probe(&client.netns, "10.96.99.99:80").server, "a");
+    assert_eq!(probe(&client.netns, "10.96.13.1:80").server, "a");
+    let start = std::time::Instant::now();
+    lab.hosts[0].network.set_services(ServiceUpdate::All(Vec::new())).await.unwrap();
+    println!("all gone: {:?}", start.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_nft_program_lists_our_table() {
+async fn nft_lists_the_table() {
     let lab = Lab::new(1).await;
     let (a, b) = (lab.pod(0, "a").await, lab.pod(0, "b").await);
     tcp_server(&a.netns, "a", 8080);
@@ -130,8 +130,8 @@ async fn the_nft_program_lists_our_table() {
     let mut udp = service("udp", "10.96.1.3", &[]);
     udp.ports[0].protocol = Protocol::Udp;
     lab.serve(&[sticky, outer, udp]).await;
-    assert_eq!(ask(&b.netns, "10.96.1.1:80").server, "a");
-    assert_eq!(ask(&lab.outside, &format!("{}:30001", lab.hosts[0].ip)).server, "a");
+    assert_eq!(probe(&b.netns, "10.96.1.1:80").server, "a");
+    assert_eq!(probe(&lab.outside, &format!("{}:30001", lab.hosts[0].ip)).server, "a");
     if let Some(listing) = nft(&lab.hosts[0]) {
         for part in ["10.96.1.1 . tcp . 80 : goto lb-aff10800-1", "10.96.1.3 . udp . 80", "random mod 2"] {
             assert!(listing.contains(part), "no {part:?} in\n{listing}");
@@ -141,7 +141,7 @@ async fn the_nft_program_lists_our_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_had_every_size_leaves_no_chains() {
+async fn resizing_a_service_leaks_no_chains() {
     let lab = Lab::new(1).await;
     let (a, client) = (lab.pod(0, "a").await, lab.pod(0, "client").await);
     tcp_server(&a.netns, "a", 8080);
@@ -151,12 +151,12 @@ async fn a_service_that_had_every_size_leaves_no_chains() {
         let mut web = service("web", "10.96.1.1", &[&a]);
         web.affinity = Affinity::ClientIp(u32::from(size % 7));
         web.ports[0].endpoints.extend((0..size).map(|n| endpoint(Ipv4Addr::new(10, 244, 1, 250), 9000 + n)));
-        host.network.set_services(change(web)).await.unwrap();
+        host.network.set_services(service_update(web)).await.unwrap();
     }
-    assert_eq!(ask(&client.netns, "10.96.1.1:80").server, "a");
+    assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "a");
     if let Some(listing) = nft(host) {
         assert!(listing.matches("chain lb").count() < 150, "{}", listing.matches("chain lb").count());
     }
     host.network.verify().await.unwrap();
-    assert_eq!(ask(&client.netns, "10.96.1.1:80").server, "a");
+    assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "a");
 }

@@ -1,6 +1,6 @@
-//! A route netlink connection of one namespace, with the few requests that we make.
+//! An rtnetlink connection to one network namespace, with the requests that raftsman needs.
 
-use crate::border::{IpFamily, NetworkError};
+use crate::interface::{IpFamily, NetworkError};
 use crate::links::namespace::Namespace;
 use futures::TryStreamExt;
 use ipnet::IpNet;
@@ -14,59 +14,53 @@ use rtnetlink::{Handle, LinkUnspec};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The protocol number of our routes (`ip route` shows `proto 82`), by which stale ones are found.
+/// Protocol number of raftsman's routes (`proto 82` in `ip route`), used to find stale ones.
 pub const PROTOCOL: RouteProtocol = RouteProtocol::Other(82);
-/// The table of routes for what this host's pods send.
-pub const OF_PODS: u8 = 82;
+/// Routing table for traffic sent by this host's pods.
+pub const POD_ROUTE_TABLE: u8 = 82;
 
-/// A link as far as we look at it.
+/// The link attributes that raftsman uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Link {
-    /// Its index.
     pub index: u32,
-    /// Its name.
     pub name: String,
-    /// Its alias.
     pub alias: Option<String>,
     /// The peer's index, for a veth.
     pub peer: Option<u32>,
-    /// The MTU.
     pub mtu: u32,
-    /// It passes packets.
+    /// The operational state is up.
     pub operational: bool,
 }
 
-/// A route of ours.
+/// A route that raftsman manages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Route {
-    /// Where to.
     pub destination: IpNet,
-    /// By which router.
     pub gateway: Option<IpAddr>,
-    /// By which link; 0: the kernel finds it by the gateway.
+    /// Index of the output link. With 0, the kernel derives it from the gateway.
     pub link: u32,
-    /// The address that this host sends from.
+    /// Preferred source address.
     pub source: Option<IpAddr>,
-    /// Only for what this host's pods send; in the table [`OF_PODS`] then.
-    pub of_pods: bool,
-    /// The router is on the link though no address says so.
+    /// Applies only to traffic from this host's pods, and lives in [`POD_ROUTE_TABLE`].
+    pub pod_traffic_only: bool,
+    /// The `onlink` flag: the gateway is directly reachable although no prefix covers it.
     pub on_link: bool,
 }
 
-/// The connection. It ends when this is dropped.
-pub struct Conn {
-    /// For requests that are made in one place only.
+/// An rtnetlink connection, closed on drop.
+pub struct RouteConn {
+    /// For one-off requests.
     pub handle: Handle,
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Drop for Conn {
+impl Drop for RouteConn {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Conn {
+impl RouteConn {
     /// Opens a connection in a namespace.
     pub async fn open(namespace: &Namespace) -> Result<Self, NetworkError> {
         let (connection, handle, _) = namespace
@@ -80,58 +74,59 @@ impl Conn {
         Ok(Self { handle, task: tokio::spawn(connection) })
     }
 
-    /// Every link.
     pub async fn links(&self) -> Result<Vec<Link>, NetworkError> {
         let all: Vec<LinkMessage> =
-            self.handle.link().get().execute().try_collect().await.map_err(|e| failed("list links", &e))?;
-        Ok(all.into_iter().map(link).collect())
+            self.handle.link().get().execute().try_collect().await.map_err(|e| netlink_error("list links", &e))?;
+        Ok(all.into_iter().map(parse_link).collect())
     }
 
-    /// The link of a name.
     pub async fn link(&self, name: &str) -> Result<Option<Link>, NetworkError> {
         let mut found = self.handle.link().get().match_name(name.to_owned()).execute();
         match found.try_next().await {
-            Ok(message) => Ok(message.map(link)),
+            Ok(message) => Ok(message.map(parse_link)),
             Err(e) if errno(&e) == Some(libc::ENODEV) => Ok(None),
-            Err(e) => Err(failed(&format!("look for interface {name}"), &e)),
+            Err(e) => Err(netlink_error(&format!("look for interface {name}"), &e)),
         }
     }
 
-    /// Brings a link up.
-    pub async fn up(&self, index: u32, name: &str) -> Result<(), NetworkError> {
+    pub async fn set_up(&self, index: u32, name: &str) -> Result<(), NetworkError> {
         let message = LinkUnspec::new_with_index(index).up().build();
-        self.handle.link().set(message).execute().await.map_err(|e| failed(&format!("bring up interface {name}"), &e))
+        self.handle
+            .link()
+            .set(message)
+            .execute()
+            .await
+            .map_err(|e| netlink_error(&format!("bring up interface {name}"), &e))
     }
 
-    /// Sets the largest packet that a link takes.
     pub async fn set_mtu(&self, index: u32, name: &str, mtu: u32) -> Result<(), NetworkError> {
         let message = LinkUnspec::new_with_index(index).mtu(mtu).build();
         let set = self.handle.link().set(message).execute().await;
-        set.map_err(|e| failed(&format!("set the MTU of interface {name} to {mtu}"), &e))
+        set.map_err(|e| netlink_error(&format!("set the MTU of interface {name} to {mtu}"), &e))
     }
 
-    /// Writes down what a link is for.
+    /// Sets the link's alias, which records its purpose.
     pub async fn set_alias(&self, index: u32, name: &str, alias: &str) -> Result<(), NetworkError> {
         let alias = LinkAttribute::IfAlias(alias.to_owned());
         let message = LinkUnspec::new_with_index(index).append_extra_attribute(alias).build();
         let set = self.handle.link().set(message).execute().await;
-        set.map_err(|e| failed(&format!("name interface {name}"), &e))
+        set.map_err(|e| netlink_error(&format!("set the alias of interface {name}"), &e))
     }
 
-    /// Deletes a link; one that is gone is fine.
+    /// Deletes a link. Succeeds if it does not exist.
     pub async fn delete_link(&self, index: u32, name: &str) -> Result<(), NetworkError> {
         match self.handle.link().del(index).execute().await {
-            Err(e) if errno(&e) != Some(libc::ENODEV) => Err(failed(&format!("delete interface {name}"), &e)),
+            Err(e) if errno(&e) != Some(libc::ENODEV) => Err(netlink_error(&format!("delete interface {name}"), &e)),
             _ => Ok(()),
         }
     }
 
-    /// Every address, with its link.
+    /// Lists the addresses of all links.
     pub async fn addresses(&self) -> Result<Vec<AddressMessage>, NetworkError> {
-        self.handle.address().get().execute().try_collect().await.map_err(|e| failed("list addresses", &e))
+        self.handle.address().get().execute().try_collect().await.map_err(|e| netlink_error("list addresses", &e))
     }
 
-    /// Gives a link an address that only it has.
+    /// Adds a single-host address (/32 or /128) to a link.
     pub async fn add_address(
         &self,
         index: u32,
@@ -142,14 +137,14 @@ impl Conn {
         let mut request = self.handle.address().add(index, ip, IpFamily::of(ip).bits()).replace();
         request.message_mut().header.scope = scope;
         if ip.is_ipv6() {
-            // Nobody else has it: it is used at once.
+            // The address is unique, so skip duplicate address detection and use it immediately.
             request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
         }
         request.message_mut().attributes.extend(label.map(|l| AddressAttribute::Label(l.to_owned())));
-        request.execute().await.map_err(|e| failed(&format!("add address {ip} to interface {index}"), &e))
+        request.execute().await.map_err(|e| netlink_error(&format!("add address {ip} to interface {index}"), &e))
     }
 
-    /// Gives a link an address that only it has, or renews it, for so long (whole seconds).
+    /// Adds or renews a single-host address that expires after `lifetime` (whole seconds).
     pub async fn hold_address(
         &self,
         index: u32,
@@ -162,70 +157,77 @@ impl Conn {
         let mut times = CacheInfo::default();
         times.ifa_valid = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX);
         if ip.is_ipv6() {
-            // Used at once, as nobody else has it, and never for what this host itself sends (RFC 6724, rule 3).
+            // Skip duplicate address detection. The preferred lifetime stays 0, so the host never picks the address as
+            // a source (RFC 6724, rule 3).
             request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
         } else {
             times.ifa_preferred = times.ifa_valid;
         }
         request.message_mut().attributes.push(AddressAttribute::CacheInfo(times));
-        request.execute().await.map_err(|e| failed(&format!("hold address {ip} on interface {index}"), &e))
+        request.execute().await.map_err(|e| netlink_error(&format!("hold address {ip} on interface {index}"), &e))
     }
 
-    /// Takes an address away.
+    /// Deletes an address. Succeeds if it does not exist.
     pub async fn delete_address(&self, message: AddressMessage) -> Result<(), NetworkError> {
-        let what = format!("delete address {:?} of interface {}", address(&message), message.header.index);
+        let what = format!("delete address {:?} of interface {}", address_of(&message), message.header.index);
         match self.handle.address().del(message).execute().await {
-            Err(e) if errno(&e) != Some(libc::EADDRNOTAVAIL) => Err(failed(&what, &e)),
+            Err(e) if errno(&e) != Some(libc::EADDRNOTAVAIL) => Err(netlink_error(&what, &e)),
             _ => Ok(()),
         }
     }
 
-    /// A permanent neighbour.
+    /// Adds a permanent neighbour entry.
     pub async fn add_neighbour(&self, index: u32, ip: IpAddr, mac: &[u8; 6]) -> Result<(), NetworkError> {
         let request = self.handle.neighbours().add(index, ip).link_layer_address(mac).replace();
-        request.execute().await.map_err(|e| failed(&format!("add neighbour {ip} of interface {index}"), &e))
+        request.execute().await.map_err(|e| netlink_error(&format!("add neighbour {ip} of interface {index}"), &e))
     }
 
-    /// Puts a route in the main table, in place of one to the same destination.
-    pub async fn put_route(&self, route: &Route) -> Result<(), NetworkError> {
-        let request = self.handle.route().add(message(route)).replace();
+    /// Adds a route, replacing any to the same destination in its table.
+    pub async fn replace_route(&self, route: &Route) -> Result<(), NetworkError> {
+        let request = self.handle.route().add(route_message(route)).replace();
         request.execute().await.map_err(|e| {
             let mut what = format!("add route to {}", route.destination);
             if let Some(gateway) = route.gateway {
-                what.push_str(&format!(" by {gateway}"));
+                what.push_str(&format!(" via {gateway}"));
             }
-            failed(&what, &e)
+            netlink_error(&what, &e)
         })
     }
 
-    /// Deletes a route; one that is gone is fine.
+    /// Deletes a route. Succeeds if it does not exist.
     pub async fn delete_route(&self, route: &Route) -> Result<(), NetworkError> {
-        match self.handle.route().del(message(route)).execute().await {
+        match self.handle.route().del(route_message(route)).execute().await {
             Err(e) if errno(&e) != Some(libc::ESRCH) => {
-                Err(failed(&format!("delete route to {}", route.destination), &e))
+                Err(netlink_error(&format!("delete route to {}", route.destination), &e))
             }
             _ => Ok(()),
         }
     }
 
-    /// The routes that we put there.
+    /// Lists raftsman's routes.
     pub async fn routes(&self) -> Result<Vec<Route>, NetworkError> {
         let mut found = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut filter = RouteMessage::default();
             filter.header.address_family = family;
-            let all: Vec<RouteMessage> =
-                self.handle.route().get(filter).execute().try_collect().await.map_err(|e| failed("list routes", &e))?;
-            let tables = [RouteHeader::RT_TABLE_MAIN, OF_PODS];
+            let all: Vec<RouteMessage> = self
+                .handle
+                .route()
+                .get(filter)
+                .execute()
+                .try_collect()
+                .await
+                .map_err(|e| netlink_error("list routes", &e))?;
+            let tables = [RouteHeader::RT_TABLE_MAIN, POD_ROUTE_TABLE];
             let ours = all.iter().filter(|m| m.header.protocol == PROTOCOL && tables.contains(&m.header.table));
-            found.extend(ours.filter_map(route));
+            found.extend(ours.filter_map(parse_route));
         }
         Ok(found)
     }
 }
 
-/// The address itself.
-pub fn address(message: &AddressMessage) -> Option<IpAddr> {
+/// Returns the local IP address in an address message.
+pub fn address_of(message: &AddressMessage) -> Option<IpAddr> {
     let find = |pick: fn(&AddressAttribute) -> Option<IpAddr>| message.attributes.iter().find_map(pick);
     let local = find(|a| if let AddressAttribute::Local(ip) = a { Some(*ip) } else { None });
     local.or_else(|| find(|a| if let AddressAttribute::Address(ip) = a { Some(*ip) } else { None }))
@@ -239,8 +241,8 @@ pub fn errno(error: &rtnetlink::Error) -> Option<i32> {
     }
 }
 
-/// The border's error for a failed request.
-pub fn failed(what: &str, error: &rtnetlink::Error) -> NetworkError {
+/// Converts a failed netlink request into a [`NetworkError`].
+pub fn netlink_error(what: &str, error: &rtnetlink::Error) -> NetworkError {
     let reason = match error {
         rtnetlink::Error::NetlinkError(message) => message.to_io().to_string(),
         other => other.to_string(),
@@ -248,7 +250,7 @@ pub fn failed(what: &str, error: &rtnetlink::Error) -> NetworkError {
     NetworkError::Kernel { what: what.to_owned(), reason }
 }
 
-fn link(message: LinkMessage) -> Link {
+fn parse_link(message: LinkMessage) -> Link {
     let index = message.header.index;
     let mut link = Link { index, name: String::new(), alias: None, peer: None, mtu: 1500, operational: false };
     for attribute in message.attributes {
@@ -264,18 +266,18 @@ fn link(message: LinkMessage) -> Link {
     link
 }
 
-fn message(route: &Route) -> RouteMessage {
-    let family = IpFamily::of_range(route.destination);
+fn route_message(route: &Route) -> RouteMessage {
+    let family = IpFamily::of_cidr(route.destination);
     let mut message = RouteMessage::default();
     message.header.address_family = match family {
         IpFamily::V4 => AddressFamily::Inet,
         IpFamily::V6 => AddressFamily::Inet6,
     };
     message.header.destination_prefix_length = route.destination.prefix_len();
-    message.header.table = if route.of_pods { OF_PODS } else { RouteHeader::RT_TABLE_MAIN };
+    message.header.table = if route.pod_traffic_only { POD_ROUTE_TABLE } else { RouteHeader::RT_TABLE_MAIN };
     message.header.protocol = PROTOCOL;
     message.header.kind = RouteType::Unicast;
-    // IPv6 knows no scopes of routes.
+    // IPv6 routes have no scope.
     let direct = route.gateway.is_none() && family == IpFamily::V4;
     message.header.scope = if direct { RouteScope::Link } else { RouteScope::Universe };
     if route.on_link {
@@ -292,7 +294,7 @@ fn message(route: &Route) -> RouteMessage {
     message
 }
 
-fn route(message: &RouteMessage) -> Option<Route> {
+fn parse_route(message: &RouteMessage) -> Option<Route> {
     let family = if message.header.address_family == AddressFamily::Inet6 { IpFamily::V6 } else { IpFamily::V4 };
     let ip = |address: &RouteAddress| match address {
         RouteAddress::Inet(ip) => Some(IpAddr::V4(*ip)),
@@ -304,13 +306,14 @@ fn route(message: &RouteMessage) -> Option<Route> {
     for attribute in &message.attributes {
         match attribute {
             RouteAttribute::Destination(to) => destination = ip(to)?,
-            RouteAttribute::Gateway(by) => gateway = ip(by),
+            RouteAttribute::Gateway(via) => gateway = ip(via),
             RouteAttribute::PrefSource(from) => source = ip(from),
             RouteAttribute::Oif(index) => link = *index,
             _ => {}
         }
     }
     let destination = IpNet::new(destination, message.header.destination_prefix_length).ok()?;
-    let (of_pods, on_link) = (message.header.table == OF_PODS, message.header.flags.contains(RouteFlags::Onlink));
-    Some(Route { destination, gateway, link, source, of_pods, on_link })
+    let (pod_traffic_only, on_link) =
+        (message.header.table == POD_ROUTE_TABLE, message.header.flags.contains(RouteFlags::Onlink));
+    Some(Route { destination, gateway, link, source, pod_traffic_only, on_link })
 }

@@ -1,23 +1,25 @@
-//! Which address of a family a pod gets. Pure: what is taken is what the kernel says is attached.
+//! Pod IP address management (IPAM) for one family. Pure: the caller passes the addresses in use, as read from the
+//! kernel.
 
 use ipnet::IpNet;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 
-/// So many addresses that were given back are remembered. In a range with more, the oldest come round much later anyway.
-const FREED: usize = 1 << 16;
+/// Maximum number of released addresses to remember. In a larger range, the cursor reaches the oldest ones much later
+/// anyway.
+const MAX_FREED: usize = 1 << 16;
 
-/// The node's pod addresses of one family.
+/// Allocator for the node's pod CIDR of one family.
 #[derive(Debug, Clone)]
 pub struct Ipam {
     range: IpNet,
-    /// The last address handed out: the search goes on behind it.
+    /// The last allocated address. The search continues after it.
     cursor: u128,
-    /// Given back, oldest first: peers and clients may still send there, so these come last.
+    /// Released addresses, oldest first. They are reused last, because peers and clients may still send to them.
     freed: VecDeque<IpAddr>,
 }
 
-fn number(ip: IpAddr) -> u128 {
+fn to_number(ip: IpAddr) -> u128 {
     match ip {
         IpAddr::V4(ip) => u32::from(ip).into(),
         IpAddr::V6(ip) => ip.into(),
@@ -25,25 +27,25 @@ fn number(ip: IpAddr) -> u128 {
 }
 
 impl Ipam {
-    /// Allocates from a range; its network and first addresses are left out, and the last one (IPv4's broadcast).
+    /// The network address, the first address and the last address (IPv4 broadcast) of `range` are reserved.
     pub fn new(range: IpNet) -> Self {
         let range = range.trunc();
-        Self { range, cursor: number(range.network()) + 1, freed: VecDeque::new() }
+        Self { range, cursor: to_number(range.network()) + 1, freed: VecDeque::new() }
     }
 
-    /// The range.
     pub fn range(&self) -> IpNet {
         self.range
     }
 
-    /// An address that is not `taken`: the previous one if it can be, else the next; none if all are taken.
+    /// Allocates an address that is not `taken`: `previous` if possible, otherwise the next free one. Returns `None` if
+    /// the range is exhausted.
     pub fn allocate(&mut self, taken: &BTreeSet<IpAddr>, previous: Option<IpAddr>) -> Option<IpAddr> {
-        let free = |ip: &IpAddr| self.usable(*ip) && !taken.contains(ip);
+        let free = |ip: &IpAddr| self.is_usable(*ip) && !taken.contains(ip);
         let chosen = match previous.filter(free) {
             Some(ip) => ip,
             None => match self.search(|ip| free(&ip) && !self.freed.contains(&ip)) {
                 Some(ip) => {
-                    self.cursor = number(ip);
+                    self.cursor = to_number(ip);
                     ip
                 }
                 None => self.freed.iter().copied().find(free)?,
@@ -53,36 +55,36 @@ impl Ipam {
         Some(chosen)
     }
 
-    /// Takes an address back.
+    /// Releases an address.
     pub fn free(&mut self, ip: IpAddr) {
-        if self.usable(ip) {
+        if self.is_usable(ip) {
             self.freed.retain(|known| *known != ip);
             self.freed.push_back(ip);
-            if self.freed.len() > FREED {
+            if self.freed.len() > MAX_FREED {
                 self.freed.pop_front();
             }
         }
     }
 
     fn bounds(&self) -> (u128, u128) {
-        let (network, last) = (number(self.range.network()), number(self.range.broadcast()));
+        let (network, last) = (to_number(self.range.network()), to_number(self.range.broadcast()));
         (network.saturating_add(2), last.saturating_sub(1))
     }
 
-    fn usable(&self, ip: IpAddr) -> bool {
+    fn is_usable(&self, ip: IpAddr) -> bool {
         let (first, last) = self.bounds();
-        ip.is_ipv4() == self.range.addr().is_ipv4() && (first..=last).contains(&number(ip))
+        ip.is_ipv4() == self.range.addr().is_ipv4() && (first..=last).contains(&to_number(ip))
     }
 
-    fn search(&self, fits: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
+    fn search(&self, is_available: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
         let (first, last) = self.bounds();
-        let address = |number: u128| match self.range {
-            // Between two addresses of IPv4 there are only such.
-            IpNet::V4(_) => IpAddr::V4((number as u32).into()),
-            IpNet::V6(_) => IpAddr::V6(number.into()),
+        let address = |value: u128| match self.range {
+            // The value lies between two IPv4 addresses, so it fits.
+            IpNet::V4(_) => IpAddr::V4((value as u32).into()),
+            IpNet::V6(_) => IpAddr::V6(value.into()),
         };
-        let behind = self.cursor.saturating_add(1).max(first);
-        (behind..=last).chain(first..behind.min(last.saturating_add(1))).map(address).find(|ip| fits(*ip))
+        let start = self.cursor.saturating_add(1).max(first);
+        (start..=last).chain(first..start.min(last.saturating_add(1))).map(address).find(|ip| is_available(*ip))
     }
 }
 
@@ -98,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn skips_the_reserved_and_hands_out_every_other() {
+    fn allocates_all_but_reserved_addresses() {
         for (range, first, last) in
             [("10.244.1.0/29", "10.244.1.2", "10.244.1.6"), ("fd00:1::/125", "fd00:1::2", "fd00:1::6")]
         {
@@ -113,11 +115,11 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_end_costs_no_more_than_a_small_one() {
+    fn huge_range_is_as_cheap_as_a_small_one() {
         let mut ipam = Ipam::new("fd00:244:1::/64".parse().unwrap());
-        for number in 2..2000u128 {
+        for offset in 2..2000u128 {
             let ip = ipam.allocate(&BTreeSet::new(), None).unwrap();
-            assert_eq!(ip, IpAddr::V6((0xfd00_0244_0001_0000_0000_0000_0000_0000 + number).into()));
+            assert_eq!(ip, IpAddr::V6((0xfd00_0244_0001_0000_0000_0000_0000_0000 + offset).into()));
             ipam.free(ip);
         }
     }
@@ -136,7 +138,8 @@ mod tests {
             seen.push(next);
         }
         ipam.free(*seen.last().unwrap());
-        // All have been used: the one freed longest ago comes first, and its previous owner may always have it back.
+        // All addresses have been used, so the one released longest ago comes first. Its previous owner may always
+        // reclaim an address.
         assert_eq!(ipam.allocate(&BTreeSet::new(), None), Some(ip(2)));
     }
 
@@ -155,7 +158,7 @@ mod tests {
                         Some(ip) => {
                             prop_assert!(taken.insert(ip));
                             prop_assert!(range.contains(&ip) && ip != range.network() && ip != range.broadcast());
-                            prop_assert_ne!(number(ip), number(range.network()) + 1);
+                            prop_assert_ne!(to_number(ip), to_number(range.network()) + 1);
                         }
                         None => prop_assert_eq!(taken.len(), (1usize << (32 - prefix)) - 3),
                     }

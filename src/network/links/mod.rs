@@ -1,23 +1,23 @@
-//! Interfaces, addresses and routes, by route netlink.
+//! Interfaces, addresses and routes, managed over rtnetlink.
 
 pub mod backends;
 mod conn;
 mod devices;
-mod fabric;
-mod guest;
 pub mod host;
 mod ipam;
-mod lookups;
 mod names;
 mod namespace;
 mod neighbours;
+mod pod_routing;
 pub mod pods;
+mod routing_rules;
+mod scratch_namespace;
 pub mod sysctl;
 mod wireguard;
 
-pub use conn::{Conn, Link, PROTOCOL, address, failed};
-pub use devices::can;
-pub use fabric::Fabric;
-pub use guest::Guest;
+pub use conn::{Link, PROTOCOL, RouteConn, address_of, netlink_error};
+pub use devices::check_backend_support;
 pub use ipam::Ipam;
 pub use namespace::Namespace;
+pub use pod_routing::PodRouting;
+pub use scratch_namespace::ScratchNamespace;

@@ -1,12 +1,12 @@
-//! How interfaces are called and what their aliases say.
+//! Names, MAC addresses and aliases of pod interfaces.
 
-use crate::border::{IpFamily, octets};
+use crate::interface::{IpFamily, octets};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Host ends all have the same address, so that a pod's permanent neighbour is always the same.
+/// All host-side veth ends share this MAC address, so a pod's permanent neighbour entry never changes.
 pub const HOST_MAC: [u8; 6] = [0xee; 6];
 
-/// The pods' gateway: answered by nobody, its neighbour entry is permanent.
+/// The pods' gateway. No interface has this address; pods reach it through a permanent neighbour entry.
 pub fn gateway(family: IpFamily) -> IpAddr {
     match family {
         IpFamily::V4 => Ipv4Addr::new(169, 254, 1, 1).into(),
@@ -14,18 +14,18 @@ pub fn gateway(family: IpFamily) -> IpAddr {
     }
 }
 
-/// The pod's end.
-pub const POD_END: &str = "eth0";
+/// Name of the pod-side veth end.
+pub const POD_INTERFACE: &str = "eth0";
 
-/// The host's end for a uid: the prefix and 48 bits of FNV-1a (the kernel allows 15 characters).
-pub fn host_end(prefix: &str, uid: &str) -> String {
+/// Name of the host-side veth end: the prefix and 48 bits of the UID's FNV-1a hash (the kernel allows 15 characters).
+pub fn host_veth_name(prefix: &str, uid: &str) -> String {
     let hash = uid
         .bytes()
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
     format!("{prefix}{:012x}", (hash ^ (hash >> 48)) & 0xffff_ffff_ffff)
 }
 
-/// The pod end's hardware address, made of the end of its first IP.
+/// The pod's MAC address, derived from the last four bytes of its first IP.
 pub fn pod_mac(ips: &[IpAddr]) -> [u8; 6] {
     let bytes = ips.first().map(|ip| octets(*ip)).unwrap_or_default();
     let mut mac = [0x0a, 0x58, 0, 0, 0, 0];
@@ -33,13 +33,12 @@ pub fn pod_mac(ips: &[IpAddr]) -> [u8; 6] {
     mac
 }
 
-/// The alias of a host's end: the kernel remembers whose it is, and the addresses.
+/// Alias of the host-side veth end, which stores the pod's UID and addresses in the kernel.
 pub fn alias(uid: &str, ips: &[IpAddr]) -> String {
     let ips: Vec<String> = ips.iter().map(ToString::to_string).collect();
     format!("{uid} {}", ips.join(","))
 }
 
-/// Reads an alias.
 pub fn parse_alias(alias: &str) -> Option<(String, Vec<IpAddr>)> {
     let (uid, ips) = alias.rsplit_once(' ')?;
     let ips: Result<Vec<IpAddr>, _> = ips.split(',').map(str::parse).collect();
@@ -53,16 +52,16 @@ mod tests {
 
     #[test]
     fn names_are_stable_and_fit_an_interface() {
-        let name = host_end("rm", "2f1b0e0c-5a53-4b0e-9f0e-0d4f6a3f5b11");
-        assert_eq!(name, host_end("rm", "2f1b0e0c-5a53-4b0e-9f0e-0d4f6a3f5b11"));
-        assert_ne!(name, host_end("rm", "2f1b0e0c-5a53-4b0e-9f0e-0d4f6a3f5b12"));
+        let name = host_veth_name("rm", "2f1b0e0c-5a53-4b0e-9f0e-0d4f6a3f5b11");
+        assert_eq!(name, host_veth_name("rm", "2f1b0e0c-5a53-4b0e-9f0e-0d4f6a3f5b11"));
+        assert_ne!(name, host_veth_name("rm", "2f1b0e0c-5a53-4b0e-9f0e-0d4f6a3f5b12"));
         assert!(name.len() <= 15 && name.starts_with("rm"), "{name}");
     }
 
     #[test]
     fn an_alias_is_read_back() {
         let ips: Vec<IpAddr> = vec!["10.244.1.7".parse().unwrap(), "fd00:244:1::7".parse().unwrap()];
-        assert_eq!(alias("u", &ips[..1]), "u 10.244.1.7", "as the first versions wrote it");
+        assert_eq!(alias("u", &ips[..1]), "u 10.244.1.7", "compatible with the format of early versions");
         for ips in [&ips[..], &ips[..1], &ips[1..]] {
             assert_eq!(parse_alias(&alias("u id", ips)), Some(("u id".to_owned(), ips.to_vec())));
         }

@@ -1,6 +1,6 @@
-//! Work inside a network namespace: by a thread that enters it and ends.
+//! Runs work inside a network namespace, on a short-lived thread that enters it.
 
-use crate::border::NetworkError;
+use crate::interface::NetworkError;
 use nix::sched::{CloneFlags, setns};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -11,29 +11,27 @@ use std::path::{Path, PathBuf};
 pub struct Namespace(Option<PathBuf>);
 
 impl Namespace {
-    /// The process's own, or the one at a path.
+    /// `None` means the process's own namespace.
     pub fn new(path: Option<PathBuf>) -> Self {
         Self(path)
     }
 
-    /// The one at a path.
     pub fn at(path: &Path) -> Self {
         Self(Some(path.to_owned()))
     }
 
-    /// True for the process's own.
     pub fn is_own(&self) -> bool {
         self.0.is_none()
     }
 
-    /// True if the file is this very namespace.
+    /// Whether `path` refers to this namespace.
     pub async fn is_at(&self, path: &Path) -> Result<bool, NetworkError> {
         let path = path.to_owned();
         self.run(move || {
             let identity = |path: &Path| {
-                let known = std::fs::metadata(path).map(|m| (m.dev(), m.ino()));
-                known.map_err(|e| NetworkError::Kernel {
-                    what: format!("look at network namespace {}", path.display()),
+                let file_id = std::fs::metadata(path).map(|m| (m.dev(), m.ino()));
+                file_id.map_err(|e| NetworkError::Kernel {
+                    what: format!("stat network namespace {}", path.display()),
                     reason: e.to_string(),
                 })
             };
@@ -52,7 +50,7 @@ impl Namespace {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let body = move || {
             let _entered = runtime.enter();
-            // The receiver may have been given up.
+            // The receiver may have been dropped.
             let _ = sender.send(enter(path.as_deref()).and_then(|()| work()));
         };
         std::thread::Builder::new().name("netns".to_owned()).spawn(body).map_err(|e| NetworkError::Kernel {
@@ -77,8 +75,8 @@ impl std::fmt::Display for Namespace {
 
 fn enter(path: Option<&Path>) -> Result<(), NetworkError> {
     let Some(path) = path else { return Ok(()) };
-    let refused =
+    let enter_error =
         |reason: String| NetworkError::Kernel { what: format!("enter network namespace {}", path.display()), reason };
-    let file = File::open(path).map_err(|e| refused(e.to_string()))?;
-    setns(file, CloneFlags::CLONE_NEWNET).map_err(|e| refused(e.desc().to_owned()))
+    let file = File::open(path).map_err(|e| enter_error(e.to_string()))?;
+    setns(file, CloneFlags::CLONE_NEWNET).map_err(|e| enter_error(e.desc().to_owned()))
 }

@@ -1,8 +1,8 @@
-//! Who is where behind a link whose neighbours are all known: entries that nobody learns and that never end.
+//! Permanent neighbour (ARP/NDP) and forwarding database entries, for a link that does no learning.
 
-use crate::border::NetworkError;
+use crate::interface::NetworkError;
 use crate::links::backends::Neighbour;
-use crate::links::conn::{Conn, errno, failed};
+use crate::links::conn::{RouteConn, errno, netlink_error};
 use futures::TryStreamExt;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::neighbour::{
@@ -11,33 +11,32 @@ use rtnetlink::packet_route::neighbour::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// One entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Entry {
-    /// An address of this link is at that link layer address (a neighbour).
+    /// A neighbour entry: the IP address has this MAC address.
     Address(IpAddr, [u8; 6]),
-    /// That link layer address is behind this node (`bridge fdb`).
+    /// A forwarding database entry (`bridge fdb`): the MAC address is behind this node.
     Frame([u8; 6], IpAddr),
 }
 
-impl Conn {
-    /// Makes these the only neighbours of a link.
-    pub async fn set_neighbours(&self, link: u32, wanted: &[Neighbour]) -> Result<(), NetworkError> {
-        let wanted: BTreeSet<Entry> = wanted.iter().flat_map(entries).collect();
-        let there = self.entries(link).await?;
-        // What has another value now is replaced, and no longer there to be deleted.
-        let replaced = |old: &Entry| wanted.iter().any(|new| same_key(old, new));
-        for (entry, message) in &there {
-            if !wanted.contains(entry) && !replaced(entry) {
+impl RouteConn {
+    /// Reconciles a link's permanent entries with `desired`.
+    pub async fn set_neighbours(&self, link: u32, desired: &[Neighbour]) -> Result<(), NetworkError> {
+        let desired: BTreeSet<Entry> = desired.iter().flat_map(entries).collect();
+        let existing = self.permanent_entries(link).await?;
+        // An entry whose value changed is replaced below, not deleted.
+        let replaced = |old: &Entry| desired.iter().any(|new| same_key(old, new));
+        for (entry, message) in &existing {
+            if !desired.contains(entry) && !replaced(entry) {
                 match self.handle.neighbours().del(message.clone()).execute().await {
                     Err(e) if errno(&e) != Some(libc::ENOENT) => {
-                        return Err(failed(&format!("delete {entry:?} of interface {link}"), &e));
+                        return Err(netlink_error(&format!("delete {entry:?} of interface {link}"), &e));
                     }
                     _ => {}
                 }
             }
         }
-        for entry in wanted.iter().filter(|entry| !there.contains_key(*entry)) {
+        for entry in desired.iter().filter(|entry| !existing.contains_key(*entry)) {
             let request = match entry {
                 Entry::Address(ip, mac) => self.handle.neighbours().add(link, *ip).link_layer_address(mac),
                 Entry::Frame(mac, node) => {
@@ -45,39 +44,40 @@ impl Conn {
                 }
             };
             let added = request.replace().execute().await;
-            added.map_err(|e| failed(&format!("add {entry:?} to interface {link}"), &e))?;
+            added.map_err(|e| netlink_error(&format!("add {entry:?} to interface {link}"), &e))?;
         }
         Ok(())
     }
 
-    async fn entries(&self, link: u32) -> Result<BTreeMap<Entry, NeighbourMessage>, NetworkError> {
+    async fn permanent_entries(&self, link: u32) -> Result<BTreeMap<Entry, NeighbourMessage>, NetworkError> {
         let mut found = BTreeMap::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6, AddressFamily::Bridge] {
             let all = self.handle.neighbours().get().set_address_family(family).execute();
-            let all: Vec<NeighbourMessage> = all.try_collect().await.map_err(|e| failed("list neighbours", &e))?;
+            let all: Vec<NeighbourMessage> =
+                all.try_collect().await.map_err(|e| netlink_error("list neighbours", &e))?;
             let ours =
                 all.into_iter().filter(|m| m.header.ifindex == link && m.header.state == NeighbourState::Permanent);
-            found.extend(ours.filter_map(|message| Some((entry(&message)?, message))));
+            found.extend(ours.filter_map(|message| Some((parse_entry(&message)?, message))));
         }
         Ok(found)
     }
 }
 
 fn entries(neighbour: &Neighbour) -> impl Iterator<Item = Entry> {
-    let Neighbour { routers, mac, node } = *neighbour;
-    let addresses = routers.into_iter().flatten().map(move |ip| Entry::Address(ip, mac));
+    let Neighbour { gateways, mac, node } = *neighbour;
+    let addresses = gateways.into_iter().flatten().map(move |ip| Entry::Address(ip, mac));
     addresses.chain([Entry::Frame(mac, node)])
 }
 
-fn same_key(one: &Entry, other: &Entry) -> bool {
-    match (one, other) {
-        (Entry::Address(one, _), Entry::Address(other, _)) => one == other,
-        (Entry::Frame(one, _), Entry::Frame(other, _)) => one == other,
+fn same_key(left: &Entry, right: &Entry) -> bool {
+    match (left, right) {
+        (Entry::Address(left, _), Entry::Address(right, _)) => left == right,
+        (Entry::Frame(left, _), Entry::Frame(right, _)) => left == right,
         _ => false,
     }
 }
 
-fn entry(message: &NeighbourMessage) -> Option<Entry> {
+fn parse_entry(message: &NeighbourMessage) -> Option<Entry> {
     let to = message.attributes.iter().find_map(|a| match a {
         NeighbourAttribute::Destination(to) => Some(to),
         _ => None,
@@ -85,7 +85,7 @@ fn entry(message: &NeighbourMessage) -> Option<Entry> {
     let to = match to {
         NeighbourAddress::Inet(ip) => IpAddr::V4(*ip),
         NeighbourAddress::Inet6(ip) => IpAddr::V6(*ip),
-        // Of a frame: the message does not say the family.
+        // FDB entries do not state the address family.
         NeighbourAddress::Other(bytes) => match bytes.len() {
             4 => IpAddr::from(<[u8; 4]>::try_from(bytes.as_slice()).ok()?),
             _ => IpAddr::from(<[u8; 16]>::try_from(bytes.as_slice()).ok()?),
@@ -96,6 +96,6 @@ fn entry(message: &NeighbourMessage) -> Option<Entry> {
         NeighbourAttribute::LinkLayerAddress(mac) => <[u8; 6]>::try_from(mac.as_slice()).ok(),
         _ => None,
     })?;
-    let frame = message.header.family == AddressFamily::Bridge;
-    Some(if frame { Entry::Frame(mac, to) } else { Entry::Address(to, mac) })
+    let is_fdb = message.header.family == AddressFamily::Bridge;
+    Some(if is_fdb { Entry::Frame(mac, to) } else { Entry::Address(to, mac) })
 }

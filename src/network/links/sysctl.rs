@@ -1,6 +1,6 @@
-//! Kernel settings of the calling thread's network namespace.
+//! Sysctls of the calling thread's network namespace.
 
-use crate::border::NetworkError;
+use crate::interface::NetworkError;
 use std::fs;
 use std::io::ErrorKind;
 
@@ -15,39 +15,39 @@ pub fn set(name: &str, value: &str) -> Result<(), NetworkError> {
     fs::write(&path, value).map_err(failed)
 }
 
-/// Whether a setting has this value.
-pub fn is(name: &str, value: &str) -> bool {
-    fs::read_to_string(format!("/proc/sys/{name}")).is_ok_and(|now| now.trim() == value)
+pub fn has_value(name: &str, value: &str) -> bool {
+    fs::read_to_string(format!("/proc/sys/{name}")).is_ok_and(|current| current.trim() == value)
 }
 
-/// Sets a value where the kernel has the setting; a refusal is logged only.
-pub fn set_quietly(name: &str, value: &str) -> Result<(), NetworkError> {
+/// Sets a value if the kernel has the setting. Failures are only logged.
+pub fn set_best_effort(name: &str, value: &str) -> Result<(), NetworkError> {
     match fs::write(format!("/proc/sys/{name}"), value) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            tracing::warn!(setting = name, value, %error, "kernel setting not changed");
+            tracing::warn!(setting = name, value, %error, "failed to set sysctl");
         }
         _ => {}
     }
     Ok(())
 }
 
-/// Has an interface take packets whose answers go out by another one. Gives what it was, if that changed anything.
-pub fn loosen(name: &str) -> Result<Option<String>, NetworkError> {
+/// Switches an interface to loose reverse path filtering, which allows asymmetric routing. Returns the previous value
+/// if it was changed.
+pub fn loosen_rp_filter(name: &str) -> Result<Option<String>, NetworkError> {
     let read = |name: &str| fs::read_to_string(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"));
     let value = |name: &str| read(name).map(|text| text.trim().to_owned()).unwrap_or_default();
-    // The higher one of the two counts: 1 is strict, 2 is loose.
+    // The higher of the two values applies: 1 is strict, 2 is loose.
     let (own, all) = (value(name), value("all"));
     if own == "2" || all == "2" || (own == "0" && all == "0") || own.is_empty() {
         return Ok(None);
     }
-    set_quietly(&format!("net/ipv4/conf/{name}/rp_filter"), "2")?;
+    set_best_effort(&format!("net/ipv4/conf/{name}/rp_filter"), "2")?;
     Ok(Some(own))
 }
 
-/// Settings of an interface for packets between nodes.
-pub fn between_nodes(name: &str) -> Result<(), NetworkError> {
-    set_quietly(&format!("net/ipv4/conf/{name}/rp_filter"), "2")?;
-    set_quietly(&format!("net/ipv4/conf/{name}/send_redirects"), "0")?;
-    // Nobody there announces anything.
-    set_quietly(&format!("net/ipv6/conf/{name}/accept_ra"), "0")
+/// Sets the sysctls of an inter-node interface.
+pub fn configure_overlay_interface(name: &str) -> Result<(), NetworkError> {
+    set_best_effort(&format!("net/ipv4/conf/{name}/rp_filter"), "2")?;
+    set_best_effort(&format!("net/ipv4/conf/{name}/send_redirects"), "0")?;
+    // No router advertisements are expected there.
+    set_best_effort(&format!("net/ipv6/conf/{name}/accept_ra"), "0")
 }

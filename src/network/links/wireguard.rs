@@ -1,7 +1,7 @@
-//! The kernel's WireGuard, told by generic netlink who the other nodes are.
+//! Configures kernel WireGuard devices and peers over generic netlink.
 
-use crate::border::NetworkError;
-use crate::links::backends::SealedPeer;
+use crate::interface::NetworkError;
+use crate::links::backends::EncryptedPeer;
 use crate::links::namespace::Namespace;
 use futures::StreamExt;
 use ipnet::IpNet;
@@ -11,42 +11,48 @@ use netlink_packet_wireguard::{
 };
 use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 
-/// A list of attributes has less than 64 KiB.
-const PEERS_AT_ONCE: usize = 100;
+/// An attribute list must stay below 64 KiB.
+const MAX_PEERS_PER_MESSAGE: usize = 100;
 
-/// Seconds between greetings, until the next message says that one is enough.
-const GREETING: u16 = 25;
+/// Keepalive interval set only to trigger a handshake. The next message turns it off.
+const INITIAL_KEEPALIVE_SECS: u16 = 25;
 
-/// What gives an interface its key and its port.
-pub fn device(name: &str, private: [u8; 32], port: u16) -> WireguardMessage {
+/// Builds the message that sets an interface's private key and port.
+pub fn device_message(name: &str, private: [u8; 32], port: u16) -> WireguardMessage {
     let settings = [WireguardAttribute::PrivateKey(private), WireguardAttribute::ListenPort(port)];
     message(name, settings)
 }
 
-/// What makes these its peers. `known`: who they are already; `None`: whoever an earlier process left.
-pub fn peers(name: &str, known: Option<&[SealedPeer]>, wanted: &[SealedPeer]) -> Vec<WireguardMessage> {
-    let before = known.unwrap_or_default();
-    let gone = before.iter().filter(|old| !wanted.iter().any(|new| new.key == old.key));
-    let gone = gone.map(|old| {
+/// Builds the messages that change the peers from `current` to `desired`. `None` replaces whatever an earlier process
+/// left.
+pub fn peer_messages(
+    name: &str,
+    current: Option<&[EncryptedPeer]>,
+    desired: &[EncryptedPeer],
+) -> Vec<WireguardMessage> {
+    let before = current.unwrap_or_default();
+    let removed = before.iter().filter(|old| !desired.iter().any(|new| new.key == old.key));
+    let removed = removed.map(|old| {
         let flags = WireguardPeerAttribute::Flags(WireguardPeerFlags::RemoveMe);
         WireguardPeer(vec![WireguardPeerAttribute::PublicKey(old.key.0), flags])
     });
-    let new = wanted.iter().filter(|new| !before.contains(new)).map(peer);
-    let all: Vec<WireguardPeer> = gone.chain(new).collect();
+    let new = desired.iter().filter(|new| !before.contains(new)).map(peer);
+    let all: Vec<WireguardPeer> = removed.chain(new).collect();
     let list = |all: &[WireguardPeer]| {
-        let parts = all.chunks(PEERS_AT_ONCE).map(|some| message(name, [WireguardAttribute::Peers(some.to_vec())]));
+        let parts =
+            all.chunks(MAX_PEERS_PER_MESSAGE).map(|chunk| message(name, [WireguardAttribute::Peers(chunk.to_vec())]));
         parts.collect::<Vec<_>>()
     };
     let mut messages = list(&all);
-    if known.is_none() {
-        let only = WireguardAttribute::Flags(WireguardDeviceFlags::ReplacePeers);
+    if current.is_none() {
+        let replace_peers = WireguardAttribute::Flags(WireguardDeviceFlags::ReplacePeers);
         match messages.first_mut() {
-            Some(first) => first.attributes.push(only),
-            None => messages.push(message(name, [only])),
+            Some(first) => first.attributes.push(replace_peers),
+            None => messages.push(message(name, [replace_peers])),
         }
     }
-    // That is all that was wanted of it.
-    let quiet = |new: &SealedPeer| {
+    // The keepalive was only needed for the handshake.
+    let disable_keepalive = |new: &EncryptedPeer| {
         let flags = WireguardPeerAttribute::Flags(WireguardPeerFlags::UpdateOnly);
         WireguardPeer(vec![
             WireguardPeerAttribute::PublicKey(new.key.0),
@@ -54,7 +60,8 @@ pub fn peers(name: &str, known: Option<&[SealedPeer]>, wanted: &[SealedPeer]) ->
             WireguardPeerAttribute::PersistentKeepalive(0),
         ])
     };
-    messages.extend(list(&wanted.iter().filter(|new| !before.contains(new)).map(quiet).collect::<Vec<_>>()));
+    messages
+        .extend(list(&desired.iter().filter(|new| !before.contains(new)).map(disable_keepalive).collect::<Vec<_>>()));
     messages
 }
 
@@ -63,18 +70,18 @@ fn message(name: &str, more: impl IntoIterator<Item = WireguardAttribute>) -> Wi
     WireguardMessage { cmd: WireguardCmd::SetDevice, attributes: std::iter::once(name).chain(more).collect() }
 }
 
-fn peer(peer: &SealedPeer) -> WireguardPeer {
+fn peer(peer: &EncryptedPeer) -> WireguardPeer {
     WireguardPeer(vec![
         WireguardPeerAttribute::PublicKey(peer.key.0),
         WireguardPeerAttribute::Flags(WireguardPeerFlags::ReplaceAllowedIps),
         WireguardPeerAttribute::Endpoint(peer.endpoint),
-        // Has the kernel greet it at once: it may have tried to speak before this node knew it, and would be silent for 5 s now.
-        WireguardPeerAttribute::PersistentKeepalive(GREETING),
-        WireguardPeerAttribute::AllowedIps(peer.ranges.iter().map(allowed).collect()),
+        // Triggers an immediate handshake: the peer may have tried before this node knew it, and would then wait 5 s.
+        WireguardPeerAttribute::PersistentKeepalive(INITIAL_KEEPALIVE_SECS),
+        WireguardPeerAttribute::AllowedIps(peer.allowed_ips.iter().map(allowed_ip).collect()),
     ])
 }
 
-fn allowed(range: &IpNet) -> WireguardAllowedIp {
+fn allowed_ip(range: &IpNet) -> WireguardAllowedIp {
     let family = if range.addr().is_ipv4() { WireguardAddressFamily::Ipv4 } else { WireguardAddressFamily::Ipv6 };
     WireguardAllowedIp(vec![
         WireguardAllowedIpAttr::Family(family),
@@ -83,7 +90,7 @@ fn allowed(range: &IpNet) -> WireguardAllowedIp {
     ])
 }
 
-/// Tells the kernel.
+/// Sends the messages to the kernel.
 pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Result<(), NetworkError> {
     let failed = |reason: String| NetworkError::Kernel { what: "set up WireGuard".to_owned(), reason };
     let opened = namespace.run(|| {
@@ -98,9 +105,9 @@ pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Res
         for message in messages {
             let mut request = NetlinkMessage::from(netlink_packet_generic::GenlMessage::from_payload(message));
             request.header.flags = NLM_F_REQUEST | NLM_F_ACK;
-            let mut answers = handle.request(request).await.map_err(|error| failed(error.to_string()))?;
-            while let Some(answer) = answers.next().await {
-                if let NetlinkPayload::Error(error) = answer.map_err(|error| failed(error.to_string()))?.payload
+            let mut responses = handle.request(request).await.map_err(|error| failed(error.to_string()))?;
+            while let Some(response) = responses.next().await {
+                if let NetlinkPayload::Error(error) = response.map_err(|error| failed(error.to_string()))?.payload
                     && error.code.is_some()
                 {
                     return Err(failed(error.to_io().to_string()));
@@ -109,9 +116,9 @@ pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Res
         }
         Ok(())
     };
-    let done = work.await;
+    let result = work.await;
     task.abort();
-    done
+    result
 }
 
 #[cfg(test)]
@@ -120,46 +127,46 @@ mod tests {
     use super::*;
     use raftsman_api::backend::PublicKey;
 
-    fn node(number: u8) -> SealedPeer {
-        SealedPeer {
+    fn node(number: u8) -> EncryptedPeer {
+        EncryptedPeer {
             key: PublicKey([number; 32]),
             endpoint: format!("10.89.0.{number}:51820").parse().unwrap(),
-            ranges: vec![format!("10.244.{number}.0/24").parse().unwrap()],
+            allowed_ips: vec![format!("10.244.{number}.0/24").parse().unwrap()],
         }
     }
 
-    fn told(messages: &[WireguardMessage]) -> Vec<(u8, bool)> {
+    fn peer_changes(messages: &[WireguardMessage]) -> Vec<(u8, bool)> {
         let lists = messages.iter().flat_map(|message| &message.attributes).filter_map(|attribute| match attribute {
             WireguardAttribute::Peers(peers) => Some(peers),
             _ => None,
         });
-        let peers = lists.flatten().map(|WireguardPeer(about)| {
-            let WireguardPeerAttribute::PublicKey(key) = &about[0] else { return (0, false) };
-            (key[0], about.contains(&WireguardPeerAttribute::Flags(WireguardPeerFlags::RemoveMe)))
+        let peers = lists.flatten().map(|WireguardPeer(attributes)| {
+            let WireguardPeerAttribute::PublicKey(key) = &attributes[0] else { return (0, false) };
+            (key[0], attributes.contains(&WireguardPeerAttribute::Flags(WireguardPeerFlags::RemoveMe)))
         });
         peers.collect()
     }
 
     #[test]
-    fn only_what_changes_is_told() {
-        let first = peers("raft-wireguard", None, &[node(2), node(3)]);
+    fn sends_only_changes() {
+        let first = peer_messages("raft-wireguard", None, &[node(2), node(3)]);
         let both = [(2, false), (3, false)];
-        assert_eq!((first.len(), told(&first)), (2, [both, both].concat()), "greeted, and then left in peace");
-        let only = WireguardAttribute::Flags(WireguardDeviceFlags::ReplacePeers);
-        assert!(first[0].attributes.contains(&only), "nobody else may stay");
-        assert!(peers("raft-wireguard", None, &[])[0].attributes.contains(&only));
-        let known = [node(2), node(3)];
-        assert!(peers("raft-wireguard", Some(&known), &known).is_empty());
-        let moved = SealedPeer { endpoint: "10.89.0.9:51820".parse().unwrap(), ..node(3) };
-        let next = peers("raft-wireguard", Some(&known), &[moved, node(4)]);
-        assert_eq!(told(&next), [(2, true), (3, false), (4, false), (3, false), (4, false)]);
-        assert!(!next[0].attributes.contains(&only));
+        assert_eq!((first.len(), peer_changes(&first)), (2, [both, both].concat()), "keepalive is turned on, then off");
+        let replace_peers = WireguardAttribute::Flags(WireguardDeviceFlags::ReplacePeers);
+        assert!(first[0].attributes.contains(&replace_peers), "unknown peers are replaced");
+        assert!(peer_messages("raft-wireguard", None, &[])[0].attributes.contains(&replace_peers));
+        let current = [node(2), node(3)];
+        assert!(peer_messages("raft-wireguard", Some(&current), &current).is_empty());
+        let moved = EncryptedPeer { endpoint: "10.89.0.9:51820".parse().unwrap(), ..node(3) };
+        let next = peer_messages("raft-wireguard", Some(&current), &[moved, node(4)]);
+        assert_eq!(peer_changes(&next), [(2, true), (3, false), (4, false), (3, false), (4, false)]);
+        assert!(!next[0].attributes.contains(&replace_peers));
     }
 
     #[test]
     fn a_large_cluster_takes_several_messages() {
-        let all: Vec<SealedPeer> = (1..=250).map(node).collect();
-        let messages = peers("raft-wireguard", None, &all);
-        assert_eq!((messages.len(), told(&messages).len()), (6, 500));
+        let all: Vec<EncryptedPeer> = (1..=250).map(node).collect();
+        let messages = peer_messages("raft-wireguard", None, &all);
+        assert_eq!((messages.len(), peer_changes(&messages).len()), (6, 500));
     }
 }

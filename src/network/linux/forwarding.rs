@@ -1,32 +1,32 @@
-//! Whether the host's firewall lets pods reach each other and the resolver, found out by sending packets.
+//! Probes with real packets whether the host firewall lets pods reach each other and the resolver.
 
 use super::LinuxNetwork;
-use crate::border::{Network as _, NetworkError, PodInterface};
-use crate::firewall::{Chain, Firewall, Passing};
-use crate::links::Guest;
-use crate::rules::Place;
+use crate::firewall::{Chain, Firewall, FirewallException};
+use crate::interface::{Network as _, NetworkError, PodInterface};
+use crate::links::ScratchNamespace;
+use crate::rules::FamilyConfig;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-/// What a trial's ends are called in place of a pod's uid.
-pub(super) const TRIAL: &str = "trial-";
-/// A packet that is not there by then was dropped: the second one is sent after a second.
-const PATIENCE: Duration = Duration::from_millis(2500);
+/// Prefix of the pod UIDs under which the probe's namespaces are attached.
+pub(super) const PROBE_UID_PREFIX: &str = "trial-";
+/// Allows for one SYN retransmission after a second. A connection that takes longer counts as dropped.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 const DNS_TIMEOUT: Duration = Duration::from_millis(1250);
 /// A DNS header without a question, which the resolver rejects at once.
 const EMPTY_QUERY: [u8; 12] = [0; 12];
-/// The comments of our rules in iptables' table.
+/// Comments of raftsman's rules in the iptables filter table.
 const TAG: &str = "raftsman: pods";
 const DNS_TAG: &str = "raftsman: DNS of pods";
 
-/// What got through in a trial.
+/// Which kinds of traffic passed the probe.
 #[derive(Clone, Copy)]
-struct Outcome {
+struct ProbeResult {
     forwarding: bool,
     dns: bool,
 }
 
-impl Outcome {
+impl ProbeResult {
     fn passes(self) -> bool {
         self.forwarding && self.dns
     }
@@ -34,27 +34,27 @@ impl Outcome {
 
 impl LinuxNetwork {
     /// Only success is cached: a firewall can be fixed in ways that its list of chains does not show.
-    pub(super) async fn find_out_forwarding(&self) -> Result<(), NetworkError> {
-        let mut passing_with = self.passing_with.lock().await;
-        let (chains, legacy) = self.others_chains().await?;
+    pub(super) async fn check_forwarding(&self) -> Result<(), NetworkError> {
+        let mut passing_with = self.verified_chains.lock().await;
+        let (chains, legacy) = self.foreign_chains().await?;
         // The rules of iptables-legacy cannot be seen at all.
         if !legacy && passing_with.as_ref() == Some(&chains) {
             return Ok(());
         }
         *passing_with = None;
-        let places = self.pods.lock().await.ready()?.1.places;
-        let mut outcome = self.trial(&places).await?;
+        let configs = self.pods.lock().await.configured()?.1.families;
+        let mut outcome = self.probe(&configs).await?;
         if outcome.passes() {
-            // As they were before the trial: a change during it calls for another.
+            // Cache the chains as listed before the probe, so that a change during it triggers another.
             *passing_with = Some(chains);
             return Ok(());
         }
-        let opened = self.open_firewall(outcome, &places).await?;
+        let opened = self.open_firewall(outcome, &configs).await?;
         if !opened.is_empty() {
-            outcome = self.trial(&places).await?;
+            outcome = self.probe(&configs).await?;
         }
         if !outcome.passes() {
-            return Err(NetworkError::Blocked(describe(outcome, &chains, legacy, &places)));
+            return Err(NetworkError::Blocked(describe_blockage(outcome, &chains, legacy, &configs)));
         }
         tracing::info!(
             chains = opened.join(","),
@@ -63,69 +63,77 @@ impl LinuxNetwork {
         Ok(())
     }
 
-    pub(super) async fn forget_forwarding(&self) -> Result<(), NetworkError> {
-        *self.passing_with.lock().await = None;
+    pub(super) async fn revoke_firewall_exceptions(&self) -> Result<(), NetworkError> {
+        *self.verified_chains.lock().await = None;
         self.with_firewall(|firewall| firewall.revoke(TAG).and(firewall.revoke(DNS_TAG))).await
     }
 
-    /// Accepts in iptables' table what the trial found blocked. Returns the chains that hold our rules.
-    async fn open_firewall(&self, outcome: Outcome, places: &[Place]) -> Result<Vec<String>, NetworkError> {
+    /// Accepts in the iptables filter table what the probe found blocked. Returns the chains that hold the new rules.
+    async fn open_firewall(&self, outcome: ProbeResult, configs: &[FamilyConfig]) -> Result<Vec<String>, NetworkError> {
         let mut opened = Vec::new();
         if !outcome.forwarding {
-            let both_ways = places.iter().flat_map(|place| [Passing::From(place.cluster), Passing::To(place.cluster)]);
-            let passing: Vec<Passing> = both_ways.collect();
-            opened.extend(self.with_firewall(move |firewall| firewall.allow(TAG, &passing)).await?);
+            let both_ways = configs.iter().flat_map(|config| {
+                [FirewallException::From(config.cluster_cidr), FirewallException::To(config.cluster_cidr)]
+            });
+            let exceptions: Vec<FirewallException> = both_ways.collect();
+            opened.extend(self.with_firewall(move |firewall| firewall.allow(TAG, &exceptions)).await?);
         }
         if !outcome.dns {
             // By address alone: older iptables programs misread native port matches. Our own table rejects the other ports.
-            let to_resolver = |place: &Place| Some(Passing::Between(place.cluster, place.resolver?.into()));
-            let passing: Vec<Passing> = places.iter().filter_map(to_resolver).collect();
-            opened.extend(self.with_firewall(move |firewall| firewall.allow_input(DNS_TAG, &passing)).await?);
+            let to_resolver =
+                |config: &FamilyConfig| Some(FirewallException::Between(config.cluster_cidr, config.resolver?.into()));
+            let exceptions: Vec<FirewallException> = configs.iter().filter_map(to_resolver).collect();
+            opened.extend(self.with_firewall(move |firewall| firewall.allow_input(DNS_TAG, &exceptions)).await?);
         }
         Ok(opened)
     }
 
     /// Sends packets from two namespaces that are attached as pods are.
-    async fn trial(&self, places: &[Place]) -> Result<Outcome, NetworkError> {
-        let ends = [Guest::new().await?, Guest::new().await?];
-        let outcome = self.connect(&ends, places.iter().find_map(|place| place.resolver)).await;
+    async fn probe(&self, configs: &[FamilyConfig]) -> Result<ProbeResult, NetworkError> {
+        let namespaces = [ScratchNamespace::new().await?, ScratchNamespace::new().await?];
+        let outcome = self.run_probe(&namespaces, configs.iter().find_map(|config| config.resolver)).await;
         for name in ["a", "b"] {
-            self.detach(&format!("{TRIAL}{name}")).await?;
+            self.detach(&format!("{PROBE_UID_PREFIX}{name}")).await?;
         }
         match outcome {
-            // All addresses are taken: by pods that would tell.
-            Err(NetworkError::Exhausted(_)) => Ok(Outcome { forwarding: true, dns: true }),
+            // All addresses are in use, by pods that would reveal a problem themselves.
+            Err(NetworkError::Exhausted(_)) => Ok(ProbeResult { forwarding: true, dns: true }),
             outcome => outcome,
         }
     }
 
-    async fn connect(&self, [from, to]: &[Guest; 2], resolver: Option<IpAddr>) -> Result<Outcome, NetworkError> {
-        let interface = |guest: &Guest, name: &str| PodInterface {
-            uid: format!("{TRIAL}{name}"),
-            netns: guest.path().to_owned(),
+    async fn run_probe(
+        &self,
+        [from, to]: &[ScratchNamespace; 2],
+        resolver: Option<IpAddr>,
+    ) -> Result<ProbeResult, NetworkError> {
+        let interface = |scratch: &ScratchNamespace, name: &str| PodInterface {
+            uid: format!("{PROBE_UID_PREFIX}{name}"),
+            netns: scratch.path().to_owned(),
             previous: Vec::new(),
         };
         self.attach(&interface(from, "a")).await?;
         let addresses = self.attach(&interface(to, "b")).await?;
-        let failed = |reason: String| NetworkError::Kernel { what: "try whether packets pass".to_owned(), reason };
+        let failed = |reason: String| NetworkError::Kernel { what: "probe the host firewall".to_owned(), reason };
         let address = addresses.first().copied().ok_or_else(|| failed("no address".to_owned()))?;
-        // Somebody listens: a refusal would come from a firewall.
-        let listen = move || TcpListener::bind((address, 0)).and_then(|it| Ok((it.local_addr()?, it)));
+        // With a listener, a refused connection can only be the firewall's doing.
+        let listen =
+            move || TcpListener::bind((address, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let listening = to.run(listen).await.ok_or_else(|| failed("the thread ended early".to_owned()))?;
         let (address, _listener) = listening.map_err(|error| failed(error.to_string()))?;
         let resolver = resolver.map(|ip| SocketAddr::new(ip, crate::dns::PORT));
         let (forwarding, dns) = tokio::join!(
-            from.run(move || TcpStream::connect_timeout(&address, PATIENCE).is_ok()),
+            from.run(move || TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()),
             to.run(move || resolver.is_none_or(reaches_resolver)),
         );
         let (forwarding, dns) = forwarding.zip(dns).ok_or_else(|| failed("the thread ended early".to_owned()))?;
         // A resolver that the host cannot reach either is restarting, which is not the firewall's doing.
         let dns = dns || !self.namespace.run(move || Ok(resolver.is_none_or(reaches_resolver))).await?;
-        Ok(Outcome { forwarding, dns })
+        Ok(ProbeResult { forwarding, dns })
     }
 
-    /// Others' chains, and whether iptables-legacy filters too.
-    async fn others_chains(&self) -> Result<(Vec<Chain>, bool), NetworkError> {
+    /// Returns the third-party chains, and whether iptables-legacy has a filter table too.
+    async fn foreign_chains(&self) -> Result<(Vec<Chain>, bool), NetworkError> {
         let own = self.table_name.clone();
         let prefix = format!("{own}-");
         self.with_firewall(move |firewall| {
@@ -149,7 +157,7 @@ impl LinuxNetwork {
 /// TCP works before the resolver has loaded the Services; UDP alone is enough for pods.
 fn reaches_resolver(resolver: SocketAddr) -> bool {
     let by_udp = || -> std::io::Result<usize> {
-        let any = crate::border::IpFamily::of(resolver.ip()).unspecified();
+        let any = crate::interface::IpFamily::of(resolver.ip()).unspecified();
         let socket = UdpSocket::bind((any, 0))?;
         socket.connect(resolver)?;
         socket.set_read_timeout(Some(DNS_TIMEOUT))?;
@@ -159,19 +167,20 @@ fn reaches_resolver(resolver: SocketAddr) -> bool {
     TcpStream::connect_timeout(&resolver, DNS_TIMEOUT).is_ok() || by_udp().is_ok()
 }
 
-fn describe(outcome: Outcome, chains: &[Chain], legacy: bool, places: &[Place]) -> String {
-    let pods: Vec<String> = places.iter().map(|place| place.cluster.to_string()).collect();
+fn describe_blockage(outcome: ProbeResult, chains: &[Chain], legacy: bool, configs: &[FamilyConfig]) -> String {
+    let pods: Vec<String> = configs.iter().map(|config| config.cluster_cidr.to_string()).collect();
     let pods = pods.join(", ");
     let mut problems = Vec::new();
     if !outcome.forwarding {
-        let suspects = suspects(chains.iter().filter(|chain| chain.forwards.is_some()), legacy.then_some("FORWARD"));
+        let suspects =
+            suspects(chains.iter().filter(|chain| chain.forward_policy.is_some()), legacy.then_some("FORWARD"));
         problems.push(format!(
             "this host's firewall drops the packets that it forwards for pods ({suspects}): let it accept forwarded packets from \
              and to {pods}"
         ));
     }
-    if let Some(resolver) = places.iter().find_map(|place| place.resolver).filter(|_| !outcome.dns) {
-        let suspects = suspects(chains.iter().filter(|chain| chain.receives.is_some()), legacy.then_some("INPUT"));
+    if let Some(resolver) = configs.iter().find_map(|config| config.resolver).filter(|_| !outcome.dns) {
+        let suspects = suspects(chains.iter().filter(|chain| chain.input_policy.is_some()), legacy.then_some("INPUT"));
         problems.push(format!(
             "this host's firewall drops the DNS queries of pods ({suspects}): let it accept UDP and TCP port 53 from {pods} to \
              {resolver}"

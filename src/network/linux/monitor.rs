@@ -3,10 +3,10 @@
 //! A repair reads the whole state back, so the agent's routine changes (pods, Services, policies, address renewals) must not
 //! trigger one. Its rare ones may: a repair that finds nothing wrong changes nothing, and so triggers no other.
 
-use crate::border::{NetworkError, octets};
-use crate::links::pods::is_host_end;
+use crate::interface::{NetworkError, octets};
+use crate::links::pods::is_host_veth;
 use crate::links::{Namespace, PROTOCOL};
-use crate::nft::{Received, attribute, received};
+use crate::nft::{NetlinkMessage, attribute, parse_messages};
 use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use netlink_sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -24,8 +24,8 @@ const NFTABLES_GROUPS: &[u32] = &[7];
 /// `NFT_MSG_NEW*` and `NFT_MSG_DEL*` of tables, chains and rules. Set elements are left out: programs like fail2ban change them often.
 const NFTABLES_MESSAGES: [u16; 6] = [0, 2, 3, 5, 6, 8];
 /// Sizes of `struct ifinfomsg` and `struct ifaddrmsg`.
-const LINK_HEADER: usize = 16;
-const ADDRESS_HEADER: usize = 8;
+const LINK_HEADER_LEN: usize = 16;
+const ADDRESS_HEADER_LEN: usize = 8;
 /// Larger than any notification datagram.
 const DATAGRAM_SIZE: usize = 64 << 10;
 const RECEIVE_BUFFER: usize = 4 << 20;
@@ -86,14 +86,14 @@ fn subscribe(protocol: isize, groups: &[u32]) -> io::Result<TokioSocket> {
 async fn listen(
     socket: TokioSocket,
     filter: Arc<Filter>,
-    matters: fn(&Filter, &Received<'_>) -> bool,
+    is_relevant: fn(&Filter, &NetlinkMessage<'_>) -> bool,
     changed: Arc<Notify>,
 ) {
     let mut bytes = Vec::with_capacity(DATAGRAM_SIZE);
     loop {
         bytes.clear();
         match socket.recv(&mut bytes).await {
-            Ok(()) if received(&bytes).any(|message| matters(&filter, &message)) => changed.notify_one(),
+            Ok(()) if parse_messages(&bytes).any(|message| is_relevant(&filter, &message)) => changed.notify_one(),
             Ok(()) => {}
             // Notifications were lost, so anything may have changed.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => changed.notify_one(),
@@ -105,11 +105,11 @@ async fn listen(
 }
 
 impl Filter {
-    fn nftables(&self, message: &Received<'_>) -> bool {
+    fn nftables(&self, message: &NetlinkMessage<'_>) -> bool {
         NFTABLES_MESSAGES.contains(&(message.kind & 0xff)) && !self.own_ports.contains(&message.port)
     }
 
-    fn routing(&self, message: &Received<'_>) -> bool {
+    fn routing(&self, message: &NetlinkMessage<'_>) -> bool {
         let body = message.body;
         let attributes = |header: usize| body.get(header..).unwrap_or_default();
         match message.kind {
@@ -119,13 +119,13 @@ impl Filter {
             libc::RTM_NEWLINK | libc::RTM_DELLINK => {
                 let changed_flags = body.get(12..16).and_then(|bytes| bytes.try_into().ok()).map(u32::from_ne_bytes);
                 let up_or_down = changed_flags.is_some_and(|flags| flags & libc::IFF_UP as u32 != 0);
-                let name = attribute(attributes(LINK_HEADER), libc::IFLA_IFNAME).unwrap_or_default();
+                let name = attribute(attributes(LINK_HEADER_LEN), libc::IFLA_IFNAME).unwrap_or_default();
                 let name = String::from_utf8_lossy(name);
                 (up_or_down || message.kind == libc::RTM_DELLINK)
-                    && !is_host_end(name.trim_end_matches('\0'), &self.pod_prefix)
+                    && !is_host_veth(name.trim_end_matches('\0'), &self.pod_prefix)
             }
             libc::RTM_NEWADDR | libc::RTM_DELADDR => {
-                let find = |kind| attribute(attributes(ADDRESS_HEADER), kind);
+                let find = |kind| attribute(attributes(ADDRESS_HEADER_LEN), kind);
                 let address = find(libc::IFA_LOCAL).or_else(|| find(libc::IFA_ADDRESS)).unwrap_or_default();
                 self.addresses.lock().iter().any(|watched| octets(*watched) == address)
             }

@@ -1,6 +1,6 @@
 //! Netlink attributes: type, length, value, padded to four bytes.
 
-/// The attribute holds attributes.
+/// `NLA_F_NESTED`.
 const NESTED: u16 = 0x8000;
 
 /// A buffer of attributes being written.
@@ -26,7 +26,7 @@ impl Attrs {
         self.bytes(kind, &value.to_be_bytes())
     }
 
-    /// Appends a string with its closing zero.
+    /// Appends a NUL-terminated string.
     pub fn text(&mut self, kind: u16, value: &str) -> &mut Self {
         let start = self.open(kind);
         self.0.extend_from_slice(value.as_bytes());
@@ -51,7 +51,7 @@ impl Attrs {
     }
 
     fn close(&mut self, start: usize) {
-        // Writers keep below 64 KiB; what is longer would be refused by the kernel, not misread.
+        // Writers stay below 64 KiB. The kernel would reject a longer attribute rather than misread it.
         let length = u16::try_from(self.0.len() - start).unwrap_or(u16::MAX);
         self.0[start..start + 2].copy_from_slice(&length.to_ne_bytes());
         while !self.0.len().is_multiple_of(4) {

@@ -1,6 +1,6 @@
-//! Connection tracking entries over ctnetlink: the kernel gives those to certain destinations, and of these some are deleted.
+//! Lists and deletes conntrack entries over ctnetlink, filtered by destination.
 
-use crate::border::{IpFamily, octets};
+use crate::interface::{IpFamily, octets};
 use crate::nft::attr::{Attrs, attribute};
 use crate::nft::error::NftError;
 use crate::nft::socket::{Family, NftSocket};
@@ -16,7 +16,7 @@ const ID: u16 = 12;
 const ZONE: u16 = 18;
 const FILTER: u16 = 25;
 const STATUS_MASK: u16 = 26;
-/// Within a tuple: addresses, and what the protocol adds.
+/// Attributes within a tuple.
 const IP: u16 = 1;
 const PROTO: u16 = 2;
 const PROTO_NUM: u16 = 1;
@@ -24,72 +24,72 @@ const SOURCE_PORT: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
 const NESTED: u16 = 0x8000;
 /// `CTA_FILTER_F_CTA_IP_DST`, `CTA_FILTER_F_CTA_PROTO_NUM` and `CTA_FILTER_F_CTA_PROTO_DST_PORT`.
-const BY_ADDRESS: u32 = 1 << 1;
-const BY_PORT: u32 = (1 << 3) | (1 << 5);
+const FILTER_BY_ADDRESS: u32 = 1 << 1;
+const FILTER_BY_PORT: u32 = (1 << 3) | (1 << 5);
 /// `IPS_SEEN_REPLY`.
 const SEEN_REPLY: u32 = 1 << 1;
-/// The kernel goes through all its entries for each destination; for more than so many it gives all of them at once.
-const ONE_BY_ONE: usize = 32;
+/// Each filtered dump scans the whole conntrack table. For more destinations than this, one dump of all of them is
+/// used.
+const MAX_FILTERED_DUMPS: usize = 32;
 
 /// One tracked flow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Flow {
     /// The transport protocol's number.
     pub protocol: u8,
-    /// Who sent the first packet.
+    /// Source of the original direction.
     pub source: SocketAddr,
-    /// Where it was sent.
+    /// Destination of the original direction.
     pub destination: SocketAddr,
-    /// Who answers: equal to `destination` if it was not translated.
-    pub replier: SocketAddr,
-    /// A packet came back.
-    pub answered: bool,
+    /// Equal to `destination` unless the flow was translated.
+    pub reply_source: SocketAddr,
+    /// A reply packet has been seen.
+    pub seen_reply: bool,
 }
 
-/// Where flows were sent.
+/// The original destination of flows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Destination {
     /// The transport protocol's number.
     pub protocol: u8,
-    /// None: any address.
+    /// `None` matches any address.
     pub address: Option<IpAddr>,
-    /// The port.
     pub port: u16,
 }
 
-/// Which flows the kernel is asked for.
+/// Which flows to dump.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flows {
-    /// Each.
+pub enum FlowSelection {
     All,
-    /// Those without an answer.
-    Unanswered,
+    /// Flows that have seen no reply.
+    Unreplied,
 }
 
-/// Deletes those flows to these destinations that `stale` picks; returns how many it was asked about. Older kernels (before 5.8 for
-/// destinations, 5.15 for answers) give more than they are asked for. A flow that ended meanwhile is fine.
+/// Deletes the flows to `destinations` for which `is_stale` holds, and returns how many flows were examined. Older
+/// kernels ignore the filters (destinations before 5.8, reply status before 5.15) and return more. Flows that ended
+/// meanwhile are ignored.
 pub fn delete_flows(
     socket: &mut NftSocket,
     family: Family,
     destinations: &[Destination],
-    which: Flows,
-    stale: impl Fn(&Flow) -> bool,
+    selection: FlowSelection,
+    is_stale: impl Fn(&Flow) -> bool,
 ) -> Result<usize, NftError> {
     let filters: Vec<Attrs> = match destinations.len() {
-        ..=ONE_BY_ONE => destinations.iter().map(|to| filter(Some(to), which)).collect(),
-        _ => vec![filter(None, which)],
+        ..=MAX_FILTERED_DUMPS => destinations.iter().map(|to| dump_filter(Some(to), selection)).collect(),
+        _ => vec![dump_filter(None, selection)],
     };
-    let (mut looked_at, mut found) = (0, Vec::new());
+    let (mut examined, mut found) = (0, Vec::new());
     for filter in &filters {
         socket.dump(family, GET, filter, "list tracked connections", |_, body| {
-            looked_at += 1;
-            if flow(body).is_some_and(|flow| stale(&flow)) {
+            examined += 1;
+            if parse_flow(body).is_some_and(|flow| is_stale(&flow)) {
                 found.push(entry_key(body));
             }
         })?;
     }
     delete_entries(socket, family, &found)?;
-    Ok(looked_at)
+    Ok(examined)
 }
 
 /// Deletes every entry, of any protocol, that has `ip` at one end before or after NAT. Reads the whole table.
@@ -127,13 +127,13 @@ fn delete_entries(socket: &mut NftSocket, family: Family, keys: &[Attrs]) -> Res
     Ok(())
 }
 
-fn filter(to: Option<&Destination>, which: Flows) -> Attrs {
+fn dump_filter(to: Option<&Destination>, selection: FlowSelection) -> Attrs {
     let mut filter = Attrs::default();
-    if which == Flows::Unanswered {
+    if selection == FlowSelection::Unreplied {
         filter.bytes(STATUS, &0u32.to_be_bytes()).bytes(STATUS_MASK, &SEEN_REPLY.to_be_bytes());
     }
     if let Some(Destination { protocol, address, port }) = to {
-        // Of IPv6 the kernel gives those to all addresses but the one it is asked for: there the port must do.
+        // For IPv6 the kernel's address filter is inverted, so filter by port only.
         let address = address.filter(IpAddr::is_ipv4);
         filter.nest(TUPLE_ORIG, |tuple| {
             if let Some(address) = address {
@@ -145,7 +145,7 @@ fn filter(to: Option<&Destination>, which: Flows) -> Attrs {
                 proto.bytes(PROTO_NUM, &[*protocol]).bytes(DESTINATION_PORT, &port.to_be_bytes());
             });
         });
-        let flags = BY_PORT | if address.is_some() { BY_ADDRESS } else { 0 };
+        let flags = FILTER_BY_PORT | if address.is_some() { FILTER_BY_ADDRESS } else { 0 };
         filter.nest(FILTER, |a| {
             a.bytes(1, &flags.to_ne_bytes());
         });
@@ -153,19 +153,19 @@ fn filter(to: Option<&Destination>, which: Flows) -> Attrs {
     filter
 }
 
-pub(super) fn flow(body: &[u8]) -> Option<Flow> {
+pub(super) fn parse_flow(body: &[u8]) -> Option<Flow> {
     let original = attribute(body, TUPLE_ORIG)?;
     let reply = attribute(body, TUPLE_REPLY)?;
     Some(Flow {
         protocol: *attribute(attribute(original, PROTO)?, PROTO_NUM)?.first()?,
         source: SocketAddr::new(address(original, 1, 3)?, port(original, SOURCE_PORT)?),
         destination: SocketAddr::new(address(original, 2, 4)?, port(original, DESTINATION_PORT)?),
-        replier: SocketAddr::new(address(reply, 1, 3)?, port(reply, SOURCE_PORT)?),
-        answered: u32::from_be_bytes(attribute(body, STATUS)?.try_into().ok()?) & SEEN_REPLY != 0,
+        reply_source: SocketAddr::new(address(reply, 1, 3)?, port(reply, SOURCE_PORT)?),
+        seen_reply: u32::from_be_bytes(attribute(body, STATUS)?.try_into().ok()?) & SEEN_REPLY != 0,
     })
 }
 
-/// The address of whichever family the tuple is.
+/// Reads an IPv4 or IPv6 address from a tuple.
 fn address(tuple: &[u8], v4: u16, v6: u16) -> Option<IpAddr> {
     let ip = attribute(tuple, IP)?;
     if let Some(bytes) = attribute(ip, v4) {
@@ -182,24 +182,24 @@ fn port(tuple: &[u8], kind: u16) -> Option<u16> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::links::{Conn, Namespace};
-    use crate::nft::{Base, Expr, Hook, Op, reg};
+    use crate::links::{Namespace, RouteConn};
+    use crate::nft::{BaseChain, Expr, Hook, Op, reg};
     use std::net::UdpSocket;
 
-    /// Needs root, as all tests on real namespaces.
+    /// Needs root, like all tests with real namespaces.
     #[test]
-    fn the_kernel_gives_only_the_flows_to_what_changed() {
+    fn kernel_filters_flows_by_destination() {
         std::thread::spawn(|| {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
-                let conn = Conn::open(&Namespace::new(None)).await.unwrap();
+                let conn = RouteConn::open(&Namespace::new(None)).await.unwrap();
                 let lo = conn.link("lo").await.unwrap().unwrap();
-                conn.up(lo.index, "lo").await.unwrap();
+                conn.set_up(lo.index, "lo").await.unwrap();
             });
             let mut socket = NftSocket::open().unwrap();
-            // Connections are tracked where a rule asks for their state.
-            let output = Base { kind: "filter", hook: Hook::Output, priority: 0 };
+            // Conntrack is enabled only once a rule uses connection state.
+            let output = BaseChain { kind: "filter", hook: Hook::Output, priority: 0 };
             let rule = vec![Expr::CtState { dreg: reg(0) }, Expr::Counter];
             let ops = [
                 Op::AddTable,
@@ -218,13 +218,13 @@ mod tests {
                 port,
             };
             let mut delete =
-                |to: &[Destination], which| delete_flows(&mut socket, Family::Ip, to, which, |_| true).unwrap();
-            assert_eq!(delete(&[to(Some("127.0.0.1"), 2001)], Flows::All), 1);
-            assert_eq!(delete(&[to(Some("127.0.0.1"), 2001)], Flows::All), 0, "it was deleted");
-            assert_eq!(delete(&[to(None, 2002), to(Some("127.0.0.2"), 2001)], Flows::Unanswered), 3);
+                |to: &[Destination], selection| delete_flows(&mut socket, Family::Ip, to, selection, |_| true).unwrap();
+            assert_eq!(delete(&[to(Some("127.0.0.1"), 2001)], FlowSelection::All), 1);
+            assert_eq!(delete(&[to(Some("127.0.0.1"), 2001)], FlowSelection::All), 0, "it was deleted");
+            assert_eq!(delete(&[to(None, 2002), to(Some("127.0.0.2"), 2001)], FlowSelection::Unreplied), 3);
             let many: Vec<_> = (2000..2200).map(|port| to(None, port)).collect();
-            assert!(delete(&many, Flows::All) >= 396);
-            assert_eq!(delete(&many, Flows::All), 0);
+            assert!(delete(&many, FlowSelection::All) >= 396);
+            assert_eq!(delete(&many, FlowSelection::All), 0);
         })
         .join()
         .unwrap();

@@ -1,14 +1,13 @@
-//! Netlink's refusals, readable.
+//! Errors of the netfilter netlink socket.
 
 use std::io;
 
-/// What the netfilter subsystem answered.
 #[derive(Debug, thiserror::Error)]
 pub enum NftError {
-    /// A change was refused; the whole batch was.
+    /// The kernel rejected an operation, and with it the whole batch.
     #[error("{op}: {source}{}", hint(.detail))]
-    Refused {
-        /// The change.
+    Rejected {
+        /// The rejected operation.
         op: String,
         /// The errno.
         source: io::Error,
@@ -18,7 +17,7 @@ pub enum NftError {
     /// The socket failed.
     #[error("netfilter socket: {0}")]
     Socket(#[from] io::Error),
-    /// The kernel did not answer as it should.
+    /// The kernel's response was unexpected.
     #[error("netfilter socket: {0}")]
     Protocol(&'static str),
 }
@@ -28,10 +27,10 @@ fn hint(detail: &Option<String>) -> String {
 }
 
 impl NftError {
-    /// The kernel's errno, if this is a refusal.
+    /// The OS error number, if there is one.
     pub fn errno(&self) -> Option<i32> {
         match self {
-            Self::Refused { source, .. } | Self::Socket(source) => source.raw_os_error(),
+            Self::Rejected { source, .. } | Self::Socket(source) => source.raw_os_error(),
             Self::Protocol(_) => None,
         }
     }

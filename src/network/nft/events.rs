@@ -1,9 +1,9 @@
-//! TCP connections as connection tracking sees them: those that are established, and word of each that begins or ends.
+//! TCP connections in conntrack: a list of the established ones, and events when one is established or closed.
 
 use crate::nft::attr::{Attrs, attribute};
-use crate::nft::conntrack::{DELETE, Flow, GET, flow};
+use crate::nft::conntrack::{DELETE, Flow, GET, parse_flow};
 use crate::nft::error::NftError;
-use crate::nft::socket::{Family, GENMSG, NftSocket, received};
+use crate::nft::socket::{Family, NFGENMSG_LEN, NftSocket, parse_messages};
 use netlink_sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket, protocols::NETLINK_NETFILTER};
 use nix::sys::socket::{setsockopt, sockopt};
 use std::io;
@@ -11,24 +11,23 @@ use std::io;
 /// `NF_NETLINK_CONNTRACK_UPDATE` and `NF_NETLINK_CONNTRACK_DESTROY`.
 const GROUPS: u32 = 2 | 4;
 /// `CTA_PROTOINFO`, `CTA_PROTOINFO_TCP` in it, and `CTA_PROTOINFO_TCP_STATE` in that.
-const STATE: [u16; 3] = [4, 1, 1];
-/// `TCP_CONNTRACK_ESTABLISHED`; the states of closing follow it.
+const TCP_STATE_PATH: [u16; 3] = [4, 1, 1];
+/// `TCP_CONNTRACK_ESTABLISHED`. The closing states have higher values.
 const ESTABLISHED: u8 = 3;
-/// More events are not taken at once.
-const BATCH: usize = 1024;
+/// Maximum number of datagrams read per call.
+const MAX_BATCH: usize = 1024;
 /// Longer than any event.
-const LONGEST: usize = 8192;
+const RECEIVE_BUFFER_LEN: usize = 8192;
 
-/// A connection is established, or is no longer.
+/// A connection entered or left the established state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TcpEvent {
-    /// Which.
     pub flow: Flow,
-    /// What it is now.
     pub established: bool,
 }
 
-/// Events of a network namespace. By default the kernel has them for connections that began while somebody listened.
+/// The conntrack events of a network namespace. By default the kernel emits them only for connections that began while
+/// there was a listener.
 pub struct TcpEvents(TokioSocket);
 
 impl TcpEvents {
@@ -40,16 +39,19 @@ impl TcpEvents {
         Ok(Self(socket))
     }
 
-    /// What has come, maybe none of TCP.
+    /// Waits for the next batch of events. It is empty if none of them was for TCP.
     ///
     /// # Errors
-    /// `ENOBUFS`: events came faster than they were taken, and some are lost.
+    /// `ENOBUFS`: the socket overflowed and events were lost.
     pub async fn next(&self) -> io::Result<Vec<TcpEvent>> {
-        let (mut events, mut bytes) = (Vec::new(), Vec::with_capacity(LONGEST));
+        let (mut events, mut bytes) = (Vec::new(), Vec::with_capacity(RECEIVE_BUFFER_LEN));
         self.0.recv(&mut bytes).await?;
-        for taken in 1.. {
-            events.extend(received(&bytes).filter_map(|message| event(message.kind, message.body.get(GENMSG..)?)));
-            if taken == BATCH {
+        for count in 1.. {
+            events.extend(
+                parse_messages(&bytes)
+                    .filter_map(|message| parse_event(message.kind, message.body.get(NFGENMSG_LEN..)?)),
+            );
+            if count == MAX_BATCH {
                 break;
             }
             bytes.clear();
@@ -62,21 +64,23 @@ impl TcpEvents {
     }
 }
 
-fn event(kind: u16, body: &[u8]) -> Option<TcpEvent> {
-    let flow = flow(body).filter(|flow| i32::from(flow.protocol) == libc::IPPROTO_TCP)?;
-    let established = kind != DELETE && state(body)? == ESTABLISHED;
+fn parse_event(kind: u16, body: &[u8]) -> Option<TcpEvent> {
+    let flow = parse_flow(body).filter(|flow| i32::from(flow.protocol) == libc::IPPROTO_TCP)?;
+    let established = kind != DELETE && tcp_state(body)? == ESTABLISHED;
     Some(TcpEvent { flow, established })
 }
 
-fn state(body: &[u8]) -> Option<u8> {
-    STATE.iter().try_fold(body, |within, kind| attribute(within, *kind))?.first().copied()
+fn tcp_state(body: &[u8]) -> Option<u8> {
+    TCP_STATE_PATH.iter().try_fold(body, |within, kind| attribute(within, *kind))?.first().copied()
 }
 
-/// The established connections that `wanted` picks, of both families.
-pub fn established(socket: &mut NftSocket, wanted: impl Fn(&Flow) -> bool) -> Result<Vec<Flow>, NftError> {
+/// Lists the established connections of both families that match `filter`.
+pub fn established_flows(socket: &mut NftSocket, filter: impl Fn(&Flow) -> bool) -> Result<Vec<Flow>, NftError> {
     let mut found = Vec::new();
     socket.dump(Family::Any, GET, &Attrs::default(), "list tracked connections", |_, body| {
-        found.extend(event(GET, body).filter(|one| one.established && wanted(&one.flow)).map(|one| one.flow));
+        found.extend(
+            parse_event(GET, body).filter(|event| event.established && filter(&event.flow)).map(|event| event.flow),
+        );
     })?;
     Ok(found)
 }

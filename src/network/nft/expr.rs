@@ -1,4 +1,4 @@
-//! Expressions of nf_tables rules (`linux/netfilter/nf_tables.h`): the few that our rules are made of.
+//! The nf_tables expressions (`linux/netfilter/nf_tables.h`) that raftsman's rules use.
 
 use crate::nft::attr::Attrs;
 use crate::nft::socket::Family;
@@ -12,18 +12,17 @@ pub const fn reg(n: u32) -> u32 {
 const VERDICT: u32 = 0;
 const ELEM: u16 = 1;
 
-/// What a rule or a verdict map's element decides.
+/// The verdict of a rule or of a verdict map element.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// Let the packet pass this base chain.
     Accept,
-    /// Drop it.
     Drop,
-    /// Back to the calling chain.
+    /// Return to the calling chain.
     Return,
-    /// Into another chain and back.
+    /// Evaluate another chain, then continue in this one.
     Jump(String),
-    /// Into another chain, not back.
+    /// Continue in another chain without returning.
     Goto(String),
 }
 
@@ -46,7 +45,7 @@ impl Verdict {
     }
 }
 
-/// A packet's header that payload loads count from.
+/// The header that a payload offset is relative to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Header {
     /// `NFT_PAYLOAD_NETWORK_HEADER`.
@@ -60,74 +59,135 @@ pub enum Header {
 pub enum MetaKey {
     /// The packet's mark.
     Mark = 3,
-    /// The name of the interface that it came in by, 16 bytes.
+    /// Name of the input interface, 16 bytes.
     InName = 6,
-    /// The name of the interface that it leaves by, 16 bytes.
+    /// Name of the output interface, 16 bytes.
     OutName = 7,
     /// The transport protocol's number.
     L4Proto = 16,
 }
 
-/// One expression.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expr {
     /// Loads bytes of the packet.
-    Payload { dreg: u32, header: Header, offset: u32, len: u32 },
+    Payload {
+        dreg: u32,
+        header: Header,
+        offset: u32,
+        len: u32,
+    },
     /// Loads a property of the packet.
-    Meta { dreg: u32, key: MetaKey },
+    Meta {
+        dreg: u32,
+        key: MetaKey,
+    },
     /// Sets a property of the packet.
-    MetaSet { sreg: u32, key: MetaKey },
+    MetaSet {
+        sreg: u32,
+        key: MetaKey,
+    },
     /// Loads the connection's state bits.
-    CtState { dreg: u32 },
+    CtState {
+        dreg: u32,
+    },
     /// Loads the address type of the source or destination (`RTN_LOCAL` and so on).
-    FibType { dreg: u32, source: bool },
-    /// Loads the index of the interface that a packet to the source would leave by, if it is the one that this came in by; else 0.
-    FibWayBack { dreg: u32 },
-    /// Goes on if the register is equal (or not equal) to the bytes.
-    Cmp { sreg: u32, equal: bool, data: Vec<u8> },
+    FibType {
+        dreg: u32,
+        source: bool,
+    },
+    /// Reverse path check: loads the input interface's index if the route to the source uses that interface, otherwise
+    /// 0.
+    FibReversePath {
+        dreg: u32,
+    },
+    /// Matches if the register is equal (or not equal) to the bytes.
+    Cmp {
+        sreg: u32,
+        equal: bool,
+        data: Vec<u8>,
+    },
     /// Loads a constant.
-    Immediate { dreg: u32, data: Vec<u8> },
-    /// Decides.
+    Immediate {
+        dreg: u32,
+        data: Vec<u8>,
+    },
     Verdict(Verdict),
     /// `dreg = (sreg & mask) ^ xor`.
-    Bitwise { sreg: u32, dreg: u32, mask: Vec<u8>, xor: Vec<u8> },
-    /// Goes on if the key is in the set.
-    InSet { set: String, sreg: u32 },
-    /// Loads the map's value of the key, or ends the rule.
-    MapValue { map: String, sreg: u32, dreg: u32 },
-    /// Takes the map's verdict of the key, or ends the rule.
-    MapVerdict { map: String, sreg: u32 },
+    Bitwise {
+        sreg: u32,
+        dreg: u32,
+        mask: Vec<u8>,
+        xor: Vec<u8>,
+    },
+    /// Matches if the key is in the set.
+    InSet {
+        set: String,
+        sreg: u32,
+    },
+    /// Loads the map's value for the key, or ends the rule if there is none.
+    MapValue {
+        map: String,
+        sreg: u32,
+        dreg: u32,
+    },
+    /// Applies the map's verdict for the key, or ends the rule if there is none.
+    MapVerdict {
+        map: String,
+        sreg: u32,
+    },
     /// Loads a random number from `offset` to `offset + modulus - 1`.
-    Random { dreg: u32, modulus: u32, offset: u32 },
+    Random {
+        dreg: u32,
+        modulus: u32,
+        offset: u32,
+    },
     /// Rewrites the destination.
-    Dnat { family: Family, addr: u32, port: u32 },
+    Dnat {
+        family: Family,
+        addr: u32,
+        port: u32,
+    },
     /// Rewrites the source's address, with a random port.
-    Snat { family: Family, addr: u32 },
+    Snat {
+        family: Family,
+        addr: u32,
+    },
     /// Rewrites the source to the outgoing interface's address, with a random port.
     Masquerade,
     /// Counts packets and bytes.
     Counter,
-    /// Answers a TCP packet with RST.
+    /// Rejects a TCP packet with RST.
     RejectTcp,
-    /// Answers with ICMP port unreachable, in the family's own words.
-    RejectIcmp { family: Family },
-    /// Puts or refreshes a map's element.
-    Update { map: String, key: u32, data: u32, timeout_ms: u64 },
-    /// Takes a map's element away.
-    Forget { map: String, key: u32, data: u32 },
+    /// Rejects with ICMP or ICMPv6 port unreachable.
+    RejectIcmp {
+        family: Family,
+    },
+    /// Inserts or refreshes a map element.
+    MapUpdate {
+        map: String,
+        key: u32,
+        data: u32,
+        timeout_ms: u64,
+    },
+    /// Deletes a map element.
+    MapDelete {
+        map: String,
+        key: u32,
+        data: u32,
+    },
 }
 
 /// `NF_NAT_RANGE_PROTO_RANDOM_FULLY`.
 const RANDOM_FULLY: u32 = 16;
 
 impl Expr {
-    /// Its name in the kernel.
+    /// The expression's name in the kernel.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Payload { .. } => "payload",
             Self::Meta { .. } | Self::MetaSet { .. } => "meta",
             Self::CtState { .. } => "ct",
-            Self::FibType { .. } | Self::FibWayBack { .. } => "fib",
+            Self::FibType { .. } | Self::FibReversePath { .. } => "fib",
             Self::Cmp { .. } => "cmp",
             Self::Immediate { .. } | Self::Verdict(_) => "immediate",
             Self::Bitwise { .. } => "bitwise",
@@ -137,7 +197,7 @@ impl Expr {
             Self::Masquerade => "masq",
             Self::Counter => "counter",
             Self::RejectTcp | Self::RejectIcmp { .. } => "reject",
-            Self::Update { .. } | Self::Forget { .. } => "dynset",
+            Self::MapUpdate { .. } | Self::MapDelete { .. } => "dynset",
         }
     }
 
@@ -145,11 +205,11 @@ impl Expr {
     pub fn encode(&self, attrs: &mut Attrs) {
         attrs.nest(ELEM, |a| {
             a.text(1, self.name());
-            a.nest(2, |a| self.data(a));
+            a.nest(2, |a| self.encode_data(a));
         });
     }
 
-    fn data(&self, a: &mut Attrs) {
+    fn encode_data(&self, a: &mut Attrs) {
         match self {
             Self::Payload { dreg, header, offset, len } => {
                 a.be32(1, *dreg).be32(2, *header as u32).be32(3, *offset).be32(4, *len);
@@ -166,7 +226,7 @@ impl Expr {
             Self::FibType { dreg, source } => {
                 a.be32(1, *dreg).be32(2, 3).be32(3, if *source { 1 } else { 2 });
             }
-            Self::FibWayBack { dreg } => {
+            Self::FibReversePath { dreg } => {
                 // Result: interface index. Flags: source address, incoming interface.
                 a.be32(1, *dreg).be32(2, 1).be32(3, 1 | 8);
             }
@@ -213,10 +273,10 @@ impl Expr {
             Self::RejectIcmp { family } => {
                 a.be32(1, 0).bytes(2, &[if *family == Family::Ip6 { 4 } else { 3 }]);
             }
-            Self::Update { map, key, data, timeout_ms } => {
+            Self::MapUpdate { map, key, data, timeout_ms } => {
                 a.text(1, map).be32(3, 1).be32(4, *key).be32(5, *data).be64(6, *timeout_ms);
             }
-            Self::Forget { map, key, data } => {
+            Self::MapDelete { map, key, data } => {
                 a.text(1, map).be32(3, 2).be32(4, *key).be32(5, *data);
             }
         }

@@ -1,6 +1,6 @@
-//! Changes of a table, and their messages.
+//! Operations on an nftables table, and their netlink messages.
 
-use crate::border::IpFamily;
+use crate::interface::IpFamily;
 use crate::nft::attr::Attrs;
 use crate::nft::expr::{Expr, Verdict};
 use std::borrow::Cow;
@@ -21,18 +21,17 @@ pub enum Hook {
     Postrouting = 4,
 }
 
-/// What makes a chain a base chain.
+/// The hook registration of a base chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Base {
+pub struct BaseChain {
     /// `nat` or `filter`.
     pub kind: &'static str,
-    /// The hook.
     pub hook: Hook,
-    /// The place among the hook's chains.
+    /// Order among the hook's chains.
     pub priority: i32,
 }
 
-/// An nft data type by its real id (nftables' `datatypes`), so that the nft program can list our sets.
+/// An nft data type with its ID from nftables' `datatypes`, so that the nft tool can list raftsman's sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataType {
     /// `ipv4_addr`.
@@ -48,7 +47,6 @@ pub enum DataType {
 }
 
 impl DataType {
-    /// That of a family's addresses.
     pub fn address(family: IpFamily) -> Self {
         match family {
             IpFamily::V4 => Self::Ipv4Addr,
@@ -56,35 +54,33 @@ impl DataType {
         }
     }
 
-    /// Bytes in a concatenation, where each part begins with a register.
+    /// Size within a concatenation, where each part is aligned to a register.
     fn size(self) -> u32 {
         if self == Self::Ipv6Addr { 16 } else { 4 }
     }
 }
 
-/// What a set holds beside its keys.
+/// The kind of a set or map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SetKind {
-    /// Nothing.
+    /// Keys only.
     Set,
-    /// Nothing; its keys are where ranges begin, and those with [`Data::End`] where they have ended.
-    Ranges,
+    /// An interval set: keys start intervals, and keys with [`Data::IntervalEnd`] end them.
+    Intervals,
     /// Values.
     Map(Vec<DataType>),
     /// Verdicts.
     VerdictMap,
-    /// Values put by rules that expire; at most `size`.
+    /// A map of at most `size` expiring elements, which rules insert.
     Dynamic { data: Vec<DataType>, size: u32 },
 }
 
 /// A named set or map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Set {
-    /// Its name.
     pub name: Cow<'static, str>,
     /// The key's parts, each padded to four bytes.
     pub key: Vec<DataType>,
-    /// What it holds.
     pub kind: SetKind,
 }
 
@@ -93,45 +89,43 @@ pub struct Set {
 pub enum Data {
     /// Bytes for registers.
     Value(Vec<u8>),
-    /// A decision.
     Verdict(Verdict),
-    /// None: the range of the keys before this one has ended.
-    End,
+    /// Marks the key as the exclusive end of the preceding interval.
+    IntervalEnd,
 }
 
 /// An element to add.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Element {
-    /// The key.
     pub key: Vec<u8>,
     /// The value, in maps.
     pub data: Option<Data>,
-    /// Lifetime and what is left of it, milliseconds.
+    /// Timeout and remaining time, in milliseconds.
     pub timeout_ms: Option<(u64, u64)>,
 }
 
-/// One change of a table.
+/// An operation on a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Op {
     /// Creates the table if it is absent.
     AddTable,
-    /// Deletes it with everything in it.
+    /// Deletes the table and its contents.
     DeleteTable,
     /// Creates a chain.
-    AddChain { name: String, base: Option<Base> },
-    /// Deletes a chain with its rules; one that others still lead to is an error.
+    AddChain { name: String, base: Option<BaseChain> },
+    /// Deletes a chain and its rules. Fails if it is still referenced.
     DeleteChain { name: String },
     /// Appends a rule.
     AddRule { chain: String, exprs: Vec<Expr> },
-    /// Puts a rule before all others of its chain, with a comment that `nft list` shows.
+    /// Prepends a rule to its chain, with a comment that `nft list` shows.
     InsertRule { chain: String, exprs: Vec<Expr>, comment: String },
     /// Deletes a rule by its handle.
     DeleteRule { chain: String, handle: u64 },
     /// Creates a set.
     AddSet(Set),
-    /// Deletes a set with its elements; one that rules still look into is an error.
+    /// Deletes a set and its elements. Fails if a rule still references it.
     DeleteSet { name: String },
-    /// Adds elements; a known key with the same value is fine.
+    /// Adds elements. An existing key with the same value is not an error.
     AddElements { set: Cow<'static, str>, elements: Vec<Element> },
     /// Deletes elements; an unknown key is an error.
     DeleteElements { set: Cow<'static, str>, keys: Vec<Vec<u8>> },
@@ -162,40 +156,39 @@ impl fmt::Display for Op {
     }
 }
 
-/// What `nft list ruleset` says of our tables. Those of the first versions have no comment.
+/// The comment of raftsman's tables in `nft list ruleset`. Tables of the earliest versions have none.
 pub const TABLE_COMMENT: &str = "kept by raftsman: changes are undone";
 
-/// Elements' attributes stay below this, as an attribute's length has 16 bits.
-const CHUNK: usize = 48 * 1024;
+/// Element lists are split at this size, because an attribute's length field has 16 bits.
+const MAX_ELEMENT_LIST_BYTES: usize = 48 * 1024;
 const CREATE: u16 = 0x400;
 const APPEND: u16 = 0x800;
 
-/// One inner message: type, flags beside `NLM_F_REQUEST`, attributes.
+/// One message of a batch: its type, flags in addition to `NLM_F_REQUEST`, and attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
     /// `NFT_MSG_*`.
     pub kind: u8,
     /// `NLM_F_CREATE` and the like.
     pub flags: u16,
-    /// The body.
     pub attrs: Attrs,
 }
 
 impl Op {
-    /// The change as messages about `table`: one, or several for long element lists.
+    /// Encodes the operation on `table` as one message, or several for long element lists.
     pub fn messages(&self, table: &str) -> Vec<Message> {
-        let one = |kind: u8, flags: u16, fill: &dyn Fn(&mut Attrs)| {
+        let single = |kind: u8, flags: u16, fill: &dyn Fn(&mut Attrs)| {
             let mut attrs = Attrs::default();
             attrs.text(1, table);
             fill(&mut attrs);
             vec![Message { kind, flags, attrs }]
         };
         match self {
-            Self::AddTable => one(0, CREATE, &|a| {
-                a.bytes(6, &userdata(TABLE_COMMENT));
+            Self::AddTable => single(0, CREATE, &|a| {
+                a.bytes(6, &encode_comment(TABLE_COMMENT));
             }),
-            Self::DeleteTable => one(2, 0, &|_| {}),
-            Self::AddChain { name, base } => one(3, CREATE, &|a| {
+            Self::DeleteTable => single(2, 0, &|_| {}),
+            Self::AddChain { name, base } => single(3, CREATE, &|a| {
                 a.text(3, name);
                 if let Some(base) = base {
                     a.nest(4, |a| {
@@ -204,46 +197,46 @@ impl Op {
                     a.be32(5, 1).text(7, base.kind);
                 }
             }),
-            Self::DeleteChain { name } => one(5, 0, &|a| {
+            Self::DeleteChain { name } => single(5, 0, &|a| {
                 a.text(3, name);
             }),
-            Self::AddRule { chain, exprs } => one(6, CREATE | APPEND, &|a| {
+            Self::AddRule { chain, exprs } => single(6, CREATE | APPEND, &|a| {
                 a.text(2, chain).nest(4, |a| exprs.iter().for_each(|e| e.encode(a)));
             }),
-            Self::InsertRule { chain, exprs, comment } => one(6, CREATE, &|a| {
-                a.text(2, chain).nest(4, |a| exprs.iter().for_each(|e| e.encode(a))).bytes(7, &userdata(comment));
+            Self::InsertRule { chain, exprs, comment } => single(6, CREATE, &|a| {
+                a.text(2, chain).nest(4, |a| exprs.iter().for_each(|e| e.encode(a))).bytes(7, &encode_comment(comment));
             }),
-            Self::DeleteRule { chain, handle } => one(8, 0, &|a| {
+            Self::DeleteRule { chain, handle } => single(8, 0, &|a| {
                 a.text(2, chain).be64(3, *handle);
             }),
-            Self::AddSet(set) => one(9, CREATE, &|a| set.encode(a)),
-            Self::DeleteSet { name } => one(11, 0, &|a| {
+            Self::AddSet(set) => single(9, CREATE, &|a| set.encode(a)),
+            Self::DeleteSet { name } => single(11, 0, &|a| {
                 a.text(2, name);
             }),
             Self::AddElements { set, elements } => {
-                chunks(table, set, 12, CREATE, elements.iter().map(|e| move |a: &mut Attrs| e.encode(a)))
+                element_messages(table, set, 12, CREATE, elements.iter().map(|e| move |a: &mut Attrs| e.encode(a)))
             }
             Self::DeleteElements { set, keys } => {
-                chunks(table, set, 14, 0, keys.iter().map(|k| move |a: &mut Attrs| key(a, k)))
+                element_messages(table, set, 14, 0, keys.iter().map(|k| move |a: &mut Attrs| encode_key(a, k)))
             }
         }
     }
 }
 
-/// A rule's comment as the nft program keeps it: type 0, length, text and its closing zero.
-fn userdata(comment: &str) -> Vec<u8> {
+/// Encodes a comment as nft stores it in user data: type 0, length, NUL-terminated text.
+fn encode_comment(comment: &str) -> Vec<u8> {
     let text = &comment.as_bytes()[..comment.len().min(127)];
     [&[0, text.len() as u8 + 1][..], text, &[0]].concat()
 }
 
 /// The comment in a rule's user data.
-pub fn comment(userdata: &[u8]) -> Option<String> {
+pub fn parse_comment(userdata: &[u8]) -> Option<String> {
     let [0, length, text @ ..] = userdata else { return None };
     let text = text.get(..usize::from(*length).checked_sub(1)?)?;
     String::from_utf8(text.to_vec()).ok()
 }
 
-fn key(attrs: &mut Attrs, bytes: &[u8]) {
+fn encode_key(attrs: &mut Attrs, bytes: &[u8]) {
     attrs.nest(1, |a| {
         a.nest(1, |a| {
             a.bytes(1, bytes);
@@ -251,7 +244,7 @@ fn key(attrs: &mut Attrs, bytes: &[u8]) {
     });
 }
 
-fn chunks<F: Fn(&mut Attrs)>(
+fn element_messages<F: Fn(&mut Attrs)>(
     table: &str,
     set: &str,
     kind: u8,
@@ -264,7 +257,7 @@ fn chunks<F: Fn(&mut Attrs)>(
         let mut attrs = Attrs::default();
         attrs.text(1, table).text(2, set).nest(3, |a| {
             let start = a.0.len();
-            while a.0.len() - start < CHUNK {
+            while a.0.len() - start < MAX_ELEMENT_LIST_BYTES {
                 let Some(write) = elements.next() else { break };
                 write(a);
             }
@@ -289,13 +282,13 @@ impl Element {
                 Some(Data::Verdict(verdict)) => {
                     a.nest(2, |a| verdict.encode(a));
                 }
-                Some(Data::End) => {
+                Some(Data::IntervalEnd) => {
                     a.be32(3, 1);
                 }
                 None => {}
             }
-            if let Some((timeout, left)) = self.timeout_ms {
-                a.be64(4, timeout).be64(5, left);
+            if let Some((timeout, remaining)) = self.timeout_ms {
+                a.be64(4, timeout).be64(5, remaining);
             }
         });
     }
@@ -309,22 +302,22 @@ impl Set {
         const EVAL: u32 = 0x20;
         let flags = match self.kind {
             SetKind::Set => 0,
-            SetKind::Ranges => INTERVAL,
+            SetKind::Intervals => INTERVAL,
             SetKind::Map(_) | SetKind::VerdictMap => MAP,
             SetKind::Dynamic { .. } => MAP | TIMEOUT | EVAL,
         };
         a.text(2, &self.name).be32(3, flags);
-        a.be32(4, concatenated(&self.key)).be32(5, sizes(&self.key));
+        a.be32(4, concat_type_id(&self.key)).be32(5, total_size(&self.key));
         match &self.kind {
-            SetKind::Set | SetKind::Ranges => {}
+            SetKind::Set | SetKind::Intervals => {}
             SetKind::Map(data) => {
-                a.be32(6, concatenated(data)).be32(7, sizes(data));
+                a.be32(6, concat_type_id(data)).be32(7, total_size(data));
             }
             SetKind::VerdictMap => {
                 a.be32(6, 0xffff_ff00).be32(7, 16);
             }
             SetKind::Dynamic { data, size } => {
-                a.be32(6, concatenated(data)).be32(7, sizes(data));
+                a.be32(6, concat_type_id(data)).be32(7, total_size(data));
                 a.nest(9, |a| {
                     a.be32(1, *size);
                 });
@@ -334,16 +327,16 @@ impl Set {
     }
 }
 
-fn sizes(parts: &[DataType]) -> u32 {
+fn total_size(parts: &[DataType]) -> u32 {
     if let [DataType::InetService] = parts {
-        // Alone it begins no register after it.
+        // Outside a concatenation there is no register padding.
         return 2;
     }
     parts.iter().map(|part| part.size()).sum()
 }
 
 /// nft packs the ids of a concatenation's parts into six bits each.
-fn concatenated(parts: &[DataType]) -> u32 {
+fn concat_type_id(parts: &[DataType]) -> u32 {
     parts.iter().fold(0, |id, part| (id << 6) | *part as u32)
 }
 
@@ -359,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn long_element_lists_are_cut_below_the_attributes_limit() {
+    fn splits_long_element_lists_below_attribute_limit() {
         let messages = elements(10_000).messages("t");
         assert!(messages.len() > 1);
         let lists: Vec<&[u8]> = messages.iter().map(|m| attribute(&m.attrs.0, 3).unwrap()).collect();
@@ -370,9 +363,9 @@ mod tests {
 
     #[test]
     fn comments_are_read_back() {
-        assert_eq!(comment(&userdata("raftsman")).as_deref(), Some("raftsman"));
+        assert_eq!(parse_comment(&encode_comment("raftsman")).as_deref(), Some("raftsman"));
         assert_eq!(
-            (comment(&[]), comment(&[0, 0]), comment(&[0, 9, 1]), comment(&[1, 1, 0])),
+            (parse_comment(&[]), parse_comment(&[0, 0]), parse_comment(&[0, 9, 1]), parse_comment(&[1, 1, 0])),
             (None, None, None, None)
         );
     }
@@ -381,6 +374,6 @@ mod tests {
     fn concatenated_types_have_nfts_ids() {
         // As `nft --debug=netlink` shows for ipv4_addr . inet_proto . inet_service.
         use DataType::{InetProto, InetService, Ipv4Addr};
-        assert_eq!(concatenated(&[Ipv4Addr, InetProto, InetService]), (7 << 12) | (12 << 6) | 13);
+        assert_eq!(concat_type_id(&[Ipv4Addr, InetProto, InetService]), (7 << 12) | (12 << 6) | 13);
     }
 }

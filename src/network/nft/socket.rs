@@ -1,6 +1,7 @@
-//! The netfilter socket: batches out, acknowledgements and dumps in. Blocking; the kernel answers before `send` returns.
+//! The netfilter netlink socket: sends batches, receives acknowledgements and dumps. Blocking; the kernel replies
+//! before `send` returns.
 
-use crate::border::IpFamily;
+use crate::interface::IpFamily;
 use crate::nft::attr::{Attrs, attribute};
 use crate::nft::error::NftError;
 use crate::nft::op::{Message, Op};
@@ -18,17 +19,14 @@ const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 /// `NFNL_SUBSYS_NFTABLES`.
 const NFTABLES: u16 = 10;
-const HEADER: usize = 16;
-pub(super) const GENMSG: usize = 4;
+const HEADER_LEN: usize = 16;
+pub(super) const NFGENMSG_LEN: usize = 4;
 
-/// Whose tables or flows a message is about: `NFPROTO_*`.
+/// The address family (`NFPROTO_*`) of a table or flow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
-    /// All families'.
     Any = 0,
-    /// IPv4's.
     Ip = 2,
-    /// IPv6's.
     Ip6 = 10,
 }
 
@@ -50,7 +48,7 @@ pub struct NftSocket {
 }
 
 /// One received message.
-pub struct Received<'a> {
+pub struct NetlinkMessage<'a> {
     pub kind: u16,
     sequence: u32,
     /// In a notification, the port ID of the socket whose request caused it.
@@ -63,7 +61,7 @@ impl NftSocket {
     pub fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_NETFILTER)?;
         let port = socket.bind_auto()?.port_number();
-        // Only makes errors longer; old kernels lack it.
+        // Extended acknowledgements only improve error messages; old kernels lack them.
         socket.set_ext_ack(true).ok();
         socket.set_cap_ack(true).ok();
         setsockopt(&socket, sockopt::RcvBufForce, &(4 << 20)).ok();
@@ -76,10 +74,10 @@ impl NftSocket {
         self.port
     }
 
-    /// Carries out the changes in one transaction: all or none.
+    /// Applies the operations in one atomic transaction.
     ///
     /// # Errors
-    /// The first refusal, with the change it is about.
+    /// The kernel's first error, with the operation that caused it.
     pub fn commit(&mut self, family: Family, table: &str, ops: &[Op]) -> Result<(), NftError> {
         let messages: Vec<(usize, Message)> =
             ops.iter().enumerate().flat_map(|(i, op)| op.messages(table).into_iter().map(move |m| (i, m))).collect();
@@ -88,17 +86,17 @@ impl NftSocket {
         };
         let first = self.sequence.wrapping_add(1);
         let mut buffer = Vec::with_capacity(messages.iter().map(|(_, m)| m.attrs.0.len() + 32).sum::<usize>() + 64);
-        self.frame(&mut buffer, BATCH_BEGIN, REQUEST, Family::Any, NFTABLES, &[]);
+        self.append_message(&mut buffer, BATCH_BEGIN, REQUEST, Family::Any, NFTABLES, &[]);
         for (index, (_, message)) in messages.iter().enumerate() {
             let ack = if index == last { ACK } else { 0 };
             let kind = (NFTABLES << 8) | u16::from(message.kind);
-            self.frame(&mut buffer, kind, REQUEST | message.flags | ack, family, 0, &message.attrs.0);
+            self.append_message(&mut buffer, kind, REQUEST | message.flags | ack, family, 0, &message.attrs.0);
         }
         let acked = self.sequence;
-        self.frame(&mut buffer, BATCH_END, REQUEST, Family::Any, NFTABLES, &[]);
+        self.append_message(&mut buffer, BATCH_END, REQUEST, Family::Any, NFTABLES, &[]);
         self.send(&buffer)?;
-        self.acknowledged(acked, |sequence| {
-            // The batch's own frame comes before its first message.
+        self.wait_for_ack(acked, |sequence| {
+            // The batch-begin message takes one sequence number before the first operation.
             let index = sequence.wrapping_sub(first).wrapping_sub(1) as usize;
             messages.get(index).and_then(|(op, _)| ops.get(*op)).map_or("commit".to_owned(), ToString::to_string)
         })
@@ -107,44 +105,52 @@ impl NftSocket {
     /// Sends one request of `subsystem << 8 | message` and waits for its acknowledgement.
     pub fn request(&mut self, family: Family, kind: u16, attrs: &Attrs, what: &str) -> Result<(), NftError> {
         let mut buffer = Vec::new();
-        self.frame(&mut buffer, kind, REQUEST | ACK, family, 0, &attrs.0);
+        self.append_message(&mut buffer, kind, REQUEST | ACK, family, 0, &attrs.0);
         let sequence = self.sequence;
         self.send(&buffer)?;
-        self.acknowledged(sequence, |_| what.to_owned())
+        self.wait_for_ack(sequence, |_| what.to_owned())
     }
 
-    /// Sends one request and hands every answer to `each`: its family's number, its attributes.
+    /// Sends a dump request and calls `on_message` with the family number and attributes of each response.
     pub fn dump(
         &mut self,
         family: Family,
         kind: u16,
         attrs: &Attrs,
         what: &str,
-        mut each: impl FnMut(u8, &[u8]),
+        mut on_message: impl FnMut(u8, &[u8]),
     ) -> Result<(), NftError> {
         let mut buffer = Vec::new();
-        self.frame(&mut buffer, kind, REQUEST | DUMP, family, 0, &attrs.0);
+        self.append_message(&mut buffer, kind, REQUEST | DUMP, family, 0, &attrs.0);
         let sequence = self.sequence;
         self.send(&buffer)?;
         loop {
             let (bytes, _) = self.socket.recv_from_full()?;
-            for message in received(&bytes) {
+            for message in parse_messages(&bytes) {
                 match message.kind {
                     _ if message.sequence != sequence => {}
                     NLMSG_DONE => return Ok(()),
-                    NLMSG_ERROR => return refusal(message.body, what.to_owned()),
+                    NLMSG_ERROR => return check_ack(message.body, what.to_owned()),
                     _ => {
                         let family = message.body.first().copied().unwrap_or_default();
-                        each(family, message.body.get(GENMSG..).unwrap_or_default());
+                        on_message(family, message.body.get(NFGENMSG_LEN..).unwrap_or_default());
                     }
                 }
             }
         }
     }
 
-    fn frame(&mut self, buffer: &mut Vec<u8>, kind: u16, flags: u16, family: Family, resource: u16, body: &[u8]) {
+    fn append_message(
+        &mut self,
+        buffer: &mut Vec<u8>,
+        kind: u16,
+        flags: u16,
+        family: Family,
+        resource: u16,
+        body: &[u8],
+    ) {
         self.sequence = self.sequence.wrapping_add(1);
-        let length = (HEADER + GENMSG + body.len()) as u32;
+        let length = (HEADER_LEN + NFGENMSG_LEN + body.len()) as u32;
         buffer.extend_from_slice(&length.to_ne_bytes());
         buffer.extend_from_slice(&kind.to_ne_bytes());
         buffer.extend_from_slice(&flags.to_ne_bytes());
@@ -169,7 +175,7 @@ impl NftSocket {
         Ok(())
     }
 
-    /// What an earlier failed exchange left must not be taken for this one's answer.
+    /// Discards leftovers of an earlier failed exchange, so that they are not mistaken for the next response.
     fn drain(&self) {
         let mut sink = Vec::with_capacity(64 * 1024);
         while self.socket.recv_from(&mut sink, libc::MSG_DONTWAIT).is_ok() {
@@ -177,15 +183,15 @@ impl NftSocket {
         }
     }
 
-    fn acknowledged(&self, acked: u32, name: impl Fn(u32) -> String) -> Result<(), NftError> {
+    fn wait_for_ack(&self, acked: u32, describe_op: impl Fn(u32) -> String) -> Result<(), NftError> {
         let (bytes, _) = self.socket.recv_from_full()?;
         let mut bytes = bytes;
         loop {
-            for message in received(&bytes) {
+            for message in parse_messages(&bytes) {
                 if message.kind != NLMSG_ERROR {
                     continue;
                 }
-                refusal(message.body, name(message.sequence))?;
+                check_ack(message.body, describe_op(message.sequence))?;
                 if message.sequence == acked {
                     return Ok(());
                 }
@@ -196,15 +202,15 @@ impl NftSocket {
 }
 
 /// The messages of one datagram.
-pub fn received(mut rest: &[u8]) -> impl Iterator<Item = Received<'_>> {
+pub fn parse_messages(mut rest: &[u8]) -> impl Iterator<Item = NetlinkMessage<'_>> {
     std::iter::from_fn(move || {
-        let header: &[u8; HEADER] = rest.get(..HEADER)?.try_into().ok()?;
+        let header: &[u8; HEADER_LEN] = rest.get(..HEADER_LEN)?.try_into().ok()?;
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]) as usize;
-        let message = Received {
+        let message = NetlinkMessage {
             kind: u16::from_ne_bytes([header[4], header[5]]),
             sequence: u32::from_ne_bytes([header[8], header[9], header[10], header[11]]),
             port: u32::from_ne_bytes([header[12], header[13], header[14], header[15]]),
-            body: rest.get(HEADER..length)?,
+            body: rest.get(HEADER_LEN..length)?,
         };
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
         Some(message)
@@ -212,7 +218,7 @@ pub fn received(mut rest: &[u8]) -> impl Iterator<Item = Received<'_>> {
 }
 
 /// Reads an `nlmsgerr`: errno, the request's header, then extended attributes.
-fn refusal(body: &[u8], op: String) -> Result<(), NftError> {
+fn check_ack(body: &[u8], op: String) -> Result<(), NftError> {
     const TEXT: u16 = 1;
     let code = body.get(..4).and_then(|b| b.try_into().ok()).map(i32::from_ne_bytes);
     let Some(code) = code else {
@@ -221,7 +227,7 @@ fn refusal(body: &[u8], op: String) -> Result<(), NftError> {
     if code == 0 {
         return Ok(());
     }
-    let detail = attribute(body.get(4 + HEADER..).unwrap_or_default(), TEXT)
+    let detail = attribute(body.get(4 + HEADER_LEN..).unwrap_or_default(), TEXT)
         .map(|text| String::from_utf8_lossy(text).trim_end_matches('\0').to_owned());
-    Err(NftError::Refused { op, source: io::Error::from_raw_os_error(code.saturating_neg()), detail })
+    Err(NftError::Rejected { op, source: io::Error::from_raw_os_error(code.saturating_neg()), detail })
 }

@@ -1,4 +1,4 @@
-//! What the kernel says of whole tables.
+//! Queries about whole nftables tables.
 
 use crate::nft::attr::Attrs;
 use crate::nft::error::NftError;
@@ -9,18 +9,17 @@ const GET_TABLE: u16 = (10 << 8) | 1;
 const GET_RULES: u16 = (10 << 8) | 7;
 
 impl NftSocket {
-    /// There is such a table.
     pub fn has_table(&mut self, family: Family, name: &str) -> Result<bool, NftError> {
         let mut attrs = Attrs::default();
         attrs.text(1, name);
-        match self.request(family, GET_TABLE, &attrs, "look for the table") {
+        match self.request(family, GET_TABLE, &attrs, "look up the table") {
             Ok(()) => Ok(true),
             Err(error) if error.errno() == Some(libc::ENOENT) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// How many rules a table has; none if it is not there.
+    /// Counts a table's rules; 0 if the table does not exist.
     pub fn count_rules(&mut self, family: Family, table: &str) -> Result<usize, NftError> {
         let mut attrs = Attrs::default();
         attrs.text(1, table);

@@ -1,24 +1,25 @@
-//! Network policies as rules: pure, from what pods' policies ask to chains and sets to changes of them, then to nf_tables.
+//! NetworkPolicy enforcement with nftables. Pure code turns the pods' isolation into chains and sets, then into
+//! incremental changes, which are applied to nf_tables.
 //!
-//! A packet that begins a connection is looked up by its source and by its destination. Where that is an isolated pod of this
-//! machine, it goes through one chain for all that the pod's policies allow. Pods that are asked the same share a chain, and
-//! all chains share the sets of their peers: one pod's address is one element.
+//! The first packet of a connection is looked up by its source and by its destination. If either is an isolated pod of
+//! this node, the packet traverses one chain with everything that the pod's policies allow. Pods with the same policies
+//! share a chain, and all chains share the peer sets, so one pod address is one set element.
 
-mod board;
 mod encode;
 mod model;
 mod ranges;
 mod render;
+#[cfg(any(test, feature = "testing"))]
+mod simulator;
+mod state;
 mod table;
 mod tables;
-#[cfg(any(test, feature = "testing"))]
-mod trial;
 
+#[cfg(any(test, feature = "testing"))]
+pub use simulator::{Connection, PolicySimulator};
 pub use tables::PolicyTables;
-#[cfg(any(test, feature = "testing"))]
-pub use trial::{Connection, PolicyTrial};
 
-#[cfg(test)]
-mod board_tests;
 #[cfg(test)]
 mod render_tests;
+#[cfg(test)]
+mod state_tests;

@@ -1,20 +1,20 @@
-//! The rule set as values: what a packet is looked up in.
+//! Model of the policy rule set: chains, the sets that they look up, and changes to them.
 
-use crate::border::Protocol;
-use crate::border::policy::Member;
+use crate::interface::Protocol;
+use crate::interface::policy::SetMember;
 use crate::policy::ranges::Range;
 use std::net::IpAddr;
 
-/// Whose policies are asked about a connection.
+/// Which pod's policies apply to a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Direction {
-    /// Those of the pod that it leads to.
+    /// The destination pod's.
     Ingress,
-    /// Those of the pod that makes it.
+    /// The source pod's.
     Egress,
 }
 
-/// What an address or a port is looked for in.
+/// A set in which an address or port is looked up.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lookup {
     /// Pods' addresses, by the name of their set.
@@ -27,66 +27,58 @@ pub enum Lookup {
     Ports(Vec<Range>),
 }
 
-/// A connection that fits all of this may be made.
+/// Allows the connections that match all fields. `None` matches anything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Pass {
-    /// The other side's address is in it.
+pub struct AllowMatch {
+    /// The set that contains the peer's address.
     pub peer: Option<Lookup>,
-    /// It is made by this protocol.
     pub protocol: Option<Protocol>,
-    /// The destination's port is in it, or, with address and protocol, its endpoint.
+    /// The set that contains the destination port or, for endpoint sets, the address, protocol and port.
     pub port: Option<Lookup>,
 }
 
-/// What pods with the same policies let pass. Everything else is dropped.
+/// The traffic allowed for pods with the same policies. Everything else is dropped.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Chain {
-    /// Which side the pods are on.
     pub direction: Direction,
-    /// One after the other is tried.
-    pub passes: Vec<Pass>,
+    /// Tried in order.
+    pub allows: Vec<AllowMatch>,
 }
 
 impl Chain {
-    /// The sets that it looks into, each once for each time.
+    /// The sets that the chain references, once per reference.
     pub fn lookups(&self) -> impl Iterator<Item = &Lookup> {
-        self.passes.iter().flat_map(|pass| pass.peer.iter().chain(&pass.port))
+        self.allows.iter().flat_map(|allow| allow.peer.iter().chain(&allow.port))
     }
 }
 
-/// One change of the kernel's table. Sets and chains go by numbers.
+/// One change to the kernel's table. Sets and chains are identified by ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// A set comes, with what it holds.
-    AddSet(u32, Lookup, Vec<Member>),
-    /// A set goes.
+    /// Creates a set with its members.
+    AddSet(u32, Lookup, Vec<SetMember>),
     DeleteSet(u32, Lookup),
-    /// A set gets a member.
-    AddKey(u32, Member),
-    /// A set loses one.
-    DeleteKey(u32, Member),
-    /// A chain comes; its sets by number, in their order.
+    AddKey(u32, SetMember),
+    DeleteKey(u32, SetMember),
+    /// Creates a chain. The IDs are those of its sets, in the order of [`Chain::lookups`].
     AddChain(u32, Chain, Vec<u32>),
-    /// A chain goes.
     DeleteChain(u32, Direction),
-    /// An isolated pod reaches itself.
+    /// Lets an isolated pod reach itself.
     AddSelf(IpAddr),
-    /// That is not asked for any more.
     DeleteSelf(IpAddr),
-    /// Packets of this address go through a chain.
-    AddGate(Direction, IpAddr, u32),
-    /// They do no longer.
-    DeleteGate(Direction, IpAddr),
+    /// Sends this address's packets through a chain.
+    AddBinding(Direction, IpAddr, u32),
+    DeleteBinding(Direction, IpAddr),
 }
 
-/// Changes in three transactions. A packet may look a pod up before one is committed, and go through the pod's chain after
-/// that: what it is led to must be there before, and stay a while.
+/// Changes in three transactions. A packet may look up its pod before a commit and traverse the pod's chain after it,
+/// so chains must exist before they are bound and remain for a while after they are unbound.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Step {
-    /// What packets will be led to, and members of sets.
+pub struct StagedChanges {
+    /// New chains and sets, and changes to set members.
     pub prepare: Vec<Change>,
-    /// Where packets are led.
+    /// Changes to the bindings.
     pub switch: Vec<Change>,
-    /// What no packet is led to any more.
-    pub tidy: Vec<Change>,
+    /// Removal of unreferenced chains and sets.
+    pub cleanup: Vec<Change>,
 }

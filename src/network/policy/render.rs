@@ -1,38 +1,38 @@
-//! From what a pod's policies allow to the chain for its packets.
+//! Renders a pod's isolation into chains.
 
-use crate::border::policy::{Allow, Isolation, Peer, Ports};
-use crate::border::{IpFamily, Protocol};
-use crate::policy::model::{Chain, Direction, Lookup, Pass};
-use crate::policy::ranges::{Range, merged, of_block};
+use crate::interface::policy::{AllowRule, Isolation, Peer, Ports};
+use crate::interface::{IpFamily, Protocol};
+use crate::policy::model::{AllowMatch, Chain, Direction, Lookup};
+use crate::policy::ranges::{Range, block_ranges, merge};
 use std::collections::BTreeMap;
 
-/// The chains of a pod for one family; none where it is not isolated.
+/// Returns a pod's chains for one family: one for each isolated direction.
 pub fn render(isolation: &Isolation, family: IpFamily) -> Vec<Chain> {
     let both = [(Direction::Ingress, &isolation.ingress), (Direction::Egress, &isolation.egress)];
     let isolated = both.into_iter().filter_map(|(direction, allowed)| Some((direction, allowed.as_ref()?)));
-    isolated.map(|(direction, allowed)| Chain { direction, passes: passes(allowed, family) }).collect()
+    isolated.map(|(direction, allowed)| Chain { direction, allows: allow_matches(allowed, family) }).collect()
 }
 
-fn passes(allowed: &[Allow], family: IpFamily) -> Vec<Pass> {
-    let mut all: Vec<Pass> = Vec::new();
+fn allow_matches(allowed: &[AllowRule], family: IpFamily) -> Vec<AllowMatch> {
+    let mut all: Vec<AllowMatch> = Vec::new();
     for allow in allowed {
-        let peers = peers(&allow.peers, family);
-        for (protocol, port) in ports(&allow.ports) {
-            all.extend(peers.iter().map(|peer| Pass { peer: peer.clone(), protocol, port: port.clone() }));
+        let peers = peer_lookups(&allow.peers, family);
+        for (protocol, port) in port_lookups(&allow.ports) {
+            all.extend(peers.iter().map(|peer| AllowMatch { peer: peer.clone(), protocol, port: port.clone() }));
         }
     }
-    // The order means nothing, and pods with the same policies shall have the same chain.
+    // Order is irrelevant, and pods with the same policies must get equal chains.
     all.sort();
     all.dedup();
-    if all.contains(&Pass::default()) {
-        // Everything may pass.
-        all = vec![Pass::default()];
+    if all.contains(&AllowMatch::default()) {
+        // One rule allows everything.
+        all = vec![AllowMatch::default()];
     }
     all
 }
 
-/// Where the other side is looked for; `None`: nowhere, it may be anybody.
-fn peers(peers: &[Peer], family: IpFamily) -> Vec<Option<Lookup>> {
+/// Returns the sets to match the peer against. `None` matches any peer.
+fn peer_lookups(peers: &[Peer], family: IpFamily) -> Vec<Option<Lookup>> {
     if peers.is_empty() {
         return vec![None];
     }
@@ -40,16 +40,16 @@ fn peers(peers: &[Peer], family: IpFamily) -> Vec<Option<Lookup>> {
     for peer in peers {
         match peer {
             Peer::Pods(set) => found.push(Some(Lookup::Pods(set.clone()))),
-            Peer::Block { cidr, except } => blocks.extend(of_block(*cidr, except, family)),
+            Peer::Block { cidr, except } => blocks.extend(block_ranges(*cidr, except, family)),
         }
     }
     if !blocks.is_empty() {
-        found.push(Some(Lookup::Blocks(merged(blocks))));
+        found.push(Some(Lookup::Blocks(merge(blocks))));
     }
     found
 }
 
-fn ports(ports: &Ports) -> Vec<(Option<Protocol>, Option<Lookup>)> {
+fn port_lookups(ports: &Ports) -> Vec<(Option<Protocol>, Option<Lookup>)> {
     match ports {
         Ports::All => vec![(None, None)],
         Ports::Endpoints(set) => vec![(None, Some(Lookup::Endpoints(set.clone())))],
@@ -58,9 +58,9 @@ fn ports(ports: &Ports) -> Vec<(Option<Protocol>, Option<Lookup>)> {
             for (protocol, first, last) in ranges.iter().filter(|(_, first, last)| first <= last) {
                 by_protocol.entry(*protocol).or_default().push(((*first).into(), (*last).into()));
             }
-            let lookup = |ranges: Vec<Range>| match merged(ranges) {
+            let lookup = |ranges: Vec<Range>| match merge(ranges) {
                 all if all.first().is_some_and(|(first, last)| *first <= 1 && *last == u16::MAX.into()) => None,
-                some => Some(Lookup::Ports(some)),
+                partial => Some(Lookup::Ports(partial)),
             };
             by_protocol.into_iter().map(|(protocol, ranges)| (Some(protocol), lookup(ranges))).collect()
         }

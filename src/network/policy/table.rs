@@ -1,11 +1,11 @@
-//! The table in the kernel: carried from one rule set to the next, or built anew where it is not as expected.
+//! The policy table in the kernel: updated incrementally, and rebuilt if it is not in the expected state.
 
-use crate::border::policy::Policies;
-use crate::border::{IpFamily, NetworkError};
+use crate::interface::policy::PolicyUpdate;
+use crate::interface::{IpFamily, NetworkError};
 use crate::nft::{Attrs, NftError, NftSocket, Op, attribute, attributes, delete_flows_of};
-use crate::policy::board::Board;
-use crate::policy::encode::{BASE_RULES, base, gates, transaction};
-use crate::policy::model::{Direction, Step};
+use crate::policy::encode::{BASE_RULES, base_ops, transaction, verdict_map_name};
+use crate::policy::model::{Direction, StagedChanges};
+use crate::policy::state::PolicyState;
 use std::net::IpAddr;
 
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETSETELEM`.
@@ -14,48 +14,59 @@ const GET_ELEMENTS: u16 = (10 << 8) | 13;
 /// The network policies of one family in one network namespace. Blocking.
 pub struct PolicyTable {
     family: IpFamily,
-    /// One is in force. A new one is there before the old one goes: nothing passes that either holds back.
+    /// Two alternating table names. A new table is created before the old one is deleted, so there is no moment without
+    /// isolation.
     names: [String; 2],
     socket: NftSocket,
-    board: Board,
-    /// What is asked is known. Until then an earlier process's table stays.
-    told: bool,
-    /// Which of the names is in force. None: nobody is isolated.
+    state: PolicyState,
+    /// A full update has arrived. Until then, an earlier process's table stays in force.
+    initialized: bool,
+    /// Index of the active name. `None` if no pod is isolated.
     current: Option<usize>,
-    /// It is what the board says.
-    true_to_board: bool,
+    /// The kernel's table matches `state`.
+    in_sync: bool,
 }
 
 impl PolicyTable {
-    /// A table that is not looked at yet.
+    /// Does not touch the kernel yet.
     pub fn new(family: IpFamily, name: &str, socket: NftSocket) -> Self {
-        let names = ["a", "b"].map(|which| format!("{name}{which}"));
-        Self { family, names, socket, board: Board::new(family), told: false, current: None, true_to_board: false }
+        let names = ["a", "b"].map(|suffix| format!("{name}{suffix}"));
+        Self {
+            family,
+            names,
+            socket,
+            state: PolicyState::new(family),
+            initialized: false,
+            current: None,
+            in_sync: false,
+        }
     }
 
-    /// What is asked of pods.
-    pub fn update(&mut self, news: &Policies) -> Result<(), NetworkError> {
-        if !self.told && !news.all {
-            return Err(NetworkError::Invalid("changed network policies came before all of them".to_owned()));
+    /// Applies a policy update.
+    pub fn update(&mut self, update: &PolicyUpdate) -> Result<(), NetworkError> {
+        if !self.initialized && !update.is_full {
+            return Err(NetworkError::Invalid(
+                "an incremental network policy update arrived before the first full one".to_owned(),
+            ));
         }
-        let step = self.board.update(news);
-        if !std::mem::replace(&mut self.told, true) {
-            let before = self.isolated();
-            self.board.keep_closed(&before);
+        let step = self.state.update(update);
+        if !std::mem::replace(&mut self.initialized, true) {
+            let before = self.read_isolated();
+            self.state.deny_unknown_pods(&before);
         }
-        self.follow(&step)
+        self.apply(&step)
     }
 
-    /// The pod gets these addresses.
+    /// Records the pod's addresses.
     pub fn attach(&mut self, uid: &str, ips: &[IpAddr]) -> Result<(), NetworkError> {
-        let step = self.board.attach(uid, ips);
-        self.follow(&step)
+        let step = self.state.attach(uid, ips);
+        self.apply(&step)
     }
 
     /// Deletes the conntrack entries that earlier pods left at a new pod's addresses: established flows bypass the policies.
     pub fn delete_inherited_flows(&mut self, ips: &[IpAddr]) -> Result<(), NetworkError> {
         // The kernel takes milliseconds to walk even an empty table, and without an isolated pod there is nothing to bypass.
-        if self.told && self.board.is_open() {
+        if self.initialized && self.state.is_unisolated() {
             return Ok(());
         }
         let Some(&ip) = ips.iter().find(|ip| IpFamily::of(**ip) == self.family) else { return Ok(()) };
@@ -72,46 +83,46 @@ impl PolicyTable {
         }
     }
 
-    /// The pod has no addresses any more.
+    /// Removes the pod's addresses.
     pub fn detach(&mut self, uid: &str) -> Result<(), NetworkError> {
-        let step = self.board.detach(uid);
-        self.follow(&step)
+        let step = self.state.detach(uid);
+        self.apply(&step)
     }
 
-    /// Builds the table anew if somebody else took it, or rules of it, away.
+    /// Rebuilds the table if another process removed it or changed its number of rules.
     pub fn verify(&mut self) -> Result<(), NetworkError> {
-        let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.true_to_board);
+        let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.in_sync);
         let Some(name) = name else { return Ok(()) };
-        let chains: usize = self.board.chains().map(|chain| chain.passes.len() + 1).sum();
-        let found = self.socket.count_rules(self.family.into(), name).map_err(|error| failed(name, &error))?;
+        let chains: usize = self.state.chains().map(|chain| chain.allows.len() + 1).sum();
+        let found = self.socket.count_rules(self.family.into(), name).map_err(|error| table_error(name, &error))?;
         if found == BASE_RULES + chains {
             return Ok(());
         }
-        tracing::warn!(table = name, found, "somebody else changed the network policies' rules; building them anew");
+        tracing::warn!(table = name, found, "network policy rules were modified externally; rebuilding them");
         self.rebuild()
     }
 
-    /// Deletes the tables, and forgets.
+    /// Deletes the tables and resets the state.
     pub fn teardown(&mut self) -> Result<(), NetworkError> {
-        (self.board, self.told, self.true_to_board) = (Board::new(self.family), false, false);
+        (self.state, self.initialized, self.in_sync) = (PolicyState::new(self.family), false, false);
         self.current = None;
         let names = self.names.clone();
         names.iter().try_for_each(|name| self.delete(name))
     }
 
-    /// Whose packets the kernel's tables look at.
-    fn isolated(&mut self) -> Vec<(Direction, IpAddr)> {
+    /// Reads from the kernel which addresses are isolated.
+    fn read_isolated(&mut self) -> Vec<(Direction, IpAddr)> {
         let mut found = Vec::new();
         for direction in [Direction::Ingress, Direction::Egress] {
             for name in &self.names {
                 let mut attrs = Attrs::default();
-                attrs.text(1, name).text(2, gates(direction));
-                let read =
+                attrs.text(1, name).text(2, verdict_map_name(direction));
+                let result =
                     self.socket.dump(self.family.into(), GET_ELEMENTS, &attrs, "list isolated pods", |_, body| {
                         let elements = attributes(attribute(body, 3).unwrap_or_default());
-                        found.extend(elements.filter_map(|(_, element)| Some((direction, address(element)?))));
+                        found.extend(elements.filter_map(|(_, element)| Some((direction, element_address(element)?))));
                     });
-                match read {
+                match result {
                     Err(error) if error.errno() != Some(libc::ENOENT) => {
                         tracing::warn!(table = name, %error, "cannot read which pods were isolated");
                     }
@@ -122,41 +133,42 @@ impl PolicyTable {
         found
     }
 
-    /// Has the kernel do the same.
-    fn follow(&mut self, step: &Step) -> Result<(), NetworkError> {
-        if !self.told {
+    /// Applies the changes to the kernel.
+    fn apply(&mut self, step: &StagedChanges) -> Result<(), NetworkError> {
+        if !self.initialized {
             return Ok(());
         }
-        let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.true_to_board);
+        let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.in_sync);
         let Some(name) = name else {
-            let open = self.true_to_board && self.board.is_open();
-            return if open { Ok(()) } else { self.rebuild() };
+            let unisolated = self.in_sync && self.state.is_unisolated();
+            return if unisolated { Ok(()) } else { self.rebuild() };
         };
-        for changes in [&step.prepare, &step.switch, &step.tidy] {
+        for changes in [&step.prepare, &step.switch, &step.cleanup] {
             let ops = transaction(changes, self.family);
             if let Err(error) = self.socket.commit(self.family.into(), name, &ops) {
-                tracing::warn!(table = name, %error, "the network policies are not as they were left; building them anew");
+                tracing::warn!(table = name, %error, "incremental network policy update failed; rebuilding the table");
                 return self.rebuild();
             }
         }
         Ok(())
     }
 
-    /// Makes a table beside the one that there may be, then deletes that. With nobody isolated none is needed.
+    /// Builds a new table beside the existing one, then deletes the old one. No table is needed if no pod is isolated.
     fn rebuild(&mut self) -> Result<(), NetworkError> {
-        self.true_to_board = false;
+        self.in_sync = false;
         let names = self.names.clone();
         let family = self.family.into();
-        // The one that is in force stays until the new one is; of two that were left, either is.
-        let new = usize::from(self.socket.has_table(family, &names[0]).map_err(|error| failed(&names[0], &error))?);
+        // The active table stays until the new one is in place. If both were left behind, either one is in force.
+        let new =
+            usize::from(self.socket.has_table(family, &names[0]).map_err(|error| table_error(&names[0], &error))?);
         self.current = None;
-        if !self.board.is_open() {
-            let all = self.board.all();
+        if !self.state.is_unisolated() {
+            let all = self.state.snapshot();
             // Adding first lets the deletion succeed when there is no table.
             let mut ops = vec![Op::AddTable, Op::DeleteTable];
-            ops.extend(base(self.family));
+            ops.extend(base_ops(self.family));
             ops.extend([&all.prepare, &all.switch].into_iter().flat_map(|changes| transaction(changes, self.family)));
-            self.socket.commit(family, &names[new], &ops).map_err(|error| failed(&names[new], &error))?;
+            self.socket.commit(family, &names[new], &ops).map_err(|error| table_error(&names[new], &error))?;
             self.current = Some(new);
         }
         for (index, name) in names.iter().enumerate() {
@@ -164,27 +176,27 @@ impl PolicyTable {
                 self.delete(name)?;
             }
         }
-        self.true_to_board = true;
+        self.in_sync = true;
         Ok(())
     }
 
     /// Deletes a table, if it is there.
     fn delete(&mut self, name: &str) -> Result<(), NetworkError> {
         let family = self.family.into();
-        let deleted = self.socket.has_table(family, name).and_then(|there| match there {
+        let deleted = self.socket.has_table(family, name).and_then(|exists| match exists {
             true => self.socket.commit(family, name, &[Op::DeleteTable]),
             false => Ok(()),
         });
-        deleted.map_err(|error| failed(name, &error))
+        deleted.map_err(|error| table_error(name, &error))
     }
 }
 
-fn address(element: &[u8]) -> Option<IpAddr> {
+fn element_address(element: &[u8]) -> Option<IpAddr> {
     let key = attribute(attribute(element, 1)?, 1)?;
     let v4 = <[u8; 4]>::try_from(key).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(key).map(IpAddr::from)).ok()
 }
 
-fn failed(table: &str, error: &NftError) -> NetworkError {
+fn table_error(table: &str, error: &NftError) -> NetworkError {
     NetworkError::Kernel { what: format!("network policies in nf_tables table {table}"), reason: error.to_string() }
 }

@@ -1,30 +1,27 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use crate::border::{Affinity, Endpoint, IpFamily, Protocol, ServiceEntry, ServicePort, Services};
-use crate::rules::board::Board;
+use crate::interface::{Affinity, Endpoint, IpFamily, Protocol, ServiceEntry, ServicePort, ServiceUpdate};
 use crate::rules::diff::{Change, diff};
 use crate::rules::model::{Balancer, Ruleset, Slot, Target};
+use crate::rules::service_map::ServiceMap;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// The kernel's maps: refuses what the kernel would refuse.
+/// A model of the kernel's maps. Panics on a change that the kernel would reject.
 #[derive(Debug, Clone, Default, PartialEq)]
-struct Kernel {
+struct FakeKernel {
     rules: Ruleset,
     chains: BTreeSet<Balancer>,
 }
 
-impl Kernel {
+impl FakeKernel {
     fn apply(&mut self, change: &Change) {
         let rules = &mut self.rules;
         match change.clone() {
             Change::Chain(balancer) => {
-                assert!(
-                    balancer.unmarked().is_none_or(|b| self.chains.contains(&b)),
-                    "goes to a chain that is not there"
-                );
+                assert!(balancer.unmarked().is_none_or(|b| self.chains.contains(&b)), "refers to a missing chain");
                 assert!(self.chains.insert(balancer), "chain exists");
             }
             Change::AddSlot(slot, to) => {
@@ -39,58 +36,60 @@ impl Kernel {
             Change::DeleteChoice(slot) => {
                 assert!(rules.choices.remove(&slot).is_some(), "no such choice")
             }
-            Change::AddTarget(front, side, target) => {
+            Change::AddTarget(frontend, side, target) => {
                 if let Target::Balance(balancer) = target {
                     assert!(self.chains.contains(&balancer), "no such chain");
                 }
-                assert_eq!(rules.targets.insert((front, side), target), None, "target exists");
+                assert_eq!(rules.targets.insert((frontend, side), target), None, "target exists");
             }
-            Change::DeleteTarget(front, side, target) => {
-                assert_eq!(rules.targets.remove(&(front, side)), Some(target), "no such target");
+            Change::DeleteTarget(frontend, side, target) => {
+                assert_eq!(rules.targets.remove(&(frontend, side)), Some(target), "no such target");
             }
-            Change::AddPin(front, to) => assert!(rules.pins.insert((front, to)), "pin exists"),
-            Change::DeletePin(front, to) => assert!(rules.pins.remove(&(front, to)), "no such pin"),
-            Change::AddGuard(front, sources) => {
-                assert_eq!(rules.guards.insert(front, sources), None, "guard exists")
+            Change::AddPin(frontend, to) => assert!(rules.pins.insert((frontend, to)), "pin exists"),
+            Change::DeletePin(frontend, to) => assert!(rules.pins.remove(&(frontend, to)), "no such pin"),
+            Change::AddGuard(frontend, sources) => {
+                assert_eq!(rules.source_ranges.insert(frontend, sources), None, "guard exists")
             }
-            Change::DeleteGuard(front, sources) => {
-                assert_eq!(rules.guards.remove(&front), Some(sources), "no such guard")
+            Change::DeleteGuard(frontend, sources) => {
+                assert_eq!(rules.source_ranges.remove(&frontend), Some(sources), "no such guard")
             }
             Change::AddMember(member) => assert!(rules.members.insert(member), "member exists"),
             Change::DeleteMember(member) => assert!(rules.members.remove(&member), "no such member"),
         }
     }
 
-    /// A packet that took its target here finds its endpoint in `later`, whatever index it chooses.
-    fn leads_into(&self, later: &Self) {
-        for ((front, _), target) in &self.rules.targets {
+    /// Asserts that a packet that looked up its target here finds an endpoint in `later`, whichever index it picks.
+    fn assert_slots_exist_in(&self, later: &Self) {
+        for ((frontend, _), target) in &self.rules.targets {
             let Target::Balance(balancer) = target else {
                 continue;
             };
-            for index in balancer.base()..balancer.base() + balancer.count {
-                let slot = Slot { front: *front, index };
+            for index in balancer.base_index()..balancer.base_index() + balancer.count {
+                let slot = Slot { frontend: *frontend, index };
                 let to = later.rules.slots.get(&slot);
-                assert!(to.is_some(), "{} chose {index} of {front:?}, which is gone", balancer.chain());
+                assert!(to.is_some(), "{} chose {index} of {frontend:?}, which is gone", balancer.chain_name());
             }
         }
     }
 
-    /// Clients with affinity are led to endpoints that may be remembered.
-    fn remembers(&self) {
-        for ((front, _), target) in &self.rules.targets {
+    /// Asserts that every endpoint that affinity can choose is also pinned.
+    fn assert_affinity_consistent(&self) {
+        for ((frontend, _), target) in &self.rules.targets {
             let Target::Balance(balancer) = target else {
                 continue;
             };
-            for index in (balancer.base()..balancer.base() + balancer.count).filter(|_| balancer.affinity.is_some()) {
-                let choice = self.rules.choices.get(&Slot { front: *front, index });
-                assert!(choice.is_some_and(|c| self.rules.pins.contains(&(*front, *c))), "{front:?} {index}");
+            for index in
+                (balancer.base_index()..balancer.base_index() + balancer.count).filter(|_| balancer.affinity.is_some())
+            {
+                let choice = self.rules.choices.get(&Slot { frontend: *frontend, index });
+                assert!(choice.is_some_and(|c| self.rules.pins.contains(&(*frontend, *c))), "{frontend:?} {index}");
             }
         }
     }
 }
 
 fn endpoints() -> impl Strategy<Value = Vec<Endpoint>> {
-    let one = (1u8..8, any::<bool>(), prop::bool::weighted(0.9)).prop_map(|(last, local, ready)| Endpoint {
+    let endpoint = (1u8..8, any::<bool>(), prop::bool::weighted(0.9)).prop_map(|(last, local, ready)| Endpoint {
         serving: true,
         terminating: !ready && last % 2 == 0,
         ip: Ipv4Addr::new(10, 244, 0, last).into(),
@@ -100,7 +99,7 @@ fn endpoints() -> impl Strategy<Value = Vec<Endpoint>> {
         hostname: None,
         ready,
     });
-    prop::collection::vec(one, 0..6)
+    prop::collection::vec(endpoint, 0..6)
 }
 
 fn entry(name: u8) -> impl Strategy<Value = ServiceEntry> {
@@ -133,16 +132,16 @@ fn entry(name: u8) -> impl Strategy<Value = ServiceEntry> {
 }
 
 fn services() -> impl Strategy<Value = Vec<Arc<ServiceEntry>>> {
-    prop::collection::vec(prop::option::of(0u8..1), 5).prop_flat_map(|there| {
-        let present: Vec<_> = there.iter().zip(0u8..).filter(|(t, _)| t.is_some()).map(|(_, i)| entry(i)).collect();
+    prop::collection::vec(prop::option::of(0u8..1), 5).prop_flat_map(|presence| {
+        let present: Vec<_> = presence.iter().zip(0u8..).filter(|(t, _)| t.is_some()).map(|(_, i)| entry(i)).collect();
         present.prop_map(|all| all.into_iter().map(Arc::new).collect())
     })
 }
 
-fn differing(old: &[Arc<ServiceEntry>], new: &[Arc<ServiceEntry>]) -> Services {
+fn incremental_update(old: &[Arc<ServiceEntry>], new: &[Arc<ServiceEntry>]) -> ServiceUpdate {
     let gone = old.iter().filter(|s| !new.iter().any(|n| n.key() == s.key())).map(|s| (s.key(), None));
     let changed = new.iter().filter(|s| !old.contains(s)).map(|s| (s.key(), Some(Arc::clone(s))));
-    Services::Changed(gone.chain(changed).collect())
+    ServiceUpdate::Changed(gone.chain(changed).collect())
 }
 
 proptest! {
@@ -150,28 +149,28 @@ proptest! {
 
     #[test]
     fn no_packet_is_lost_between_rule_sets(states in prop::collection::vec((services(), any::<bool>()), 1..8)) {
-        let mut board = Board::new(IpFamily::V4, Some(Ipv4Addr::new(10, 96, 0, 10).into()));
-        let mut kernel = Kernel::default();
+        let mut service_map = ServiceMap::new(IpFamily::V4, Some(Ipv4Addr::new(10, 96, 0, 10).into()));
+        let mut kernel = FakeKernel::default();
         let mut before: Vec<Arc<ServiceEntry>> = Vec::new();
-        for (services, named) in states {
-            let news = if named { differing(&before, &services) } else { Services::All(services.clone()) };
-            let step = board.update(news);
-            let transactions = diff(&step.old, &step.new, &kernel.chains);
+        for (services, incremental) in states {
+            let update = if incremental { incremental_update(&before, &services) } else { ServiceUpdate::All(services.clone()) };
+            let change_set = service_map.update(update);
+            let transactions = diff(&change_set.old, &change_set.new, &kernel.chains);
             prop_assert!(transactions.len() <= 2);
             for transaction in transactions {
                 let mut next = kernel.clone();
                 transaction.iter().for_each(|change| next.apply(change));
-                next.leads_into(&next);
-                kernel.leads_into(&next);
-                next.remembers();
+                next.assert_slots_exist_in(&next);
+                kernel.assert_slots_exist_in(&next);
+                next.assert_affinity_consistent();
                 kernel = next;
             }
-            prop_assert_eq!(&kernel.rules, &board.all());
-            // Whoever owns a contested front, the others' fronts are all there.
-            let fronts: BTreeSet<_> = services.iter()
-                .flat_map(|s| crate::rules::render::render_service(s, IpFamily::V4, None).fronts())
+            prop_assert_eq!(&kernel.rules, &service_map.snapshot());
+            // Every frontend is present, whichever Service owns a contested one.
+            let frontends: BTreeSet<_> = services.iter()
+                .flat_map(|s| crate::rules::render::render_service(s, IpFamily::V4, None).frontends())
                 .collect();
-            prop_assert_eq!(kernel.rules.fronts(), fronts);
+            prop_assert_eq!(kernel.rules.frontends(), frontends);
             before = services;
         }
     }

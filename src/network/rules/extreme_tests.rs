@@ -1,12 +1,12 @@
-//! Services that are valid and unlike any that one meets.
+//! Property tests with valid but extreme Services.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use crate::border::{Affinity, Endpoint, IpFamily, Protocol, ServiceEntry, ServicePort, Services};
-use crate::rules::board::{Board, Step};
+use crate::interface::{Affinity, Endpoint, IpFamily, Protocol, ServiceEntry, ServicePort, ServiceUpdate};
 use crate::rules::diff::diff;
 use crate::rules::encode::transaction;
+use crate::rules::family_config::FamilyConfig;
 use crate::rules::model::Ruleset;
-use crate::rules::place::Place;
+use crate::rules::service_map::{RulesetChange, ServiceMap};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::BTreeSet;
@@ -18,12 +18,12 @@ fn port() -> impl Strategy<Value = u16> {
 }
 
 fn endpoint(number: u32, port: u16) -> Endpoint {
-    let (local, ready, ending) = (number.is_multiple_of(3), !number.is_multiple_of(5), number.is_multiple_of(7));
+    let (local, ready, terminating) = (number.is_multiple_of(3), !number.is_multiple_of(5), number.is_multiple_of(7));
     let ip = match number % 2 {
         0 => IpAddr::V4(Ipv4Addr::from(0x0af4_0000 + number)),
         _ => IpAddr::V6(Ipv6Addr::from((0xfd00_0244_u128 << 96) + u128::from(number))),
     };
-    Endpoint { ip, port, local, far: false, hostname: None, ready, serving: ready || ending, terminating: ending }
+    Endpoint { ip, port, local, far: false, hostname: None, ready, serving: ready || terminating, terminating }
 }
 
 prop_compose! {
@@ -65,15 +65,15 @@ fn size(rules: &Ruleset) -> usize {
     rules.targets.len() + rules.slots.len() + rules.choices.len() + rules.pins.len() + rules.members.len()
 }
 
-/// The changes as the kernel would get them: none longer than the two rule sets that they are between.
-fn changes(step: &Step, family: IpFamily) -> usize {
-    let node = family.loopback();
-    let net = ipnet::IpNet::new(node, 8).unwrap();
-    let place = Place { family, node, pods: net, cluster: net, services: net, resolver: None };
+/// Counts the changes, and asserts that every encoded message fits the netlink size limit.
+fn count_changes(step: &RulesetChange, family: IpFamily) -> usize {
+    let node_ip = family.loopback();
+    let net = ipnet::IpNet::new(node_ip, 8).unwrap();
+    let config = FamilyConfig { family, node_ip, pod_cidr: net, cluster_cidr: net, service_cidr: net, resolver: None };
     let transactions = diff(&step.old, &step.new, &BTreeSet::new());
-    for ops in transactions.iter().map(|changes| transaction(changes, &place)) {
+    for ops in transactions.iter().map(|changes| transaction(changes, &config)) {
         for message in ops.iter().flat_map(|op| op.messages("t")) {
-            assert!(message.attrs.0.len() < 1 << 16, "the kernel would refuse it");
+            assert!(message.attrs.0.len() < 1 << 16, "the kernel would reject this message");
         }
     }
     transactions.iter().map(Vec::len).sum()
@@ -83,22 +83,22 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(6) })]
 
     #[test]
-    fn extreme_services_cost_what_they_are(
+    fn change_count_is_bounded_by_rule_set_size(
         all in prop::collection::vec(any::<u8>(), 1..4).prop_flat_map(|names| {
-            names.into_iter().enumerate().map(|(at, _)| service(format!("s{at}"))).collect::<Vec<_>>()
+            names.into_iter().enumerate().map(|(index, _)| service(format!("s{index}"))).collect::<Vec<_>>()
         }),
         new in service("s0".to_owned()),
     ) {
         for family in IpFamily::BOTH {
-            let mut board = Board::new(family, None);
-            board.update(Services::All(all.iter().cloned().map(Arc::new).collect()));
-            let step = board.update(Services::Changed(vec![(new.key(), Some(Arc::new(new.clone())))]));
+            let mut service_map = ServiceMap::new(family, None);
+            service_map.update(ServiceUpdate::All(all.iter().cloned().map(Arc::new).collect()));
+            let step = service_map.update(ServiceUpdate::Changed(vec![(new.key(), Some(Arc::new(new.clone())))]));
             let balancers = step.new.balancers().len();
-            prop_assert!(changes(&step, family) <= 2 * (size(&step.old) + size(&step.new)) + balancers);
-            let same = board.update(Services::Changed(vec![(new.key(), Some(Arc::new(new.clone())))]));
-            prop_assert_eq!(same, Step::default(), "nothing changed, so nothing is done");
-            board.update(Services::All(Vec::new()));
-            prop_assert_eq!(board.all(), Ruleset::default());
+            prop_assert!(count_changes(&step, family) <= 2 * (size(&step.old) + size(&step.new)) + balancers);
+            let same = service_map.update(ServiceUpdate::Changed(vec![(new.key(), Some(Arc::new(new.clone())))]));
+            prop_assert_eq!(same, RulesetChange::default(), "nothing changed, so nothing is done");
+            service_map.update(ServiceUpdate::All(Vec::new()));
+            prop_assert_eq!(service_map.snapshot(), Ruleset::default());
         }
     }
 }

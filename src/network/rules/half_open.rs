@@ -1,35 +1,36 @@
-//! Connections that were being made when their endpoint went: which are let go, and when.
+//! Schedules the conntrack cleanup of half-open connections to removed endpoints.
 
-use crate::rules::stale::Stale;
+use crate::rules::stale::StaleFlows;
 
-/// What has lost endpoints, by age. An endpoint may still answer what was sent to it just before it went: only what has had no
-/// answer for a whole turn is let go.
+/// Frontends that lost endpoints, in two generations. An endpoint may still reply to what was sent just before its
+/// removal, so only flows that stay unreplied for a whole tick are deleted.
 #[derive(Debug, Default)]
-pub struct HalfOpen {
-    young: Stale,
-    old: Stale,
-    turning: bool,
+pub struct HalfOpenQueue {
+    young: StaleFlows,
+    old: StaleFlows,
+    ticking: bool,
 }
 
-impl HalfOpen {
-    /// Takes in what has just changed in the kernel.
-    pub fn add(&mut self, stale: Stale) {
+impl HalfOpenQueue {
+    /// Queues a change that has just been committed.
+    pub fn add(&mut self, stale: StaleFlows) {
         if !stale.is_empty() {
             self.young.extend(stale);
         }
     }
 
-    /// True if turns must begin: something waits, and nobody turns yet.
-    pub fn begin(&mut self) -> bool {
-        let begin = !self.turning && !self.young.is_empty();
-        self.turning |= begin;
-        begin
+    /// Returns `true` if the caller must start the ticker: work is queued and none is running.
+    pub fn start_ticking(&mut self) -> bool {
+        let should_start = !self.ticking && !self.young.is_empty();
+        self.ticking |= should_start;
+        should_start
     }
 
-    /// What has waited for a turn, maybe nothing; `None` once nothing waits: the turns end.
-    pub fn turn(&mut self) -> Option<Stale> {
-        self.turning = !(self.young.is_empty() && self.old.is_empty());
-        self.turning.then(|| std::mem::replace(&mut self.old, std::mem::take(&mut self.young)))
+    /// Returns what has waited for a whole tick, possibly empty. `None` means that the queue is empty and the ticker
+    /// should stop.
+    pub fn tick(&mut self) -> Option<StaleFlows> {
+        self.ticking = !(self.young.is_empty() && self.old.is_empty());
+        self.ticking.then(|| std::mem::replace(&mut self.old, std::mem::take(&mut self.young)))
     }
 }
 
@@ -37,30 +38,30 @@ impl HalfOpen {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::border::Protocol;
-    use crate::rules::model::{Front, Ruleset, Slot};
+    use crate::interface::Protocol;
+    use crate::rules::model::{Frontend, Ruleset, Slot};
 
-    fn lost(port: u16) -> Stale {
-        let front = Front { address: None, protocol: Protocol::Tcp, port };
+    fn lost(port: u16) -> StaleFlows {
+        let frontend = Frontend { address: None, protocol: Protocol::Tcp, port };
         let mut old = Ruleset::default();
-        old.slots.insert(Slot { front, index: 0 }, "10.244.1.2:80".parse().unwrap());
-        Stale::between(&old, &Ruleset::default(), "10.89.0.21".parse().unwrap()).unwrap()
+        old.slots.insert(Slot { frontend, index: 0 }, "10.244.1.2:80".parse().unwrap());
+        StaleFlows::between(&old, &Ruleset::default(), "10.89.0.21".parse().unwrap()).unwrap()
     }
 
     #[test]
-    fn each_change_waits_for_a_whole_turn() {
-        let mut half_open = HalfOpen::default();
-        half_open.add(Stale::default());
-        assert!(!half_open.begin(), "nothing waits");
+    fn each_change_waits_for_a_whole_tick() {
+        let mut half_open = HalfOpenQueue::default();
+        half_open.add(StaleFlows::default());
+        assert!(!half_open.start_ticking(), "nothing is queued");
         half_open.add(lost(1));
-        assert!(half_open.begin() && !half_open.begin(), "one turns");
-        assert_eq!(half_open.turn(), Some(Stale::default()));
+        assert!(half_open.start_ticking() && !half_open.start_ticking(), "only one ticker starts");
+        assert_eq!(half_open.tick(), Some(StaleFlows::default()));
         half_open.add(lost(2));
-        assert!(!half_open.begin());
-        assert_eq!(half_open.turn(), Some(lost(1)));
-        assert_eq!(half_open.turn(), Some(lost(2)));
-        assert_eq!(half_open.turn(), None);
+        assert!(!half_open.start_ticking());
+        assert_eq!(half_open.tick(), Some(lost(1)));
+        assert_eq!(half_open.tick(), Some(lost(2)));
+        assert_eq!(half_open.tick(), None);
         half_open.add(lost(3));
-        assert!(half_open.begin(), "anew");
+        assert!(half_open.start_ticking(), "the ticker restarts");
     }
 }

@@ -1,20 +1,20 @@
-//! Ports of this machine as services of one pod each: the same maps lead there as to node ports, and an outside client's
-//! address is kept as with `externalTrafficPolicy: Local`.
+//! Host ports, modelled as single-pod Services. They use the same maps as node ports, and preserve an external client's
+//! address like `externalTrafficPolicy: Local`.
 
-use crate::border::{Affinity, Endpoint, HostPort, IpFamily, ServiceEntry, ServicePort};
+use crate::interface::{Affinity, Endpoint, HostPort, IpFamily, ServiceEntry, ServicePort};
 use std::sync::Arc;
 
-/// The entries, under names that no service can have.
+/// Builds the Service entries, with names that no real Service can have.
 pub fn entries(ports: &[HostPort]) -> Vec<Arc<ServiceEntry>> {
     ports.iter().map(|port| Arc::new(entry(port))).collect()
 }
 
 fn entry(host: &HostPort) -> ServiceEntry {
     let HostPort { uid, protocol, port, address, to } = host;
-    let place = address.map(|address| address.to_string()).unwrap_or_default();
+    let host_ip = address.map(|address| address.to_string()).unwrap_or_default();
     ServiceEntry {
         namespace: String::new(),
-        name: format!("{uid}/{protocol:?}/{place}/{port}/{}", IpFamily::of(to.ip())),
+        name: format!("{uid}/{protocol:?}/{host_ip}/{port}/{}", IpFamily::of(to.ip())),
         cluster_ips: Vec::new(),
         external_ips: address.iter().copied().collect(),
         balanced_ips: Vec::new(),
@@ -49,8 +49,8 @@ fn entry(host: &HostPort) -> ServiceEntry {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::border::Protocol;
-    use crate::rules::model::{Front, LOCAL_BASE, Ruleset, Slot, Target};
+    use crate::interface::Protocol;
+    use crate::rules::model::{Frontend, LOCAL_BASE, Ruleset, Slot, Target};
     use crate::rules::render::render_service;
 
     fn rules(ports: &[HostPort]) -> Ruleset {
@@ -66,19 +66,22 @@ mod tests {
         HostPort { uid: "u".to_owned(), protocol, port, address, to: "10.244.1.7:80".parse().unwrap() }
     }
 
-    fn words(rules: &Ruleset) -> Vec<String> {
+    fn describe(rules: &Ruleset) -> Vec<String> {
         let target = |target: &Target| match target {
-            Target::Balance(balancer) => balancer.chain(),
+            Target::Balance(balancer) => balancer.chain_name(),
             other => format!("{other:?}"),
         };
-        let front = |front: &Front| {
-            let address = front.address.map_or("*".to_owned(), |address| address.to_string());
-            format!("{address} {:?} {}", front.protocol, front.port)
+        let frontend = |frontend: &Frontend| {
+            let address = frontend.address.map_or("*".to_owned(), |address| address.to_string());
+            format!("{address} {:?} {}", frontend.protocol, frontend.port)
         };
-        let targets = rules.targets.iter().map(|((at, side), to)| format!("{} {side:?}: {}", front(at), target(to)));
-        let slots = rules.slots.iter().map(|(Slot { front: at, index }, to)| {
+        let targets = rules
+            .targets
+            .iter()
+            .map(|((slot_frontend, side), to)| format!("{} {side:?}: {}", frontend(slot_frontend), target(to)));
+        let slots = rules.slots.iter().map(|(Slot { frontend: slot_frontend, index }, to)| {
             let index = if *index >= LOCAL_BASE { format!("local {}", index - LOCAL_BASE) } else { index.to_string() };
-            format!("{} {index} -> {to}", front(at))
+            format!("{} {index} -> {to}", frontend(slot_frontend))
         });
         targets.chain(slots).chain(rules.members.iter().map(|member| format!("{member:?}"))).collect()
     }
@@ -86,7 +89,7 @@ mod tests {
     #[test]
     fn a_host_port_leads_to_its_pod_from_everywhere() {
         assert_eq!(
-            words(&rules(&[port(8080, None, Protocol::Tcp)])),
+            describe(&rules(&[port(8080, None, Protocol::Tcp)])),
             [
                 "* Tcp 8080 Inside: np-ext-1",
                 "* Tcp 8080 Outside: np-local-1",
@@ -98,10 +101,10 @@ mod tests {
     }
 
     #[test]
-    fn a_host_ip_is_the_only_place() {
+    fn host_ip_is_the_only_frontend() {
         let both = [port(53, Some("10.89.0.21"), Protocol::Udp), port(53, Some("fd00::1"), Protocol::Tcp)];
         assert_eq!(
-            words(&rules(&both)),
+            describe(&rules(&both)),
             [
                 "10.89.0.21 Udp 53 Inside: lb-ext-1",
                 "10.89.0.21 Udp 53 Outside: lb-local-1",

@@ -1,19 +1,20 @@
-//! The table's constant part: sets and base chains.
+//! The static part of the Service table: sets and base chains.
 
-use crate::border::{IpFamily, octets};
-use crate::links::backends::NAMES;
-use crate::nft::{Base, DataType, Expr, Hook, MetaKey, Op, Set, SetKind, Verdict, reg};
-use crate::rules::balance::balancer;
+use crate::interface::{IpFamily, octets};
+use crate::links::backends::DEVICE_PREFIX;
+use crate::nft::{BaseChain, DataType, Expr, Hook, MetaKey, Op, Set, SetKind, Verdict, reg};
+use crate::rules::balance::balancer_ops;
+use crate::rules::family_config::FamilyConfig;
 use crate::rules::model::Balancer;
 use crate::rules::parts::{
-    INVALID, MARK, RTN_LOCAL, Rule, destination, destination_in, destination_is, established, fib, is, jump,
-    load_front, load_port, loopback, mark, source, source_in, state, words,
+    CT_STATE_INVALID, MASQUERADE_MARK, RTN_LOCAL, Rule, accept_established, address_registers, compare, ct_state,
+    destination_in, destination_is, jump, load_address_type, load_destination, load_frontend, load_port, load_source,
+    loopback, mark_for_masquerade, source_in,
 };
-use crate::rules::place::Place;
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Fronts with an address → chain.
+/// Frontends with an address → chain.
 pub const SERVICES: &str = "svc";
 /// The same, as clients outside the cluster see it.
 pub const SERVICES_OUTSIDE: &str = "svc-outside";
@@ -22,90 +23,90 @@ pub const NODE_PORTS: &str = "np";
 /// The same, as clients outside the cluster see it.
 pub const NODE_PORTS_OUTSIDE: &str = "np-outside";
 
-/// The maps behind the fronts. Node ports have their own, whose keys lack the address.
+/// Names of the endpoint and affinity maps. Node ports have their own, whose keys have no address.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Maps {
-    /// Front and index → endpoint.
+    /// Frontend and index → endpoint.
     pub endpoints: &'static str,
-    /// Client and front → endpoint's id.
+    /// Client and frontend → endpoint ID.
     pub affinity: &'static str,
-    /// Front and index → endpoint's id.
+    /// Frontend and index → endpoint ID.
     pub choices: &'static str,
-    /// Front and endpoint's id → endpoint: what an affinity may lead to.
+    /// Frontend and endpoint ID → endpoint: the valid targets of session affinity.
     pub pins: &'static str,
 }
 
-/// Those of services' addresses.
+/// The maps for Service addresses.
 pub const BY_ADDRESS: Maps = Maps { endpoints: "eps", affinity: "aff", choices: "choices", pins: "pins" };
-/// Those of node ports.
+/// The maps for node ports.
 pub const BY_PORT: Maps = Maps { endpoints: "np-eps", affinity: "np-aff", choices: "np-choices", pins: "np-pins" };
 
-/// Fronts with an address that have no endpoints.
-pub const REFUSED: &str = "noeps";
+/// Frontends with an address that have no endpoints.
+pub const NO_ENDPOINTS: &str = "noeps";
 /// Node ports that have no endpoints.
-pub const NODE_PORTS_REFUSED: &str = "np-noeps";
-/// Fronts that are not for everybody → chain that lets some clients on.
-pub const GUARDS: &str = "guards";
-/// Addresses that are there for services' ports only.
-pub const SERVED: &str = "served";
-/// Local endpoints, twice in the key.
+pub const NODE_PORTS_NO_ENDPOINTS: &str = "np-noeps";
+/// Restricted frontends → the chain that checks the source.
+pub const SOURCE_RANGES: &str = "guards";
+/// Addresses on which only Service ports are served.
+pub const SERVICE_ONLY_IPS: &str = "served";
+/// Local endpoints, as (source, destination) pairs.
 pub const HAIRPIN: &str = "hairpin";
 
-/// Remembered clients of all services with affinity.
+/// Maximum number of session affinity entries across all Services.
 const AFFINITY_SIZE: u32 = 1 << 20;
 
-/// Everything of the table that does not depend on services. `pods`: how pods' interfaces' names begin.
-pub fn base(place: &Place, pods: &str) -> Vec<Op> {
+/// The part of the table that does not depend on Services. `pod_prefix` is the name prefix of pod interfaces.
+pub fn base_ops(config: &FamilyConfig, pod_prefix: &str) -> Vec<Op> {
     let mut ops = vec![Op::AddTable];
-    ops.extend(sets(place.family).into_iter().map(Op::AddSet));
+    ops.extend(sets(config.family).into_iter().map(Op::AddSet));
     ops.extend(["reject", "services"].map(|name| Op::AddChain { name: name.to_owned(), base: None }));
-    let nat = |hook, priority| Some(Base { kind: "nat", hook, priority });
-    let filter = |hook| Some(Base { kind: "filter", hook, priority: 0 });
+    let nat = |hook, priority| Some(BaseChain { kind: "nat", hook, priority });
+    let filter = |hook| Some(BaseChain { kind: "filter", hook, priority: 0 });
     let chains = [
         ("nat-prerouting", nat(Hook::Prerouting, -100)),
         ("nat-output", nat(Hook::Output, -100)),
         ("nat-postrouting", nat(Hook::Postrouting, 100)),
         // Before connections are tracked.
-        ("filter-prerouting", Some(Base { kind: "filter", hook: Hook::Prerouting, priority: -300 })),
+        ("filter-prerouting", Some(BaseChain { kind: "filter", hook: Hook::Prerouting, priority: -300 })),
         ("filter-input", filter(Hook::Input)),
         ("filter-forward", filter(Hook::Forward)),
         ("filter-output", filter(Hook::Output)),
     ];
     ops.extend(chains.map(|(name, base)| Op::AddChain { name: name.to_owned(), base }));
     for (chain, rules) in [
-        ("reject", reject(place.family)),
-        ("services", services(place)),
-        ("nat-prerouting", prerouting(place)),
+        ("reject", reject(config.family)),
+        ("services", services(config)),
+        ("nat-prerouting", prerouting(config)),
         ("nat-output", vec![vec![jump("services")]]),
-        ("nat-postrouting", postrouting(place)),
-        ("filter-prerouting", vec![no_false_senders(pods)]),
-        ("filter-input", input(place)),
-        ("filter-forward", forward(place)),
-        ("filter-output", output(place)),
+        ("nat-postrouting", postrouting(config)),
+        ("filter-prerouting", vec![drop_spoofed_sources(pod_prefix)]),
+        ("filter-input", input(config)),
+        ("filter-forward", forward(config)),
+        ("filter-output", output(config)),
     ] {
         ops.extend(rules.into_iter().map(|exprs| Op::AddRule { chain: chain.to_owned(), exprs }));
     }
     ops
 }
 
-/// Every kind of set and every expression in one transaction that leaves nothing, to learn whether the kernel knows them.
+/// A transaction that uses every set kind and expression and leaves nothing behind, to probe the kernel's support.
 pub fn probe(family: IpFamily) -> Vec<Op> {
     let net = match family {
         IpFamily::V4 => IpNet::new_assert(Ipv4Addr::new(192, 0, 2, 0).into(), 24),
         IpFamily::V6 => IpNet::new_assert(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0).into(), 64),
     };
-    let (node, resolver) = (net.network(), Some(net.network()));
-    let place = Place { family, node, pods: net, cluster: net, services: net, resolver };
-    let mut ops = base(&place, "rm");
-    // No base chains: nothing is hooked in, not even for a moment.
+    let (node_ip, resolver) = (net.network(), Some(net.network()));
+    let config = FamilyConfig { family, node_ip, pod_cidr: net, cluster_cidr: net, service_cidr: net, resolver };
+    let mut ops = base_ops(&config, "rm");
+    // No base chains, so that no packet is affected even briefly.
     for op in &mut ops {
         if let Op::AddChain { base, .. } = op {
             *base = None;
         }
     }
     for mark in [false, true] {
-        let balancer_of = Balancer { node_port: false, mark, affinity: Some(1), local: false, count: 1 };
-        ops.extend(balancer(&balancer_of, &place));
+        let balancer = Balancer { node_port: false, mark, affinity: Some(1), local: false, count: 1 };
+        ops.extend(balancer_ops(&balancer, &config));
     }
     ops.push(Op::DeleteTable);
     ops
@@ -114,106 +115,116 @@ pub fn probe(family: IpFamily) -> Vec<Op> {
 fn sets(family: IpFamily) -> Vec<Set> {
     use DataType::{InetProto, InetService, Mark};
     let address = DataType::address(family);
-    let front = || vec![address, InetProto, InetService];
+    let frontend = || vec![address, InetProto, InetService];
     let port = || vec![InetProto, InetService];
     let set = |name: &'static str, key, kind| Set { name: name.into(), key, kind };
     let mut sets = vec![
-        set(SERVICES, front(), SetKind::VerdictMap),
-        set(SERVICES_OUTSIDE, front(), SetKind::VerdictMap),
+        set(SERVICES, frontend(), SetKind::VerdictMap),
+        set(SERVICES_OUTSIDE, frontend(), SetKind::VerdictMap),
         set(NODE_PORTS, port(), SetKind::VerdictMap),
         set(NODE_PORTS_OUTSIDE, port(), SetKind::VerdictMap),
-        set(REFUSED, front(), SetKind::Set),
-        set(NODE_PORTS_REFUSED, port(), SetKind::Set),
+        set(NO_ENDPOINTS, frontend(), SetKind::Set),
+        set(NODE_PORTS_NO_ENDPOINTS, port(), SetKind::Set),
         set(HAIRPIN, vec![address, address], SetKind::Set),
-        set(GUARDS, front(), SetKind::VerdictMap),
-        set(SERVED, vec![address], SetKind::Set),
+        set(SOURCE_RANGES, frontend(), SetKind::VerdictMap),
+        set(SERVICE_ONLY_IPS, vec![address], SetKind::Set),
     ];
-    for (maps, front) in [(BY_ADDRESS, front()), (BY_PORT, port())] {
-        let indexed = [front.clone(), vec![Mark]].concat();
+    for (maps, frontend) in [(BY_ADDRESS, frontend()), (BY_PORT, port())] {
+        let indexed = [frontend.clone(), vec![Mark]].concat();
         let endpoint = || SetKind::Map(vec![address, InetService]);
         sets.push(set(maps.endpoints, indexed.clone(), endpoint()));
         sets.push(set(maps.choices, indexed.clone(), SetKind::Map(vec![Mark])));
         sets.push(set(maps.pins, indexed, endpoint()));
-        let remembered = SetKind::Dynamic { data: vec![Mark], size: AFFINITY_SIZE };
-        sets.push(set(maps.affinity, [vec![address], front].concat(), remembered));
+        let affinity = SetKind::Dynamic { data: vec![Mark], size: AFFINITY_SIZE };
+        sets.push(set(maps.affinity, [vec![address], frontend].concat(), affinity));
     }
     sets
 }
 
-fn services(place: &Place) -> Vec<Rule> {
-    let from_outside = || [source_in(place.cluster, false), vec![fib(true), is(0, false, RTN_LOCAL)]].concat();
+fn services(config: &FamilyConfig) -> Vec<Rule> {
+    let from_outside = || {
+        [source_in(config.cluster_cidr, false), vec![load_address_type(true), compare(0, false, RTN_LOCAL)]].concat()
+    };
     let vmap = |map: &str| Expr::MapVerdict { map: map.to_owned(), sreg: reg(0) };
-    let front = || load_front(place.family);
-    let own = place.resolver.map(|ip| [destination_is(ip, true), vec![Expr::Verdict(Verdict::Return)]].concat());
+    let frontend = || load_frontend(config.family);
+    let skip_resolver =
+        config.resolver.map(|ip| [destination_is(ip, true), vec![Expr::Verdict(Verdict::Return)]].concat());
     let rest = vec![
-        [front(), vec![vmap(GUARDS)]].concat(),
-        [from_outside(), front(), vec![vmap(SERVICES_OUTSIDE)]].concat(),
-        [front(), vec![vmap(SERVICES)]].concat(),
+        [frontend(), vec![vmap(SOURCE_RANGES)]].concat(),
+        [from_outside(), frontend(), vec![vmap(SERVICES_OUTSIDE)]].concat(),
+        [frontend(), vec![vmap(SERVICES)]].concat(),
         // Like kube-proxy on nftables: node ports are not served on loopback.
-        [destination_in(loopback(place.family), true), vec![Expr::Verdict(Verdict::Return)]].concat(),
-        vec![fib(false), is(0, false, RTN_LOCAL), Expr::Verdict(Verdict::Return)],
+        [destination_in(loopback(config.family), true), vec![Expr::Verdict(Verdict::Return)]].concat(),
+        vec![load_address_type(false), compare(0, false, RTN_LOCAL), Expr::Verdict(Verdict::Return)],
         [from_outside(), load_port(0), vec![vmap(NODE_PORTS_OUTSIDE)]].concat(),
         [load_port(0), vec![vmap(NODE_PORTS)]].concat(),
     ];
-    own.into_iter().chain(rest).collect()
+    skip_resolver.into_iter().chain(rest).collect()
 }
 
-fn prerouting(place: &Place) -> Vec<Rule> {
+fn prerouting(config: &FamilyConfig) -> Vec<Rule> {
     vec![
-        // Clients outside that reach a ClusterIP through this node get their answers through it too.
-        [source_in(place.cluster, false), destination_in(place.services, true), mark()].concat(),
+        // Masquerade external clients that reach a ClusterIP through this node, so that replies return through it.
+        [source_in(config.cluster_cidr, false), destination_in(config.service_cidr, true), mark_for_masquerade()]
+            .concat(),
         vec![jump("services")],
     ]
 }
 
-fn postrouting(place: &Place) -> Vec<Rule> {
+fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
     let marked = || {
-        let mask = MARK.to_ne_bytes().to_vec();
+        let mask = MASQUERADE_MARK.to_ne_bytes().to_vec();
         vec![
             Expr::Meta { dreg: reg(0), key: MetaKey::Mark },
             Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask, xor: vec![0; 4] },
-            is(0, true, MARK),
+            compare(0, true, MASQUERADE_MARK),
         ]
     };
-    // Interfaces of pods have no address of the host, so masquerade would pick just any.
-    let family = place.family;
+    // Pod interfaces have no host address, so masquerade would pick an arbitrary one.
+    let family = config.family;
     let snat = || {
-        let address = Expr::Immediate { dreg: reg(0), data: octets(place.node) };
+        let address = Expr::Immediate { dreg: reg(0), data: octets(config.node_ip) };
         vec![address, Expr::Snat { family: family.into(), addr: reg(0) }]
     };
-    // Neither have interfaces between nodes.
-    let between_nodes = vec![
+    // The same holds for inter-node interfaces.
+    let via_overlay = vec![
         Expr::Meta { dreg: reg(0), key: MetaKey::OutName },
-        Expr::Cmp { sreg: reg(0), equal: true, data: NAMES.as_bytes().to_vec() },
+        Expr::Cmp { sreg: reg(0), equal: true, data: DEVICE_PREFIX.as_bytes().to_vec() },
     ];
-    let known = Expr::InSet { set: HAIRPIN.to_owned(), sreg: reg(0) };
-    let pair = vec![source(family, 0), destination(family, words(family)), known];
+    let in_set = Expr::InSet { set: HAIRPIN.to_owned(), sreg: reg(0) };
+    let pair = vec![load_source(family, 0), load_destination(family, address_registers(family)), in_set];
     vec![
-        [marked(), destination_in(place.cluster, true), snat()].concat(),
-        [between_nodes, destination_in(place.cluster, false), snat()].concat(),
+        [marked(), destination_in(config.cluster_cidr, true), snat()].concat(),
+        [via_overlay, destination_in(config.cluster_cidr, false), snat()].concat(),
         [marked(), vec![Expr::Masquerade]].concat(),
         [pair, snat()].concat(),
-        [source_in(place.cluster, true), destination_in(place.cluster, false), vec![Expr::Masquerade]].concat(),
+        [source_in(config.cluster_cidr, true), destination_in(config.cluster_cidr, false), vec![Expr::Masquerade]]
+            .concat(),
     ]
 }
 
 /// A pod may not send from another's address. The interface's `rp_filter` is not enough: the kernel uses the higher of that and
 /// `conf/all/rp_filter`, which distributions set to 2 (loose).
-fn no_false_senders(pods: &str) -> Rule {
+fn drop_spoofed_sources(pod_prefix: &str) -> Rule {
     vec![
         Expr::Meta { dreg: reg(0), key: MetaKey::InName },
-        Expr::Cmp { sreg: reg(0), equal: true, data: pods.as_bytes().to_vec() },
-        Expr::FibWayBack { dreg: reg(0) },
-        is(0, true, 0),
+        Expr::Cmp { sreg: reg(0), equal: true, data: pod_prefix.as_bytes().to_vec() },
+        Expr::FibReversePath { dreg: reg(0) },
+        compare(0, true, 0),
         Expr::Counter,
         Expr::Verdict(Verdict::Drop),
     ]
 }
 
-fn input(place: &Place) -> Vec<Rule> {
-    let family = place.family;
-    let mut rules = vec![established(), refuse_front(family), refuse_node_port(), refuse_untranslated(family)];
-    rules.extend(place.resolver.map(only_dns));
+fn input(config: &FamilyConfig) -> Vec<Rule> {
+    let family = config.family;
+    let mut rules = vec![
+        accept_established(),
+        reject_without_endpoints(family),
+        reject_node_port_without_endpoints(),
+        reject_untranslated(family),
+    ];
+    rules.extend(config.resolver.map(only_dns));
     rules
 }
 
@@ -228,26 +239,31 @@ fn only_dns(resolver: IpAddr) -> Rule {
     [destination_is(resolver, true), load_port(0), other_port].concat()
 }
 
-fn forward(place: &Place) -> Vec<Rule> {
+fn forward(config: &FamilyConfig) -> Vec<Rule> {
     vec![
-        established(),
+        accept_established(),
         // Such a packet would leave untranslated and be answered by a reset.
-        [source_in(place.cluster, true), state(INVALID), vec![Expr::Counter, Expr::Verdict(Verdict::Drop)]].concat(),
-        refuse_front(place.family),
-        refuse_untranslated(place.family),
-        [destination_in(place.services, true), vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat(),
+        [
+            source_in(config.cluster_cidr, true),
+            ct_state(CT_STATE_INVALID),
+            vec![Expr::Counter, Expr::Verdict(Verdict::Drop)],
+        ]
+        .concat(),
+        reject_without_endpoints(config.family),
+        reject_untranslated(config.family),
+        [destination_in(config.service_cidr, true), vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat(),
     ]
 }
 
-fn output(place: &Place) -> Vec<Rule> {
-    let others = place.resolver.map(|ip| destination_is(ip, false)).unwrap_or_default();
-    let refuse = vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))];
+fn output(config: &FamilyConfig) -> Vec<Rule> {
+    let not_resolver = config.resolver.map(|ip| destination_is(ip, false)).unwrap_or_default();
+    let goto_reject = vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))];
     vec![
-        established(),
-        refuse_front(place.family),
-        refuse_node_port(),
-        refuse_untranslated(place.family),
-        [destination_in(place.services, true), others, refuse].concat(),
+        accept_established(),
+        reject_without_endpoints(config.family),
+        reject_node_port_without_endpoints(),
+        reject_untranslated(config.family),
+        [destination_in(config.service_cidr, true), not_resolver, goto_reject].concat(),
     ]
 }
 
@@ -259,25 +275,25 @@ fn reject(family: IpFamily) -> Vec<Rule> {
     ]
 }
 
-fn refuse_front(family: IpFamily) -> Rule {
-    let known = Expr::InSet { set: REFUSED.to_owned(), sreg: reg(0) };
-    [load_front(family), vec![known, Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat()
+fn reject_without_endpoints(family: IpFamily) -> Rule {
+    let in_set = Expr::InSet { set: NO_ENDPOINTS.to_owned(), sreg: reg(0) };
+    [load_frontend(family), vec![in_set, Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat()
 }
 
-/// Such an address may be pinged, where somebody has it.
-fn refuse_untranslated(family: IpFamily) -> Rule {
+/// ICMP is exempt, so that the address can be pinged where it is assigned.
+fn reject_untranslated(family: IpFamily) -> Rule {
     let icmp = if family == IpFamily::V4 { 1 } else { 58 };
     vec![
-        destination(family, 0),
-        Expr::InSet { set: SERVED.to_owned(), sreg: reg(0) },
+        load_destination(family, 0),
+        Expr::InSet { set: SERVICE_ONLY_IPS.to_owned(), sreg: reg(0) },
         Expr::Meta { dreg: reg(0), key: MetaKey::L4Proto },
         Expr::Cmp { sreg: reg(0), equal: false, data: vec![icmp] },
         Expr::Verdict(Verdict::Goto("reject".to_owned())),
     ]
 }
 
-fn refuse_node_port() -> Rule {
-    let known = Expr::InSet { set: NODE_PORTS_REFUSED.to_owned(), sreg: reg(0) };
-    let local = vec![fib(false), is(0, true, RTN_LOCAL)];
-    [local, load_port(0), vec![known, Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat()
+fn reject_node_port_without_endpoints() -> Rule {
+    let in_set = Expr::InSet { set: NODE_PORTS_NO_ENDPOINTS.to_owned(), sreg: reg(0) };
+    let local = vec![load_address_type(false), compare(0, true, RTN_LOCAL)];
+    [local, load_port(0), vec![in_set, Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat()
 }

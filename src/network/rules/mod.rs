@@ -1,24 +1,25 @@
-//! Services as rules: pure, from entries to a rule set to transactions to nf_tables changes.
+//! Service proxy on nftables, the equivalent of kube-proxy. Pure code renders Services into a rule set, diffs it into
+//! transactions and encodes those as nf_tables operations.
 
 mod balance;
-mod board;
 mod diff;
 mod encode;
-mod guard;
+mod family_config;
 mod half_open;
 mod host_ports;
 mod layout;
 mod model;
 pub mod parts;
-mod place;
 mod render;
+mod service_map;
+mod source_ranges;
 mod stale;
 mod table;
 mod tables;
 
 pub use encode::protocol_number;
-pub use place::Place;
-pub use tables::Tables;
+pub use family_config::FamilyConfig;
+pub use tables::ServiceTables;
 
 #[cfg(test)]
 mod diff_tests;

@@ -1,39 +1,37 @@
-//! The rule set as values: what the kernel's maps should hold.
+//! Model of the Service rule set: the desired contents of the kernel's maps.
 
-use crate::border::Protocol;
+use crate::interface::Protocol;
 use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// Where clients send: an address and port of a service, or a port of every local address (a node port).
+/// A destination that clients connect to: a Service address and port, or a node port on every local address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Front {
-    /// A service's address; none for node ports.
+pub struct Frontend {
+    /// `None` for node ports.
     pub address: Option<IpAddr>,
-    /// Transport protocol.
     pub protocol: Protocol,
-    /// Port.
     pub port: u16,
 }
 
-/// Who asks. Only `externalTrafficPolicy: Local` makes a difference.
+/// Where the client is. Matters only with `externalTrafficPolicy: Local`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Side {
-    /// Everyone, or, if there is an outside target too, pods and this host.
+    /// All clients or, if the frontend also has an `Outside` target, pods and this host.
     Inside,
     /// Clients from outside the cluster.
     Outside,
 }
 
-/// A chain that chooses among so many endpoints.
+/// A chain that picks one of `count` endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Balancer {
     /// For node ports: the endpoints' key has no address.
     pub node_port: bool,
     /// Marks connections from outside the cluster for masquerade.
     pub mark: bool,
-    /// Client affinity, seconds.
+    /// Session affinity timeout, in seconds.
     pub affinity: Option<u32>,
     /// Chooses among the node's own endpoints.
     pub local: bool,
@@ -44,19 +42,18 @@ pub struct Balancer {
 /// What happens to a new connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
-    /// It is given an endpoint.
+    /// Forward it to an endpoint.
     Balance(Balancer),
-    /// It is dropped: a traffic policy keeps it here, where no endpoint is.
+    /// Drop it: a traffic policy restricts it to this node, which has no endpoint.
     Drop,
-    /// It is refused: the service has no endpoints.
+    /// Reject it: the Service has no endpoints.
     Reject,
 }
 
-/// A place in the endpoints' map.
+/// A key of the endpoint map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot {
-    /// The front.
-    pub front: Front,
+    pub frontend: Frontend,
     /// 0 and up for all endpoints, [`LOCAL_BASE`] and up for the node's own.
     pub index: u32,
 }
@@ -65,18 +62,18 @@ pub struct Slot {
 pub const LOCAL_BASE: u32 = 1 << 20;
 
 impl Balancer {
-    /// The first index it chooses from.
-    pub fn base(&self) -> u32 {
+    /// The first slot index that the balancer picks from.
+    pub fn base_index(&self) -> u32 {
         if self.local { LOCAL_BASE } else { 0 }
     }
 
-    /// The chain for clients inside the cluster, where marking is not a rule of the same chain.
+    /// The unmarked variant that serves in-cluster clients. Needed only with session affinity, where marking is not a
+    /// separate rule of the chain.
     pub fn unmarked(&self) -> Option<Self> {
         (self.mark && self.affinity.is_some()).then_some(Self { mark: false, ..*self })
     }
 
-    /// Its chain's name.
-    pub fn chain(&self) -> String {
+    pub fn chain_name(&self) -> String {
         let mut name = String::from(if self.node_port { "np" } else { "lb" });
         if self.mark {
             name.push_str("-ext");
@@ -91,38 +88,38 @@ impl Balancer {
     }
 }
 
-/// Clients that may reach a front; others are dropped.
-pub type Sources = Arc<BTreeSet<IpNet>>;
+/// The client CIDRs that may reach a frontend. Others are dropped.
+pub type SourceRanges = Arc<BTreeSet<IpNet>>;
 
-/// An address that is looked up by itself.
+/// An element of a set that is keyed by address alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Member {
-    /// One of the node's own endpoints: a connection to itself is masqueraded.
+pub enum AddressEntry {
+    /// A local endpoint, whose connections to itself are masqueraded.
     Hairpin(IpAddr),
-    /// One that is there for services' ports only: what is not translated is refused. The host that carries a load balancer's address
-    /// has services of its own, and a ClusterIP of a later range would be looked for outside.
+    /// An address on which only Service ports are served; untranslated traffic is rejected. Otherwise a load balancer
+    /// IP would expose the announcing host's own services, and a ClusterIP from an additional ServiceCIDR would be
+    /// routed out of the cluster.
     Served(IpAddr),
 }
 
 /// What the maps and sets hold for some or all services.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ruleset {
-    /// Fronts and what happens there.
-    pub targets: BTreeMap<(Front, Side), Target>,
+    /// The target of each frontend.
+    pub targets: BTreeMap<(Frontend, Side), Target>,
     /// Endpoints by index.
     pub slots: BTreeMap<Slot, SocketAddr>,
-    /// The endpoints again, where clients have affinity.
+    /// The endpoints again, for frontends with session affinity.
     pub choices: BTreeMap<Slot, SocketAddr>,
-    /// Endpoints that an affinity may lead to.
-    pub pins: BTreeSet<(Front, SocketAddr)>,
-    /// Fronts that are not for everybody.
-    pub guards: BTreeMap<Front, Sources>,
-    /// Addresses that are looked up by themselves.
-    pub members: BTreeSet<Member>,
+    /// The valid targets of session affinity.
+    pub pins: BTreeSet<(Frontend, SocketAddr)>,
+    /// Frontends that are restricted to source ranges.
+    pub source_ranges: BTreeMap<Frontend, SourceRanges>,
+    pub members: BTreeSet<AddressEntry>,
 }
 
 impl Ruleset {
-    /// The chains that the targets go to, each after those that it goes to itself.
+    /// The chains that the targets reference, each ordered after the chains that it references itself.
     pub fn balancers(&self) -> BTreeSet<Balancer> {
         let direct = self.targets.values().filter_map(|target| match target {
             Target::Balance(balancer) => Some(*balancer),
@@ -131,18 +128,17 @@ impl Ruleset {
         direct.flat_map(|balancer| [Some(balancer), balancer.unmarked()]).flatten().collect()
     }
 
-    /// The fronts that appear.
-    pub fn fronts(&self) -> BTreeSet<Front> {
-        self.targets.keys().map(|(front, _)| *front).collect()
+    pub fn frontends(&self) -> BTreeSet<Frontend> {
+        self.targets.keys().map(|(frontend, _)| *frontend).collect()
     }
 
-    /// Takes out what belongs to fronts that `keep` denies.
-    pub fn retain_fronts(&mut self, keep: impl Fn(&Front) -> bool) {
-        self.targets.retain(|(front, _), _| keep(front));
-        self.slots.retain(|slot, _| keep(&slot.front));
-        self.choices.retain(|slot, _| keep(&slot.front));
-        self.pins.retain(|(front, _)| keep(front));
-        self.guards.retain(|front, _| keep(front));
+    /// Removes everything that belongs to frontends for which `keep` is false.
+    pub fn retain_frontends(&mut self, keep: impl Fn(&Frontend) -> bool) {
+        self.targets.retain(|(frontend, _), _| keep(frontend));
+        self.slots.retain(|slot, _| keep(&slot.frontend));
+        self.choices.retain(|slot, _| keep(&slot.frontend));
+        self.pins.retain(|(frontend, _)| keep(frontend));
+        self.source_ranges.retain(|frontend, _| keep(frontend));
     }
 
     /// Adds everything of another rule set.
@@ -151,7 +147,7 @@ impl Ruleset {
         self.slots.extend(other.slots.iter().map(|(k, v)| (*k, *v)));
         self.choices.extend(other.choices.iter().map(|(k, v)| (*k, *v)));
         self.pins.extend(other.pins.iter().copied());
-        self.guards.extend(other.guards.iter().map(|(k, v)| (*k, v.clone())));
+        self.source_ranges.extend(other.source_ranges.iter().map(|(k, v)| (*k, v.clone())));
         self.members.extend(other.members.iter().copied());
     }
 }

@@ -1,19 +1,19 @@
-//! From a service to its part of the rule set.
+//! Renders a Service into its part of the rule set.
 
-use crate::border::{Affinity, Endpoint, IpFamily, ServiceEntry, ServicePort};
-use crate::rules::model::{Balancer, Front, LOCAL_BASE, Member, Ruleset, Side, Slot, Target};
+use crate::interface::{Affinity, Endpoint, IpFamily, ServiceEntry, ServicePort};
+use crate::rules::model::{AddressEntry, Balancer, Frontend, LOCAL_BASE, Ruleset, Side, Slot, Target};
 use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// How a front's traffic is spread.
-struct Plan {
-    front: Front,
+/// How a frontend's traffic is distributed.
+struct FrontendPlan {
+    front: Frontend,
     mark: bool,
     affinity: Option<u32>,
-    /// Nobody leaves the node (`internalTrafficPolicy: Local`).
+    /// All traffic stays on the node (`internalTrafficPolicy: Local`).
     only_local: bool,
-    /// Clients from outside do not leave the node (`externalTrafficPolicy: Local`).
+    /// External traffic stays on the node (`externalTrafficPolicy: Local`).
     outside_local: bool,
 }
 
@@ -30,59 +30,64 @@ pub fn render_service(service: &ServiceEntry, family: IpFamily, resolver: Option
     let served = |ip: &&IpAddr| IpFamily::of(**ip) == family && !ip.is_unspecified() && Some(**ip) != resolver;
     let cluster: Vec<IpAddr> = service.cluster_ips.iter().filter(served).copied().collect();
     let external: Vec<IpAddr> = service.external_ips.iter().filter(served).copied().collect();
-    let balanced: Vec<IpAddr> = service.balanced_ips.iter().filter(served).copied().collect();
-    let grown = cluster.iter().filter(|_| service.grown);
-    rules.members.extend(balanced.iter().chain(grown).map(|ip| Member::Served(*ip)));
-    let sources = service.sources.iter().filter(|range| IpFamily::of_range(**range) == family);
+    let load_balancer: Vec<IpAddr> = service.balanced_ips.iter().filter(served).copied().collect();
+    let from_additional_cidr = cluster.iter().filter(|_| service.grown);
+    rules.members.extend(load_balancer.iter().chain(from_additional_cidr).map(|ip| AddressEntry::Served(*ip)));
+    let sources = service.sources.iter().filter(|range| IpFamily::of_cidr(**range) == family);
     let sources: Arc<BTreeSet<_>> = Arc::new(sources.map(|range| range.trunc()).collect());
     for port in service.ports.iter().filter(|p| p.port != 0) {
-        let ready = Ready::of(&port.endpoints, family);
-        let front = |address, port_number| Front { address, protocol: port.protocol, port: port_number };
-        let outward =
-            |front| Plan { front, mark: true, affinity, only_local: false, outside_local: service.external_local };
+        let ready = UsableEndpoints::new(&port.endpoints, family);
+        let frontend = |address, port_number| Frontend { address, protocol: port.protocol, port: port_number };
+        let external_plan = |frontend| FrontendPlan {
+            front: frontend,
+            mark: true,
+            affinity,
+            only_local: false,
+            outside_local: service.external_local,
+        };
         for ip in &cluster {
             let only_local = service.internal_local;
-            let plan = Plan {
-                front: front(Some(*ip), port.port),
+            let plan = FrontendPlan {
+                front: frontend(Some(*ip), port.port),
                 mark: service.grown,
                 affinity,
                 only_local,
                 outside_local: false,
             };
-            add(&mut rules, &plan, &ready);
+            add_frontend(&mut rules, &plan, &ready);
         }
-        for ip in external.iter().chain(&balanced) {
-            add(&mut rules, &outward(front(Some(*ip), port.port)), &ready);
+        for ip in external.iter().chain(&load_balancer) {
+            add_frontend(&mut rules, &external_plan(frontend(Some(*ip), port.port)), &ready);
         }
-        for ip in balanced.iter().filter(|_| !sources.is_empty()) {
-            rules.guards.insert(front(Some(*ip), port.port), Arc::clone(&sources));
+        for ip in load_balancer.iter().filter(|_| !sources.is_empty()) {
+            rules.source_ranges.insert(frontend(Some(*ip), port.port), Arc::clone(&sources));
         }
         if let Some(node_port) = port.node_port.filter(|p| *p != 0 && has_family(service, port, family)) {
-            add(&mut rules, &outward(front(None, node_port)), &ready);
+            add_frontend(&mut rules, &external_plan(frontend(None, node_port)), &ready);
         }
     }
     rules
 }
 
-/// Whether node ports of a service are there for this family: as its own addresses are, or, if it has none, its endpoints'.
+/// Whether the Service has node ports in this family. Follows its ClusterIPs or, if it has none, its endpoints.
 fn has_family(service: &ServiceEntry, port: &ServicePort, family: IpFamily) -> bool {
-    let of = |ip: IpAddr| IpFamily::of(ip) == family;
+    let is_family = |ip: IpAddr| IpFamily::of(ip) == family;
     match service.cluster_ips.is_empty() {
-        true => port.endpoints.iter().any(|endpoint| of(endpoint.ip)),
-        false => service.cluster_ips.iter().any(|ip| of(*ip)),
+        true => port.endpoints.iter().any(|endpoint| is_family(endpoint.ip)),
+        false => service.cluster_ips.iter().any(|ip| is_family(*ip)),
     }
 }
 
-/// A port's usable endpoints: all of them, and the node's own. Where none is ready, those that end but serve are better than
-/// none (KEP-1672).
+/// A port's usable endpoints: all of them, and the local ones. If none is ready, terminating endpoints that still serve
+/// are used (KEP-1672).
 #[derive(Default)]
-struct Ready {
+struct UsableEndpoints {
     all: Vec<SocketAddr>,
     local: Vec<SocketAddr>,
 }
 
-impl Ready {
-    fn of(endpoints: &[Endpoint], family: IpFamily) -> Self {
+impl UsableEndpoints {
+    fn new(endpoints: &[Endpoint], family: IpFamily) -> Self {
         let of_family = |e: &Endpoint| IpFamily::of(e.ip) == family;
         Self {
             all: usable(endpoints, |e| !e.far && of_family(e)),
@@ -91,10 +96,10 @@ impl Ready {
     }
 }
 
-fn usable(endpoints: &[Endpoint], counts: impl Fn(&Endpoint) -> bool) -> Vec<SocketAddr> {
-    let choose = |fit: fn(&Endpoint) -> bool| {
+fn usable(endpoints: &[Endpoint], filter: impl Fn(&Endpoint) -> bool) -> Vec<SocketAddr> {
+    let choose = |condition: fn(&Endpoint) -> bool| {
         let mut seen = HashSet::new();
-        let usable = endpoints.iter().filter(|e| e.port != 0 && counts(e) && fit(e));
+        let usable = endpoints.iter().filter(|e| e.port != 0 && filter(e) && condition(e));
         let addresses = usable.map(|endpoint| SocketAddr::new(endpoint.ip, endpoint.port));
         addresses.filter(|address| seen.insert(*address)).collect::<Vec<_>>()
     };
@@ -102,9 +107,9 @@ fn usable(endpoints: &[Endpoint], counts: impl Fn(&Endpoint) -> bool) -> Vec<Soc
     if ready.is_empty() { choose(|e| e.serving && e.terminating) } else { ready }
 }
 
-fn add(rules: &mut Ruleset, plan: &Plan, ready: &Ready) {
+fn add_frontend(rules: &mut Ruleset, plan: &FrontendPlan, ready: &UsableEndpoints) {
     let key = (plan.front, Side::Inside);
-    // Two ports of one service on the same front: the first has it.
+    // If two ports of a Service share a frontend, the first wins.
     if rules.targets.contains_key(&key) {
         return;
     }
@@ -112,13 +117,13 @@ fn add(rules: &mut Ruleset, plan: &Plan, ready: &Ready) {
     rules.targets.insert(key, target(plan, inside, false, ready));
     if plan.outside_local {
         rules.targets.insert((plan.front, Side::Outside), target(plan, &ready.local, true, ready));
-        fill(rules, plan, &ready.local, LOCAL_BASE);
+        fill_slots(rules, plan, &ready.local, LOCAL_BASE);
     }
-    fill(rules, plan, inside, 0);
-    rules.members.extend(ready.local.iter().map(|address| Member::Hairpin(address.ip())));
+    fill_slots(rules, plan, inside, 0);
+    rules.members.extend(ready.local.iter().map(|address| AddressEntry::Hairpin(address.ip())));
 }
 
-fn target(plan: &Plan, endpoints: &[SocketAddr], local: bool, ready: &Ready) -> Target {
+fn target(plan: &FrontendPlan, endpoints: &[SocketAddr], local: bool, ready: &UsableEndpoints) -> Target {
     if endpoints.is_empty() {
         return if ready.all.is_empty() { Target::Reject } else { Target::Drop };
     }
@@ -131,11 +136,11 @@ fn target(plan: &Plan, endpoints: &[SocketAddr], local: bool, ready: &Ready) -> 
     })
 }
 
-fn fill(rules: &mut Ruleset, plan: &Plan, endpoints: &[SocketAddr], base: u32) {
+fn fill_slots(rules: &mut Ruleset, plan: &FrontendPlan, endpoints: &[SocketAddr], base: u32) {
     for (index, address) in (base..).zip(endpoints) {
-        rules.slots.insert(Slot { front: plan.front, index }, *address);
+        rules.slots.insert(Slot { frontend: plan.front, index }, *address);
         if plan.affinity.is_some() {
-            rules.choices.insert(Slot { front: plan.front, index }, *address);
+            rules.choices.insert(Slot { frontend: plan.front, index }, *address);
             rules.pins.insert((plan.front, *address));
         }
     }

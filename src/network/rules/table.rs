@@ -1,15 +1,16 @@
-//! The table in the kernel: carried from one rule set to the next, or built anew where it is not as expected.
+//! The Service table in the kernel: updated incrementally, and rebuilt if it is not in the expected state.
 
-use crate::border::{HostPort, IpFamily, NetworkError, ServiceEntry, ServiceKey, Services};
+use crate::interface::{HostPort, IpFamily, NetworkError, ServiceEntry, ServiceKey, ServiceUpdate};
 use crate::nft::{
-    Attrs, Data, Element, Flows, NftError, NftSocket, Op, TABLE_COMMENT, attribute, attributes, comment, delete_flows,
+    Attrs, Data, Element, FlowSelection, NftError, NftSocket, Op, TABLE_COMMENT, attribute, attributes, delete_flows,
+    parse_comment,
 };
-use crate::rules::balance::balancer;
-use crate::rules::board::Board;
-use crate::rules::half_open::HalfOpen;
+use crate::rules::balance::balancer_ops;
+use crate::rules::family_config::FamilyConfig;
+use crate::rules::half_open::HalfOpenQueue;
 use crate::rules::model::Balancer;
-use crate::rules::place::Place;
-use crate::rules::stale::Stale;
+use crate::rules::service_map::ServiceMap;
+use crate::rules::stale::StaleFlows;
 use crate::rules::{diff, encode, host_ports, layout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,50 +19,50 @@ use std::sync::Arc;
 const GET_TABLE: u16 = (10 << 8) | 1;
 const GET_ELEMENTS: u16 = (10 << 8) | 13;
 
-/// Chains that nobody uses do no harm until there are as many.
-const FEW_CHAINS: usize = 64;
+/// Unused chains are harmless, so this many are tolerated before they are deleted.
+const CHAIN_GC_SLACK: usize = 64;
 
-/// Our table of one family in one network namespace. Blocking.
-pub struct Table {
+/// The Service table of one IP family in one network namespace. Blocking.
+pub struct ServiceTable {
     family: IpFamily,
     name: String,
-    /// How pods' interfaces' names begin.
-    pods: String,
+    /// Name prefix of pod interfaces.
+    pod_prefix: String,
     socket: NftSocket,
-    place: Option<Place>,
-    board: Option<Board>,
-    /// Also on the board, once there is one.
+    config: Option<FamilyConfig>,
+    service_map: Option<ServiceMap>,
+    /// Also part of `service_map`, once that exists.
     host_ports: Vec<Arc<ServiceEntry>>,
     chains: BTreeSet<Balancer>,
-    /// With more chains than this it is worth a look which are not used any more.
-    most_chains: usize,
-    /// The kernel's table is what the board says.
-    true_to_board: bool,
-    /// Flows to be deleted once it is.
-    stale: Stale,
-    half_open: HalfOpen,
+    /// Unused chains are deleted when there are more chains than this.
+    chain_gc_threshold: usize,
+    /// The kernel's table matches `service_map`.
+    in_sync: bool,
+    /// Flows to delete once the table is in sync.
+    stale: StaleFlows,
+    half_open: HalfOpenQueue,
 }
 
-impl Table {
-    /// A table that is not looked at yet.
-    pub fn new(family: IpFamily, name: &str, pods: &str, socket: NftSocket) -> Self {
+impl ServiceTable {
+    /// Does not touch the kernel yet.
+    pub fn new(family: IpFamily, name: &str, pod_prefix: &str, socket: NftSocket) -> Self {
         Self {
             family,
             name: name.to_owned(),
-            pods: pods.to_owned(),
+            pod_prefix: pod_prefix.to_owned(),
             socket,
-            place: None,
-            board: None,
+            config: None,
+            service_map: None,
             host_ports: Vec::new(),
             chains: BTreeSet::new(),
-            most_chains: FEW_CHAINS,
-            true_to_board: false,
-            stale: Stale::default(),
-            half_open: HalfOpen::default(),
+            chain_gc_threshold: CHAIN_GC_SLACK,
+            in_sync: false,
+            stale: StaleFlows::default(),
+            half_open: HalfOpenQueue::default(),
         }
     }
 
-    /// Fails if the kernel lacks nf_tables, or a part of it that our rules are made of.
+    /// Fails if the kernel lacks nf_tables or a feature of it that the rules use.
     pub fn probe(&mut self) -> Result<(), NetworkError> {
         let hint = |modules: &str, error: &NftError| {
             format!("load the kernel modules {modules}, or boot a kernel that has them ({error})")
@@ -95,187 +96,201 @@ impl Table {
         self.socket.has_table(self.family.into(), &self.name)
     }
 
-    /// True if a process of the first versions made the kernel's table.
-    pub fn is_of_first_versions(&mut self) -> Result<bool, NetworkError> {
+    /// Whether the kernel's table was created by one of the earliest versions.
+    pub fn is_legacy(&mut self) -> Result<bool, NetworkError> {
         let mut found = None;
-        let read = self.socket.dump(self.family.into(), GET_TABLE, &Attrs::default(), "list tables", |_, table| {
+        let result = self.socket.dump(self.family.into(), GET_TABLE, &Attrs::default(), "list tables", |_, table| {
             if attribute(table, 1).is_some_and(|name| name.strip_suffix(&[0]) == Some(self.name.as_bytes())) {
-                found = Some(attribute(table, 6).and_then(comment));
+                found = Some(attribute(table, 6).and_then(parse_comment));
             }
         });
-        read.map_err(|error| self.error(&error))?;
+        result.map_err(|error| self.error(&error))?;
         Ok(found.is_some_and(|comment| comment.as_deref() != Some(TABLE_COMMENT)))
     }
 
-    /// The constant rules. A table that an earlier process left goes on serving until the services are known.
-    pub fn configure(&mut self, place: Place) -> Result<(), NetworkError> {
+    /// Installs the static rules. A table left by an earlier process keeps serving until the Services are known.
+    pub fn configure(&mut self, config: FamilyConfig) -> Result<(), NetworkError> {
         let exists = self.exists().map_err(|e| self.error(&e))?;
         if !exists {
-            self.true_to_board = false;
+            self.in_sync = false;
         }
-        let same = self.place.is_none_or(|known| known == place);
-        if self.board.is_none() || !same {
-            self.true_to_board = false;
+        let same = self.config.is_none_or(|current| current == config);
+        if self.service_map.is_none() || !same {
+            self.in_sync = false;
         }
-        let resolver_moved = self.place.is_some_and(|known| known.resolver != place.resolver);
-        self.place = Some(place);
+        let resolver_moved = self.config.is_some_and(|current| current.resolver != config.resolver);
+        self.config = Some(config);
         if resolver_moved {
-            let services = self.board.take().map(|b| b.services()).unwrap_or_default();
-            let mut board = Board::new(place.family, place.resolver);
-            board.update(Services::All(services));
-            self.board = Some(board);
+            let services = self.service_map.take().map(|b| b.services()).unwrap_or_default();
+            let mut service_map = ServiceMap::new(config.family, config.resolver);
+            service_map.update(ServiceUpdate::All(services));
+            self.service_map = Some(service_map);
         }
-        if self.true_to_board || (exists && self.board.is_none()) {
+        if self.in_sync || (exists && self.service_map.is_none()) {
             return Ok(());
         }
         self.rebuild()
     }
 
-    /// Builds the table anew if somebody else took it, or rules of it, away.
+    /// Rebuilds the table if another process removed it or changed its number of rules.
     pub fn verify(&mut self) -> Result<(), NetworkError> {
-        let Some(place) = self.place.filter(|_| self.true_to_board) else {
+        let Some(config) = self.config.filter(|_| self.in_sync) else {
             return Ok(());
         };
-        let expected = layout::base(&place, &self.pods)
+        let expected = layout::base_ops(&config, &self.pod_prefix)
             .into_iter()
-            .chain(self.chains.iter().flat_map(|chain| balancer(chain, &place)));
-        let guards = self.board.iter().flat_map(Board::guards).map(|sources| sources.len() + 1).sum::<usize>();
-        let expected = expected.filter(|op| matches!(op, Op::AddRule { .. })).count() + guards;
+            .chain(self.chains.iter().flat_map(|chain| balancer_ops(chain, &config)));
+        let source_range_rules =
+            self.service_map.iter().flat_map(ServiceMap::source_ranges).map(|sources| sources.len() + 1).sum::<usize>();
+        let expected = expected.filter(|op| matches!(op, Op::AddRule { .. })).count() + source_range_rules;
         let found = self.socket.count_rules(self.family.into(), &self.name).map_err(|e| self.error(&e))?;
         if found == expected {
             return Ok(());
         }
-        tracing::warn!(table = self.name, found, expected, "somebody else changed the table's rules; building it anew");
-        self.true_to_board = false;
+        tracing::warn!(
+            table = self.name,
+            found,
+            expected,
+            "Service rules were modified externally; rebuilding the table"
+        );
+        self.in_sync = false;
         self.rebuild()
     }
 
-    /// The services' rules.
-    pub fn set_services(&mut self, news: Services) -> Result<(), NetworkError> {
-        let Some(place) = self.place else {
-            return Err(NetworkError::Invalid("services came before the node's network was configured".to_owned()));
+    /// Applies a Service update.
+    pub fn set_services(&mut self, update: ServiceUpdate) -> Result<(), NetworkError> {
+        let Some(config) = self.config else {
+            return Err(NetworkError::Invalid(
+                "a Service update arrived before the node's network was configured".to_owned(),
+            ));
         };
-        let news = match news {
-            Services::All(mut all) => {
+        let update = match update {
+            ServiceUpdate::All(mut all) => {
                 all.extend(self.host_ports.iter().cloned());
-                Services::All(all)
+                ServiceUpdate::All(all)
             }
-            changed @ Services::Changed(_) if self.board.is_some() => changed,
-            Services::Changed(_) => {
-                return Err(NetworkError::Invalid("changed services came before all of them".to_owned()));
+            changed @ ServiceUpdate::Changed(_) if self.service_map.is_some() => changed,
+            ServiceUpdate::Changed(_) => {
+                return Err(NetworkError::Invalid(
+                    "an incremental Service update arrived before the first full one".to_owned(),
+                ));
             }
         };
-        self.update(place, news)
+        self.update(config, update)
     }
 
-    /// The ports of this machine that lead to its pods.
+    /// Replaces the host port mappings.
     pub fn set_host_ports(&mut self, ports: &[HostPort]) -> Result<(), NetworkError> {
         let new = host_ports::entries(ports);
         let old = std::mem::replace(&mut self.host_ports, new.clone());
-        let Some(place) = self.place.filter(|_| self.board.is_some()) else {
-            // They come with the services.
+        let Some(config) = self.config.filter(|_| self.service_map.is_some()) else {
+            // They are programmed with the first full Service update.
             return Ok(());
         };
         let mut changed: BTreeMap<ServiceKey, Option<Arc<ServiceEntry>>> =
             old.iter().map(|entry| (entry.key(), None)).collect();
         changed.extend(new.into_iter().map(|entry| (entry.key(), Some(entry))));
-        self.update(place, Services::Changed(changed.into_iter().collect()))
+        self.update(config, ServiceUpdate::Changed(changed.into_iter().collect()))
     }
 
-    fn update(&mut self, place: Place, news: Services) -> Result<(), NetworkError> {
-        let board = self.board.get_or_insert_with(|| Board::new(place.family, place.resolver));
-        let step = board.update(news);
-        // Kept until the rules are in the kernel: a change that is refused now is not seen as one the next time.
-        if let Some(stale) = Stale::between(&step.old, &step.new, place.node) {
+    fn update(&mut self, config: FamilyConfig, update: ServiceUpdate) -> Result<(), NetworkError> {
+        let service_map = self.service_map.get_or_insert_with(|| ServiceMap::new(config.family, config.resolver));
+        let change = service_map.update(update);
+        // Kept until the rules are in the kernel: a change that fails now does not show up in the next diff.
+        if let Some(stale) = StaleFlows::between(&change.old, &change.new, config.node_ip) {
             self.stale.extend(stale);
         }
-        if self.true_to_board {
-            self.true_to_board = false;
-            match self.apply(&step.old, &step.new, &place) {
+        if self.in_sync {
+            self.in_sync = false;
+            match self.apply(&change.old, &change.new, &config) {
                 Ok(()) => {
-                    self.true_to_board = true;
-                    self.tidy();
+                    self.in_sync = true;
+                    self.delete_unused_chains();
                 }
                 Err(error) => {
-                    tracing::warn!(table = self.name, %error, "the table is not as it was left; building it anew");
+                    tracing::warn!(table = self.name, %error, "incremental Service update failed; rebuilding the table");
                 }
             }
         }
-        if !self.true_to_board {
+        if !self.in_sync {
             return self.rebuild();
         }
-        self.settle()
+        self.delete_stale_flows()
     }
 
-    /// Deletes chains that no service needs any more: there is one for each number of endpoints that a service ever had.
-    fn tidy(&mut self) {
-        if self.chains.len() <= self.most_chains {
+    /// Deletes unused balancer chains. One accumulates for each endpoint count that a Service has ever had.
+    fn delete_unused_chains(&mut self) {
+        if self.chains.len() <= self.chain_gc_threshold {
             return;
         }
-        let used = self.board.as_ref().map(Board::balancers).unwrap_or_default();
+        let used = self.service_map.as_ref().map(ServiceMap::balancers).unwrap_or_default();
         // In descending order: a marked chain goes to the unmarked one that precedes it.
         let mut unused: Vec<Op> =
-            self.chains.difference(&used).map(|chain| Op::DeleteChain { name: chain.chain() }).collect();
+            self.chains.difference(&used).map(|chain| Op::DeleteChain { name: chain.chain_name() }).collect();
         unused.reverse();
         match self.socket.commit(self.family.into(), &self.name, &unused) {
             Ok(()) => self.chains.retain(|chain| used.contains(chain)),
-            Err(error) => tracing::debug!(%error, "chains that nobody uses stay"),
+            Err(error) => tracing::debug!(%error, "failed to delete unused chains"),
         }
-        self.most_chains = 2 * self.chains.len() + FEW_CHAINS;
+        self.chain_gc_threshold = 2 * self.chains.len() + CHAIN_GC_SLACK;
     }
 
-    /// Deletes the flows that no longer fit; connections in the making have until [`Self::let_go`].
-    fn settle(&mut self) -> Result<(), NetworkError> {
+    /// Deletes stale UDP flows, and queues half-open connections for [`Self::delete_half_open_flows`].
+    fn delete_stale_flows(&mut self) -> Result<(), NetworkError> {
         self.half_open.add(self.stale.take_connections());
         if self.stale.is_empty() {
             return Ok(());
         }
         let stale = &self.stale;
-        delete_flows(&mut self.socket, self.family.into(), &stale.destinations(), Flows::All, |flow| stale.hits(flow))
-            .map_err(|e| self.error(&e))?;
-        self.stale = Stale::default();
+        delete_flows(&mut self.socket, self.family.into(), &stale.destinations(), FlowSelection::All, |flow| {
+            stale.is_stale(flow)
+        })
+        .map_err(|e| self.error(&e))?;
+        self.stale = StaleFlows::default();
         Ok(())
     }
 
-    /// True if [`Self::let_go`] must be called from now on, each time after a while, until it says that it is done.
-    pub fn must_let_go(&mut self) -> bool {
-        self.half_open.begin()
+    /// Returns `true` if the caller must now call [`Self::delete_half_open_flows`] periodically, until that returns
+    /// `false`.
+    pub fn start_half_open_cleanup(&mut self) -> bool {
+        self.half_open.start_ticking()
     }
 
-    /// Deletes the flows of connections that were being made to an endpoint that went, and that it did not answer since the
-    /// last call. True if there may be more.
-    pub fn let_go(&mut self) -> bool {
-        let Some(stale) = self.half_open.turn() else {
+    /// Deletes the flows of half-open connections to removed endpoints that have seen no reply since the last call.
+    /// Returns `true` if more may be queued.
+    pub fn delete_half_open_flows(&mut self) -> bool {
+        let Some(stale) = self.half_open.tick() else {
             return false;
         };
         if !stale.is_empty()
-            && let Err(error) =
-                delete_flows(&mut self.socket, self.family.into(), &stale.destinations(), Flows::Unanswered, |flow| {
-                    stale.hits(flow)
-                })
+            && let Err(error) = delete_flows(
+                &mut self.socket,
+                self.family.into(),
+                &stale.destinations(),
+                FlowSelection::Unreplied,
+                |flow| stale.is_stale(flow),
+            )
         {
-            tracing::warn!(%error, "connections to endpoints that are gone wait until their clients give up");
+            tracing::warn!(%error, "failed to delete half-open flows to removed endpoints; their clients will time out");
         }
         true
     }
 
-    /// The family of its packets.
     pub fn family(&self) -> IpFamily {
         self.family
     }
 
-    /// It has been told the node's place.
     pub fn is_configured(&self) -> bool {
-        self.place.is_some()
+        self.config.is_some()
     }
 
     /// Deletes the table.
     pub fn teardown(&mut self) -> Result<(), NetworkError> {
-        self.place = None;
-        self.board = None;
+        self.config = None;
+        self.service_map = None;
         self.host_ports.clear();
-        self.true_to_board = false;
-        self.stale = Stale::default();
+        self.in_sync = false;
+        self.stale = StaleFlows::default();
         self.chains.clear();
         self.socket.commit(self.family.into(), &self.name, &[Op::AddTable, Op::DeleteTable]).map_err(|e| self.error(&e))
     }
@@ -284,10 +299,10 @@ impl Table {
         &mut self,
         old: &crate::rules::model::Ruleset,
         new: &crate::rules::model::Ruleset,
-        place: &Place,
+        config: &FamilyConfig,
     ) -> Result<(), NftError> {
         for transaction in diff::diff(old, new, &self.chains) {
-            self.socket.commit(self.family.into(), &self.name, &encode::transaction(&transaction, place))?;
+            self.socket.commit(self.family.into(), &self.name, &encode::transaction(&transaction, config))?;
             self.chains.extend(transaction.iter().filter_map(|change| match change {
                 diff::Change::Chain(balancer) => Some(*balancer),
                 _ => None,
@@ -297,32 +312,32 @@ impl Table {
     }
 
     fn rebuild(&mut self) -> Result<(), NetworkError> {
-        let Some(place) = self.place else {
+        let Some(config) = self.config else {
             return Ok(());
         };
-        let all = self.board.as_ref().map(Board::all).unwrap_or_default();
-        let remembered = self.remembered();
-        let ops = encode::rebuild(&all, &place, &self.pods, remembered);
+        let all = self.service_map.as_ref().map(ServiceMap::snapshot).unwrap_or_default();
+        let affinity_entries = self.read_affinity_entries();
+        let ops = encode::rebuild(&all, &config, &self.pod_prefix, affinity_entries);
         self.socket.commit(self.family.into(), &self.name, &ops).map_err(|e| self.error(&e))?;
         self.chains = all.balancers();
-        self.true_to_board = self.board.is_some();
-        self.settle()
+        self.in_sync = self.service_map.is_some();
+        self.delete_stale_flows()
     }
 
-    /// The clients with affinity that the kernel's table knows, by map; none if there is no such table.
-    fn remembered(&mut self) -> Vec<(&'static str, Vec<Element>)> {
+    /// Reads the session affinity entries from the kernel, by map. Empty if the table does not exist.
+    fn read_affinity_entries(&mut self) -> Vec<(&'static str, Vec<Element>)> {
         let mut all = Vec::new();
         for map in [layout::BY_ADDRESS.affinity, layout::BY_PORT.affinity] {
             let mut attrs = Attrs::default();
             attrs.text(1, &self.name).text(2, map);
             let mut found = Vec::new();
-            let read = self.socket.dump(self.family.into(), GET_ELEMENTS, &attrs, "list affinities", |_, body| {
+            let result = self.socket.dump(self.family.into(), GET_ELEMENTS, &attrs, "list affinities", |_, body| {
                 let elements = attribute(body, 3).unwrap_or_default();
-                found.extend(attributes(elements).filter_map(|(_, element)| remembered_element(element)));
+                found.extend(attributes(elements).filter_map(|(_, element)| parse_affinity_entry(element)));
             });
-            match read {
+            match result {
                 Err(error) if error.errno() != Some(libc::ENOENT) => {
-                    tracing::warn!(map, %error, "affinities are forgotten");
+                    tracing::warn!(map, %error, "failed to read session affinity entries; they are lost");
                 }
                 _ => all.push((map, found)),
             }
@@ -335,10 +350,10 @@ impl Table {
     }
 }
 
-fn remembered_element(element: &[u8]) -> Option<Element> {
+fn parse_affinity_entry(element: &[u8]) -> Option<Element> {
     let be64 = |kind| Some(u64::from_be_bytes(attribute(element, kind)?.try_into().ok()?));
-    let (timeout, left) = (be64(4)?, be64(5)?);
+    let (timeout, remaining) = (be64(4)?, be64(5)?);
     let key = attribute(attribute(element, 1)?, 1)?.to_vec();
     let data = Some(Data::Value(attribute(attribute(element, 2)?, 1)?.to_vec()));
-    (left > 0).then_some(Element { key, data, timeout_ms: Some((timeout, left)) })
+    (remaining > 0).then_some(Element { key, data, timeout_ms: Some((timeout, remaining)) })
 }

@@ -1,40 +1,43 @@
-//! The tables of both families. One that the node has no address of is not there.
+//! The Service tables of both IP families. A family in which the node has no address has no table.
 
-use crate::border::{HostPort, IpFamily, NetworkError, Services};
+use crate::interface::{HostPort, IpFamily, NetworkError, ServiceUpdate};
 use crate::nft::NftSocket;
-use crate::rules::place::Place;
-use crate::rules::table::Table;
+use crate::rules::family_config::FamilyConfig;
+use crate::rules::table::ServiceTable;
 
-/// Our tables of one network namespace. Blocking.
-pub struct Tables([Table; 2]);
+/// The Service tables of one network namespace. Blocking.
+pub struct ServiceTables([ServiceTable; 2]);
 
-impl Tables {
-    /// Tables that are not looked at yet. `pods`: how pods' interfaces' names begin.
-    pub fn new(name: &str, pods: &str, sockets: [NftSocket; 2]) -> Self {
+impl ServiceTables {
+    /// `pod_prefix` is the name prefix of pod interfaces. Does not touch the kernel yet.
+    pub fn new(name: &str, pod_prefix: &str, sockets: [NftSocket; 2]) -> Self {
         let [v4, v6] = sockets;
-        Self([Table::new(IpFamily::V4, name, pods, v4), Table::new(IpFamily::V6, name, pods, v6)])
+        Self([
+            ServiceTable::new(IpFamily::V4, name, pod_prefix, v4),
+            ServiceTable::new(IpFamily::V6, name, pod_prefix, v6),
+        ])
     }
 
-    /// Fails if the kernel lacks nf_tables, or a part of it that our rules are made of. What only IPv6 needs is looked for when a
-    /// node has it.
+    /// Fails if the kernel lacks nf_tables or a feature of it that the rules use. IPv6 support is probed only when the
+    /// node is configured with it.
     pub fn probe(&mut self) -> Result<(), NetworkError> {
         self.0[0].probe()
     }
 
-    /// True if a process of the first versions made the kernel's table.
-    pub fn are_of_first_versions(&mut self) -> Result<bool, NetworkError> {
-        self.0[0].is_of_first_versions()
+    /// Whether the kernel's table was created by one of the earliest versions.
+    pub fn is_legacy(&mut self) -> Result<bool, NetworkError> {
+        self.0[0].is_legacy()
     }
 
-    /// The constant rules of the node's families.
-    pub fn configure(&mut self, places: &[Place]) -> Result<(), NetworkError> {
+    /// Installs the static rules for the node's families.
+    pub fn configure(&mut self, configs: &[FamilyConfig]) -> Result<(), NetworkError> {
         for table in &mut self.0 {
-            match places.iter().find(|place| place.family == table.family()) {
-                Some(place) => {
+            match configs.iter().find(|config| config.family == table.family()) {
+                Some(config) => {
                     if table.family() == IpFamily::V6 && !table.is_configured() {
                         table.probe()?;
                     }
-                    table.configure(*place)?;
+                    table.configure(*config)?;
                 }
                 None if table.is_configured() => table.teardown()?,
                 None => {}
@@ -43,33 +46,36 @@ impl Tables {
         Ok(())
     }
 
-    /// The services' rules.
-    pub fn set_services(&mut self, news: &Services) -> Result<(), NetworkError> {
-        if self.used().next().is_none() {
-            return Err(NetworkError::Invalid("services came before the node's network was configured".to_owned()));
+    /// Applies a Service update.
+    pub fn set_services(&mut self, update: &ServiceUpdate) -> Result<(), NetworkError> {
+        if self.configured().next().is_none() {
+            return Err(NetworkError::Invalid(
+                "a Service update arrived before the node's network was configured".to_owned(),
+            ));
         }
-        self.used().try_for_each(|table| table.set_services(news.clone()))
+        self.configured().try_for_each(|table| table.set_services(update.clone()))
     }
 
-    /// The ports of this machine that lead to its pods. Tables that come into use later need them too.
+    /// Replaces the host port mappings, also in unconfigured tables, which may come into use later.
     pub fn set_host_ports(&mut self, ports: &[HostPort]) -> Result<(), NetworkError> {
         self.0.iter_mut().try_for_each(|table| table.set_host_ports(ports))
     }
 
-    /// Builds a table anew if somebody else took it, or rules of it, away.
+    /// Rebuilds a table if another process removed it or changed its number of rules.
     pub fn verify(&mut self) -> Result<(), NetworkError> {
-        self.used().try_for_each(Table::verify)
+        self.configured().try_for_each(ServiceTable::verify)
     }
 
-    /// True if [`Self::let_go`] must be called from now on, each time after a while, until it says that it is done.
-    pub fn must_let_go(&mut self) -> bool {
-        // Each is to be asked.
-        self.0.iter_mut().fold(false, |must, table| table.must_let_go() | must)
+    /// Returns `true` if the caller must now call [`Self::delete_half_open_flows`] periodically, until that returns
+    /// `false`.
+    pub fn start_half_open_cleanup(&mut self) -> bool {
+        // No short-circuit: both tables must be called.
+        self.0.iter_mut().fold(false, |started, table| table.start_half_open_cleanup() | started)
     }
 
-    /// Frees who was connecting to endpoints that went. True if there may be more.
-    pub fn let_go(&mut self) -> bool {
-        self.0.iter_mut().fold(false, |more, table| table.let_go() | more)
+    /// Deletes the flows of half-open connections to removed endpoints. Returns `true` if more may be queued.
+    pub fn delete_half_open_flows(&mut self) -> bool {
+        self.0.iter_mut().fold(false, |more, table| table.delete_half_open_flows() | more)
     }
 
     /// Deletes the tables.
@@ -79,7 +85,7 @@ impl Tables {
         v4.teardown().and(if had_v6 { v6.teardown() } else { Ok(()) })
     }
 
-    fn used(&mut self) -> impl Iterator<Item = &mut Table> {
+    fn configured(&mut self) -> impl Iterator<Item = &mut ServiceTable> {
         self.0.iter_mut().filter(|table| table.is_configured())
     }
 }

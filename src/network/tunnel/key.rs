@@ -7,24 +7,23 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// A private key (X25519). It stays on this node.
+/// An X25519 private key. It never leaves this node.
 #[derive(Clone)]
 pub struct PrivateKey([u8; 32]);
 
 impl PrivateKey {
-    /// A new one.
     pub fn generate() -> Self {
         Self(rand::random())
     }
 
-    /// That of a file, which is made if there is none.
+    /// Loads the key from a file, or creates the file with a new key.
     ///
     /// # Errors
     /// The file cannot be read or written.
-    pub fn of_file(path: &Path) -> io::Result<Self> {
+    pub fn load_or_create(path: &Path) -> io::Result<Self> {
         match fs::read(path) {
             Ok(bytes) if bytes.len() == 32 => return Ok(Self(bytes.try_into().unwrap_or_default())),
-            // Cut off by a crash: nobody knows such a key.
+            // Truncated by a crash, so it was never published.
             Ok(_) => fs::remove_file(path)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -36,17 +35,16 @@ impl PrivateKey {
         Ok(key)
     }
 
-    /// What the other nodes know it by.
     pub fn public(&self) -> PublicKey {
         PublicKey(x25519::PublicKey::from(&self.secret()).to_bytes())
     }
 
-    /// For the protocol.
+    /// The key in boringtun's type.
     pub(super) fn secret(&self) -> StaticSecret {
         StaticSecret::from(self.0)
     }
 
-    /// For the kernel.
+    /// The raw key, for kernel WireGuard.
     pub fn bytes(&self) -> [u8; 32] {
         self.0
     }
@@ -65,14 +63,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_node_keeps_its_key_and_nobody_else_reads_it() {
+    fn key_is_persistent_and_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
-        let key = PrivateKey::of_file(&path).unwrap();
-        assert_eq!(PrivateKey::of_file(&path).unwrap().public(), key.public());
+        let key = PrivateKey::load_or_create(&path).unwrap();
+        assert_eq!(PrivateKey::load_or_create(&path).unwrap().public(), key.public());
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(&path, b"short").unwrap();
-        assert_ne!(PrivateKey::of_file(&path).unwrap().public(), key.public());
+        assert_ne!(PrivateKey::load_or_create(&path).unwrap().public(), key.public());
         assert!(!format!("{key:?}").contains(&format!("{:?}", key.bytes())));
     }
 }

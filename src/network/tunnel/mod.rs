@@ -1,8 +1,8 @@
-//! A tunnel of the agent's own for kernels without WireGuard: the same protocol, spoken by threads of this process between a TUN
-//! interface and UDP.
+//! Userspace WireGuard for kernels without the module: threads of the agent move packets between a TUN interface and
+//! UDP.
 //!
-//! What seals is boringtun's: keys are agreed by Noise, renewed every two minutes, and no packet counts twice. Here packets are led from
-//! one side to the other, many at a time.
+//! boringtun does the cryptography: Noise key agreement, rekeying every two minutes and replay protection. This module
+//! does the batched packet I/O.
 
 mod batch;
 mod key;
@@ -12,10 +12,10 @@ mod worker;
 
 pub use key::PrivateKey;
 
-use crate::links::backends::SealedPeer;
+use crate::links::backends::EncryptedPeer;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use parking_lot::RwLock;
-use peer::Own;
+use peer::LocalNode;
 use peers::Peers;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
@@ -26,23 +26,23 @@ use std::thread::JoinHandle;
 use tun_rs::{DeviceBuilder, SyncDevice};
 use worker::Worker;
 
-/// Two directions at two nodes share a processor with all else: more threads are not faster.
-const MOST_WORKERS: usize = 4;
-/// Handshakes that are answered in a second without further ado.
-const HANDSHAKES: u64 = 200;
-/// What a burst may fill while the thread does something else.
+/// Both directions share the CPUs with everything else, so more threads are not faster.
+const MAX_WORKERS: usize = 4;
+/// Handshakes per second that are answered without a cookie challenge.
+const HANDSHAKE_RATE_LIMIT: u64 = 200;
+/// Absorbs bursts while the thread is busy.
 const SOCKET_BUFFER: usize = 4 << 20;
 
-/// What all threads share.
+/// State shared by the worker threads.
 struct Shared {
-    own: Own,
+    local: LocalNode,
     peers: RwLock<Arc<Peers>>,
     stop: EventFd,
-    /// A thread has ended by itself.
+    /// A worker has exited with an error.
     broken: AtomicBool,
 }
 
-/// The tunnel; it ends when this is dropped. Its interface stays, so that nothing leaves unsealed meanwhile.
+/// The tunnel stops when dropped. Its interface persists, so that no packet leaves unencrypted in the meantime.
 pub struct Tunnel {
     shared: Arc<Shared>,
     workers: Vec<JoinHandle<()>>,
@@ -50,45 +50,46 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    /// Opens the interface and the port in the calling thread's network namespace. The interface is not up yet.
+    /// Opens the interface and the UDP port in the calling thread's network namespace. The interface is not brought up.
     ///
     /// # Errors
-    /// The kernel has no TUN interfaces, or somebody else has the port.
-    pub fn open(name: &str, local: SocketAddr, mtu: u32, key: &PrivateKey) -> io::Result<Self> {
-        let count = std::thread::available_parallelism().map_or(1, usize::from).min(MOST_WORKERS);
-        let first = device(name)?;
-        let mut ends = Vec::new();
+    /// The kernel does not support TUN, or the port is in use.
+    pub fn open(name: &str, listen_addr: SocketAddr, mtu: u32, key: &PrivateKey) -> io::Result<Self> {
+        let count = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_WORKERS);
+        let first = open_tun(name)?;
+        let mut queues = Vec::new();
         for _ in 1..count {
-            ends.push((first.try_clone()?, socket(local)?));
+            queues.push((first.try_clone()?, bind_socket(listen_addr)?));
         }
-        ends.push((first, socket(local)?));
+        queues.push((first, bind_socket(listen_addr)?));
         let shared = Arc::new(Shared {
-            own: Own::new(key, HANDSHAKES)?,
+            local: LocalNode::new(key, HANDSHAKE_RATE_LIMIT)?,
             peers: RwLock::default(),
             stop: EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?,
             broken: AtomicBool::new(false),
         });
         let mut workers = Vec::new();
-        for (number, (device, socket)) in ends.into_iter().enumerate() {
+        for (index, (device, socket)) in queues.into_iter().enumerate() {
             device.set_nonblocking(true)?;
-            let worker = Worker::new(Arc::clone(&shared), device, socket, mtu, number == 0)?;
-            let thread = std::thread::Builder::new().name(format!("tunnel-{number}"));
+            let worker = Worker::new(Arc::clone(&shared), device, socket, mtu, index == 0)?;
+            let thread = std::thread::Builder::new().name(format!("tunnel-{index}"));
             workers.push(thread.spawn(move || worker.run())?);
         }
         Ok(Self { shared, workers, mtu })
     }
 
-    /// These are the other nodes. Who is known already stays in touch.
-    pub fn set_peers(&self, peers: &[SealedPeer]) {
-        let known = Arc::clone(&self.shared.peers.read());
-        let next = known.next(peers, &self.shared.own);
+    /// Replaces the peers. Unchanged peers keep their sessions.
+    pub fn set_peers(&self, peers: &[EncryptedPeer]) {
+        let current = Arc::clone(&self.shared.peers.read());
+        let next = current.updated(peers, &self.shared.local);
         *self.shared.peers.write() = Arc::new(next);
-        // Those that are new are greeted. It cannot be full: who hears it empties it.
-        let _ = self.shared.own.bell.write(1);
+        // Wakes the timer thread to start handshakes with new peers. The write cannot overflow, because the reader
+        // resets the counter.
+        let _ = self.shared.local.waker.write(1);
     }
 
-    /// It works, for packets of this size.
-    pub fn carries(&self, mtu: u32) -> bool {
+    /// Whether the tunnel is working and was opened with this MTU.
+    pub fn is_healthy_with_mtu(&self, mtu: u32) -> bool {
         self.mtu == mtu && !self.shared.broken.load(Ordering::Relaxed)
     }
 }
@@ -97,14 +98,14 @@ impl Drop for Tunnel {
     fn drop(&mut self) {
         if self.shared.stop.write(1).is_ok() {
             for worker in self.workers.drain(..) {
-                // One that has panicked has ended, too.
+                // An error means that the worker panicked, so it has stopped too.
                 let _ = worker.join();
             }
         }
     }
 }
 
-fn device(name: &str) -> io::Result<SyncDevice> {
+fn open_tun(name: &str) -> io::Result<SyncDevice> {
     let device = DeviceBuilder::new()
         .name(name)
         .inherit_enable_state()
@@ -116,14 +117,14 @@ fn device(name: &str) -> io::Result<SyncDevice> {
     Ok(device)
 }
 
-/// One for each thread: the kernel gives all of a node's packets to the same.
-fn socket(local: SocketAddr) -> io::Result<std::net::UdpSocket> {
+/// One socket per thread. With `SO_REUSEPORT` the kernel sends all of a peer's packets to the same one.
+fn bind_socket(local: SocketAddr) -> io::Result<std::net::UdpSocket> {
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
     if local.is_ipv6() {
         socket.set_only_v6(true)?;
     }
     socket.set_reuse_port(true)?;
-    // The system may allow less.
+    // Best effort: the system's limit may be lower.
     let _ = (socket.set_recv_buffer_size(SOCKET_BUFFER), socket.set_send_buffer_size(SOCKET_BUFFER));
     socket.bind(&local.into())?;
     Ok(socket.into())

@@ -1,7 +1,7 @@
-//! Another node at the end of the tunnel.
+//! A tunnel peer and its WireGuard session.
 
 use super::PrivateKey;
-use crate::links::backends::SealedPeer;
+use crate::links::backends::EncryptedPeer;
 use boringtun::noise::errors::WireGuardError::{InvalidAeadTag, NoCurrentSession, WrongIndex};
 use boringtun::noise::rate_limiter::RateLimiter;
 use boringtun::noise::{Tunn, TunnResult};
@@ -14,126 +14,131 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Room for what the protocol adds to a packet, and for the longest of its own messages.
-pub const ROOM: usize = 256;
+/// Buffer space for the protocol's per-packet overhead, and for its longest control message.
+pub const MAX_OVERHEAD: usize = 256;
 
-/// Between two questions for a key that were not asked for the sake of a packet.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Minimum interval between handshakes that no outgoing packet triggered.
+const MIN_HANDSHAKE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This node's side of all conversations.
-pub struct Own {
-    /// Its key.
+/// This node's side of all sessions.
+pub struct LocalNode {
     pub private: x25519::StaticSecret,
-    /// What others know it by.
     pub public: x25519::PublicKey,
-    /// Bounds what strangers make it do. Each conversation has a bound of its own beside it: when a node starts, all others answer it
-    /// at once.
+    /// Limits the work that unauthenticated senders can cause. Each session has its own limiter too, because all peers
+    /// answer at once when a node starts.
     pub limiter: RateLimiter,
-    /// Rung when a conversation begins.
-    pub bell: Arc<EventFd>,
+    /// Signalled when a session becomes active.
+    pub waker: Arc<EventFd>,
 }
 
-impl Own {
-    /// With nobody to talk to yet. `handshakes`: so many are answered in a second without further ado.
+impl LocalNode {
+    /// `handshake_rate_limit` is the number of handshakes per second that are answered without a cookie challenge.
     ///
     /// # Errors
-    /// The process has too many files.
-    pub fn new(key: &PrivateKey, handshakes: u64) -> io::Result<Self> {
+    /// The process has too many open files.
+    pub fn new(key: &PrivateKey, handshake_rate_limit: u64) -> io::Result<Self> {
         let private = key.secret();
         let public = x25519::PublicKey::from(&private);
-        let bell = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        Ok(Self { private, public, limiter: RateLimiter::new(&public, handshakes), bell: Arc::new(bell) })
+        let waker = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
+        Ok(Self { private, public, limiter: RateLimiter::new(&public, handshake_rate_limit), waker: Arc::new(waker) })
     }
 }
 
-/// What came of a datagram.
-pub enum Opened {
-    /// So many bytes of a packet for this node.
+/// The result of decrypting a datagram.
+pub enum Decrypted {
+    /// An IP packet of this length.
     Packet(usize),
-    /// It was of the protocol's own.
-    Nothing,
-    /// It is sealed with a key that this node does not have: it may have been started again.
-    Foreign,
+    /// A control message, or a datagram that was dropped.
+    NoPacket,
+    /// Encrypted with a session key that this node does not have, perhaps because it restarted.
+    UnknownSession,
 }
 
-/// The conversation with it.
+/// The session with one peer.
 pub struct Peer {
-    /// Who it is.
-    pub known: SealedPeer,
+    pub config: EncryptedPeer,
     tunn: Mutex<Tunn>,
-    /// There is something to be done from time to time.
+    /// The session's timers need to run.
     live: AtomicBool,
-    /// Rung when that begins.
-    bell: Arc<EventFd>,
-    greeted: Mutex<Option<Instant>>,
-    /// It has not been greeted yet.
-    new: AtomicBool,
+    /// Signalled when `live` becomes true.
+    waker: Arc<EventFd>,
+    last_handshake: Mutex<Option<Instant>>,
+    /// The initial handshake has not been sent yet.
+    needs_handshake: AtomicBool,
 }
 
 impl Peer {
-    /// Nothing is said yet. `index`: a number that no other conversation has, below 2^24.
-    pub fn new(known: SealedPeer, index: u32, own: &Own) -> Self {
-        let public = x25519::PublicKey::from(known.key.0);
-        let tunn = Tunn::new(own.private.clone(), public, None, None, index, None);
-        let (live, bell) = (AtomicBool::new(false), Arc::clone(&own.bell));
-        Self { known, tunn: Mutex::new(tunn), live, bell, greeted: Mutex::default(), new: AtomicBool::new(true) }
+    /// `index` is the session's unique ID, below 2^24.
+    pub fn new(config: EncryptedPeer, index: u32, local: &LocalNode) -> Self {
+        let public = x25519::PublicKey::from(config.key.0);
+        let tunn = Tunn::new(local.private.clone(), public, None, None, index, None);
+        let (live, waker) = (AtomicBool::new(false), Arc::clone(&local.waker));
+        Self {
+            config,
+            tunn: Mutex::new(tunn),
+            live,
+            waker,
+            last_handshake: Mutex::default(),
+            needs_handshake: AtomicBool::new(true),
+        }
     }
 
     fn wake(&self) {
         if !self.live.swap(true, Ordering::Relaxed) {
-            // It cannot be full: who hears it empties it.
-            let _ = self.bell.write(1);
+            // The write cannot overflow, because the reader resets the counter.
+            let _ = self.waker.write(1);
         }
     }
 
-    /// Seals a packet into `out`, which has [`ROOM`] more than the packet; gives the length of what is to be sent. Without a key yet the
-    /// packet waits, and that is the question for one.
-    pub fn seal(&self, packet: &[u8], out: &mut [u8]) -> Option<usize> {
+    /// Encrypts a packet into `out`, which must be [`MAX_OVERHEAD`] longer than the packet, and returns the length to
+    /// send. Without a session key the packet is queued, and the output is a handshake initiation.
+    pub fn encrypt(&self, packet: &[u8], out: &mut [u8]) -> Option<usize> {
         self.wake();
-        sent(&self.tunn.lock().encapsulate(packet, out))
+        outgoing_len(&self.tunn.lock().encapsulate(packet, out))
     }
 
-    /// Asks for a key, unless that is under way or was done just now: anybody can send what cannot be opened.
-    pub fn greet(&self, out: &mut [u8]) -> Option<usize> {
-        let mut greeted = self.greeted.lock();
-        if greeted.is_some_and(|then| then.elapsed() < PAUSE) {
+    /// Starts a handshake unless one is in progress or was just sent. Rate limited, because anyone can send
+    /// undecryptable datagrams.
+    pub fn initiate_handshake(&self, out: &mut [u8]) -> Option<usize> {
+        let mut last_handshake = self.last_handshake.lock();
+        if last_handshake.is_some_and(|last| last.elapsed() < MIN_HANDSHAKE_INTERVAL) {
             return None;
         }
-        *greeted = Some(Instant::now());
+        *last_handshake = Some(Instant::now());
         self.wake();
-        sent(&self.tunn.lock().format_handshake_initiation(out, false))
+        outgoing_len(&self.tunn.lock().format_handshake_initiation(out, false))
     }
 
-    /// Greets it if that was never done. It may have tried to speak before this node knew it, and would be silent for 5 s now.
-    pub fn hail(&self, out: &mut [u8]) -> Option<usize> {
-        if self.new.swap(false, Ordering::Relaxed) { self.greet(out) } else { None }
+    /// Starts the first handshake, once. The peer may have tried before this node knew it, and would then wait 5 s.
+    pub fn initial_handshake(&self, out: &mut [u8]) -> Option<usize> {
+        if self.needs_handshake.swap(false, Ordering::Relaxed) { self.initiate_handshake(out) } else { None }
     }
 
-    /// Opens a datagram into `out`. What is to be answered is handed to `answer`.
-    pub fn open(&self, from: IpAddr, datagram: &[u8], out: &mut [u8], mut answer: impl FnMut(&[u8])) -> Opened {
+    /// Decrypts a datagram into `out`. Datagrams for the peer are passed to `send`.
+    pub fn decrypt(&self, from: IpAddr, datagram: &[u8], out: &mut [u8], mut send: impl FnMut(&[u8])) -> Decrypted {
         self.wake();
         let mut tunn = self.tunn.lock();
         let (length, sender) = match tunn.decapsulate(Some(from), datagram, out) {
             TunnResult::WriteToTunnelV4(packet, sender) => (packet.len(), IpAddr::V4(sender)),
             TunnResult::WriteToTunnelV6(packet, sender) => (packet.len(), IpAddr::V6(sender)),
-            TunnResult::Err(NoCurrentSession | WrongIndex | InvalidAeadTag) => return Opened::Foreign,
-            TunnResult::Err(_) => return Opened::Nothing,
-            agreed => {
-                if let TunnResult::WriteToNetwork(reply) = agreed {
-                    answer(reply);
+            TunnResult::Err(NoCurrentSession | WrongIndex | InvalidAeadTag) => return Decrypted::UnknownSession,
+            TunnResult::Err(_) => return Decrypted::NoPacket,
+            control => {
+                if let TunnResult::WriteToNetwork(reply) = control {
+                    send(reply);
                 }
-                // With the new key go the packets that waited for it.
-                while let TunnResult::WriteToNetwork(waited) = tunn.decapsulate(None, &[], out) {
-                    answer(waited);
+                // Send the packets that were queued for the new session key.
+                while let TunnResult::WriteToNetwork(queued) = tunn.decapsulate(None, &[], out) {
+                    send(queued);
                 }
-                return Opened::Nothing;
+                return Decrypted::NoPacket;
             }
         };
-        let own = self.known.ranges.iter().any(|range| range.contains(&sender));
-        if own { Opened::Packet(length) } else { Opened::Nothing }
+        let is_allowed = self.config.allowed_ips.iter().any(|range| range.contains(&sender));
+        if is_allowed { Decrypted::Packet(length) } else { Decrypted::NoPacket }
     }
 
-    /// Renews keys and forgets old ones. Gives what is to be sent for it.
+    /// Runs the rekey and expiry timers. Returns the length of a datagram to send, if any.
     pub fn tick(&self, out: &mut [u8]) -> Option<usize> {
         if !self.live.load(Ordering::Relaxed) {
             return None;
@@ -143,17 +148,17 @@ impl Peer {
                 self.live.store(false, Ordering::Relaxed);
                 None
             }
-            result => sent(&result),
+            result => outgoing_len(&result),
         }
     }
 
-    /// [`Peer::tick`] has something to look at.
+    /// Whether [`Peer::tick`] needs to run.
     pub fn is_live(&self) -> bool {
         self.live.load(Ordering::Relaxed)
     }
 }
 
-fn sent(result: &TunnResult<'_>) -> Option<usize> {
+fn outgoing_len(result: &TunnResult<'_>) -> Option<usize> {
     match result {
         TunnResult::WriteToNetwork(packet) => Some(packet.len()),
         _ => None,

@@ -1,8 +1,8 @@
-//! A thread of the tunnel: seals what comes from this node's pods, and opens what comes from others.
+//! A tunnel worker thread: encrypts packets from this node's pods and decrypts datagrams from other nodes.
 
 use super::Shared;
 use super::batch::Batch;
-use super::peer::{Opened, ROOM};
+use super::peer::{Decrypted, MAX_OVERHEAD};
 use super::peers::Peers;
 use boringtun::noise::handshake::parse_handshake_anon;
 use boringtun::noise::{Packet, Tunn, TunnResult};
@@ -17,176 +17,177 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tun_rs::{GROTable, IDEAL_BATCH_SIZE, SyncDevice, VIRTIO_NET_HDR_LEN};
 
-/// The largest packet that there is, or that the kernel makes of several.
-const LARGEST: usize = 65_536;
-/// Looks at one side before the other has its turn.
-const TURNS: usize = 8;
-/// Times of the protocol are in whole seconds.
-const TICK: Duration = Duration::from_secs(1);
+/// The largest IP packet, including those that the kernel coalesces.
+const MAX_PACKET_LEN: usize = 65_536;
+/// Reads in one direction before the other gets its turn.
+const MAX_READS_PER_POLL: usize = 8;
+/// The protocol's timers have a resolution of one second.
+const TIMER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The thread's own ends.
+/// Owns one TUN queue and one UDP socket.
 pub struct Worker {
     shared: Arc<Shared>,
     device: SyncDevice,
     socket: UdpSocket,
     state: UdpSocketState,
     batch: Batch,
-    /// One of the threads renews keys.
-    keeps_time: bool,
+    /// Exactly one worker runs the rekey timers.
+    runs_timers: bool,
     mtu: usize,
 }
 
 impl Worker {
-    /// With a queue of the interface and a socket.
     pub fn new(
         shared: Arc<Shared>,
         device: SyncDevice,
         socket: UdpSocket,
         mtu: u32,
-        keeps_time: bool,
+        runs_timers: bool,
     ) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        let mtu = usize::try_from(mtu).unwrap_or(LARGEST).min(LARGEST);
-        Ok(Self { shared, device, socket, state, batch: Batch::new(mtu + ROOM), keeps_time, mtu })
+        let mtu = usize::try_from(mtu).unwrap_or(MAX_PACKET_LEN).min(MAX_PACKET_LEN);
+        Ok(Self { shared, device, socket, state, batch: Batch::new(mtu + MAX_OVERHEAD), runs_timers, mtu })
     }
 
-    /// Works until the tunnel ends.
+    /// Runs until the tunnel stops.
     pub fn run(mut self) {
-        if let Err(error) = self.work() {
-            // Somebody has taken the interface away. It is made again when the host is looked at.
-            tracing::warn!(%error, "the tunnel to other nodes is broken");
+        if let Err(error) = self.event_loop() {
+            // The interface was removed. The next verification of the host's network recreates it.
+            tracing::warn!(%error, "tunnel worker failed");
             self.shared.broken.store(true, Ordering::Relaxed);
         }
     }
 
-    fn work(&mut self) -> io::Result<()> {
-        let (mut outward, mut inward) = (Outward::new(self.mtu), Inward::new());
-        let mut ticked = Instant::now();
+    fn event_loop(&mut self) -> io::Result<()> {
+        let (mut outbound, mut inbound) = (OutboundBuffers::new(self.mtu), InboundBuffers::new());
+        let mut last_tick = Instant::now();
         loop {
-            let live = self.keeps_time && self.shared.peers.read().all().any(|peer| peer.is_live());
+            let live = self.runs_timers && self.shared.peers.read().iter().any(|peer| peer.is_live());
             let timeout = if live { PollTimeout::from(1000_u16) } else { PollTimeout::NONE };
-            let mut sides = [
+            let mut fds = [
                 PollFd::new(self.device.as_fd(), PollFlags::POLLIN),
                 PollFd::new(self.socket.as_fd(), PollFlags::POLLIN),
                 PollFd::new(self.shared.stop.as_fd(), PollFlags::POLLIN),
-                PollFd::new(self.shared.own.bell.as_fd(), PollFlags::POLLIN),
+                PollFd::new(self.shared.local.waker.as_fd(), PollFlags::POLLIN),
             ];
-            // Only who keeps the time listens to the bell.
-            let listened = if self.keeps_time { 4 } else { 3 };
-            match poll(sides.get_mut(..listened).unwrap_or_default(), timeout) {
+            // Only the timer thread polls the waker.
+            let fd_count = if self.runs_timers { 4 } else { 3 };
+            match poll(fds.get_mut(..fd_count).unwrap_or_default(), timeout) {
                 Err(nix::Error::EINTR) => continue,
                 polled => drop(polled?),
             }
-            let [packets, datagrams, stop, rung] = sides.map(|side| side.any().unwrap_or(true));
+            let [packets, datagrams, stop, woken] = fds.map(|fd| fd.any().unwrap_or(true));
             if stop {
                 return Ok(());
             }
-            if rung && self.keeps_time {
-                let _ = self.shared.own.bell.read();
+            if woken && self.runs_timers {
+                let _ = self.shared.local.waker.read();
             }
             let peers = Arc::clone(&self.shared.peers.read());
-            if rung && self.keeps_time {
-                self.hail(&peers);
+            if woken && self.runs_timers {
+                self.send_initial_handshakes(&peers);
             }
             if packets {
-                self.seal(&peers, &mut outward)?;
+                self.process_outbound(&peers, &mut outbound)?;
             }
             if datagrams {
-                self.open(&peers, &mut inward)?;
+                self.process_inbound(&peers, &mut inbound)?;
             }
-            if self.keeps_time && ticked.elapsed() >= TICK {
-                ticked = Instant::now();
+            if self.runs_timers && last_tick.elapsed() >= TIMER_INTERVAL {
+                last_tick = Instant::now();
                 self.tick(&peers);
             }
         }
     }
 
-    /// From pods to other nodes.
-    fn seal(&mut self, peers: &Peers, buffers: &mut Outward) -> io::Result<()> {
-        let line = (&self.socket, &self.state);
-        for _ in 0..TURNS {
-            let Outward { whole, packets, sizes } = buffers;
-            let count = match self.device.recv_multiple(whole, packets, sizes, 0) {
+    /// Encrypts packets from the TUN interface and sends them to peers.
+    fn process_outbound(&mut self, peers: &Peers, buffers: &mut OutboundBuffers) -> io::Result<()> {
+        let udp = (&self.socket, &self.state);
+        for _ in 0..MAX_READS_PER_POLL {
+            let OutboundBuffers { raw, packets, sizes } = buffers;
+            let count = match self.device.recv_multiple(raw, packets, sizes, 0) {
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 // The interface is gone.
                 Err(error) if error.raw_os_error().is_some() => return Err(error),
-                // What the kernel handed over makes no sense: it is dropped.
+                // Drop a malformed packet from the kernel.
                 Err(_) => continue,
             };
             for (packet, size) in packets.iter().zip(sizes.iter()).take(count) {
                 let Some(packet) = packet.get(..*size) else { continue };
-                let peer = Tunn::dst_address(packet).and_then(|to| peers.behind(to));
+                let peer = Tunn::dst_address(packet).and_then(|to| peers.by_allowed_ip(to));
                 if let Some(peer) = peer.filter(|_| packet.len() <= self.mtu) {
-                    self.batch.add(line, peer.known.endpoint, |out| peer.seal(packet, out));
+                    self.batch.add(udp, peer.config.endpoint, |out| peer.encrypt(packet, out));
                 }
             }
         }
-        self.batch.send(line);
+        self.batch.send(udp);
         Ok(())
     }
 
-    /// From other nodes to pods.
-    fn open(&mut self, peers: &Peers, buffers: &mut Inward) -> io::Result<()> {
-        let line = (&self.socket, &self.state);
-        for _ in 0..TURNS {
+    /// Decrypts datagrams from peers and writes them to the TUN interface.
+    fn process_inbound(&mut self, peers: &Peers, buffers: &mut InboundBuffers) -> io::Result<()> {
+        let udp = (&self.socket, &self.state);
+        for _ in 0..MAX_READS_PER_POLL {
             let received = {
-                let mut slices: Vec<_> = buffers.datagrams.iter_mut().map(|one| IoSliceMut::new(one)).collect();
+                let mut slices: Vec<_> = buffers.datagrams.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();
                 self.state.recv((&self.socket).into(), &mut slices, &mut buffers.metas)
             };
             let count = match received {
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-                // Such as that a node refuses: its agent starts again.
+                // For example an ICMP error from a node whose agent is restarting.
                 Err(_) => continue,
             };
             for (bytes, meta) in buffers.datagrams.iter().zip(&buffers.metas).take(count) {
                 let datagrams = bytes.get(..meta.len).unwrap_or_default().chunks(meta.stride.max(1));
                 for datagram in datagrams {
-                    let packet = buffers.opened.get_mut(buffers.ready);
+                    let packet = buffers.decrypted.get_mut(buffers.ready);
                     let Some(packet) = packet else { continue };
-                    packet.resize(VIRTIO_NET_HDR_LEN + datagram.len() + ROOM, 0);
+                    packet.resize(VIRTIO_NET_HDR_LEN + datagram.len() + MAX_OVERHEAD, 0);
                     let Some(out) = packet.get_mut(VIRTIO_NET_HDR_LEN..) else { continue };
-                    if let Some(length) = open(&self.shared, peers, line, &mut self.batch, meta.addr, datagram, out) {
+                    if let Some(length) =
+                        handle_datagram(&self.shared, peers, udp, &mut self.batch, meta.addr, datagram, out)
+                    {
                         packet.truncate(VIRTIO_NET_HDR_LEN + length);
                         buffers.ready += 1;
                     }
-                    if buffers.ready == buffers.opened.len() {
-                        hand_over(&self.device, buffers.ready, &mut buffers.opened, &mut buffers.table)?;
+                    if buffers.ready == buffers.decrypted.len() {
+                        write_to_tun(&self.device, buffers.ready, &mut buffers.decrypted, &mut buffers.table)?;
                         buffers.ready = 0;
                     }
                 }
             }
         }
-        hand_over(&self.device, buffers.ready, &mut buffers.opened, &mut buffers.table)?;
+        write_to_tun(&self.device, buffers.ready, &mut buffers.decrypted, &mut buffers.table)?;
         buffers.ready = 0;
-        self.batch.send(line);
+        self.batch.send(udp);
         Ok(())
     }
 
-    fn hail(&mut self, peers: &Peers) {
-        let line = (&self.socket, &self.state);
-        for peer in peers.all() {
-            self.batch.add(line, peer.known.endpoint, |out| peer.hail(out));
+    fn send_initial_handshakes(&mut self, peers: &Peers) {
+        let udp = (&self.socket, &self.state);
+        for peer in peers.iter() {
+            self.batch.add(udp, peer.config.endpoint, |out| peer.initial_handshake(out));
         }
-        self.batch.send(line);
+        self.batch.send(udp);
     }
 
     fn tick(&mut self, peers: &Peers) {
-        let line = (&self.socket, &self.state);
-        self.shared.own.limiter.reset_count();
-        for peer in peers.all().filter(|peer| peer.is_live()) {
-            self.batch.add(line, peer.known.endpoint, |out| peer.tick(out));
+        let udp = (&self.socket, &self.state);
+        self.shared.local.limiter.reset_count();
+        for peer in peers.iter().filter(|peer| peer.is_live()) {
+            self.batch.add(udp, peer.config.endpoint, |out| peer.tick(out));
         }
-        self.batch.send(line);
+        self.batch.send(udp);
     }
 }
 
-/// Opens a datagram, and answers it where that is due. Gives the length of the packet that was in it.
-fn open(
+/// Decrypts a datagram and queues any replies. Returns the length of the inner packet.
+fn handle_datagram(
     shared: &Shared,
     peers: &Peers,
-    line: (&UdpSocket, &UdpSocketState),
+    udp: (&UdpSocket, &UdpSocketState),
     batch: &mut Batch,
     from: SocketAddr,
     datagram: &[u8],
@@ -194,97 +195,97 @@ fn open(
 ) -> Option<usize> {
     let peer = match Tunn::parse_incoming_packet(datagram).ok()? {
         Packet::HandshakeInit(_) => {
-            shared.own.limiter.reset_count();
-            let mut cookie = [0; ROOM];
-            let verified = shared.own.limiter.verify_packet(Some(from.ip()), datagram, &mut cookie);
-            let question = match verified {
-                Ok(Packet::HandshakeInit(question)) => question,
-                // So many ask that each has to prove first that it is where it says.
+            shared.local.limiter.reset_count();
+            let mut cookie = [0; MAX_OVERHEAD];
+            let verified = shared.local.limiter.verify_packet(Some(from.ip()), datagram, &mut cookie);
+            let initiation = match verified {
+                Ok(Packet::HandshakeInit(initiation)) => initiation,
+                // Under load: send a cookie challenge, so that the sender proves its address first.
                 Err(TunnResult::WriteToNetwork(cookie)) => {
-                    let _ = line.0.send_to(cookie, from);
+                    let _ = udp.0.send_to(cookie, from);
                     return None;
                 }
                 _ => return None,
             };
-            let asks = parse_handshake_anon(&shared.own.private, &shared.own.public, &question).ok()?;
-            peers.with_key(PublicKey(asks.peer_static_public))?
+            let handshake = parse_handshake_anon(&shared.local.private, &shared.local.public, &initiation).ok()?;
+            peers.by_key(PublicKey(handshake.peer_static_public))?
         }
-        Packet::HandshakeResponse(answer) => peers.talking(answer.receiver_idx)?,
-        Packet::PacketCookieReply(reply) => peers.talking(reply.receiver_idx)?,
-        Packet::PacketData(data) => match peers.talking(data.receiver_idx) {
+        Packet::HandshakeResponse(response) => peers.by_receiver_index(response.receiver_idx)?,
+        Packet::PacketCookieReply(reply) => peers.by_receiver_index(reply.receiver_idx)?,
+        Packet::PacketData(data) => match peers.by_receiver_index(data.receiver_idx) {
             Some(peer) => peer,
             None => {
-                greet(peers, line, batch, from);
+                restart_handshake(peers, udp, batch, from);
                 return None;
             }
         },
     };
-    let endpoint = peer.known.endpoint;
-    let mut answers = Vec::new();
-    let opened = peer.open(from.ip(), datagram, out, |answer| answers.push(answer.to_vec()));
-    for answer in answers {
-        batch.add(line, endpoint, |out| {
-            out.get_mut(..answer.len())?.copy_from_slice(&answer);
-            Some(answer.len())
+    let endpoint = peer.config.endpoint;
+    let mut replies = Vec::new();
+    let decrypted = peer.decrypt(from.ip(), datagram, out, |response| replies.push(response.to_vec()));
+    for response in replies {
+        batch.add(udp, endpoint, |out| {
+            out.get_mut(..response.len())?.copy_from_slice(&response);
+            Some(response.len())
         });
     }
-    match opened {
-        Opened::Packet(length) => Some(length),
-        Opened::Nothing => None,
-        Opened::Foreign => {
-            greet(peers, line, batch, from);
+    match decrypted {
+        Decrypted::Packet(length) => Some(length),
+        Decrypted::NoPacket => None,
+        Decrypted::UnknownSession => {
+            restart_handshake(peers, udp, batch, from);
             None
         }
     }
 }
 
-/// A node seals with a key that this process does not have, as it was started again: they agree on another one at once.
-fn greet(peers: &Peers, line: (&UdpSocket, &UdpSocketState), batch: &mut Batch, from: SocketAddr) {
-    if let Some(peer) = peers.at(from.ip()) {
-        batch.add(line, peer.known.endpoint, |out| peer.greet(out));
+/// Starts a new handshake right away with a peer that uses a session key lost in this process's restart.
+fn restart_handshake(peers: &Peers, udp: (&UdpSocket, &UdpSocketState), batch: &mut Batch, from: SocketAddr) {
+    if let Some(peer) = peers.by_endpoint_ip(from.ip()) {
+        batch.add(udp, peer.config.endpoint, |out| peer.initiate_handshake(out));
     }
 }
 
-/// Gives opened packets to the kernel.
-fn hand_over(device: &SyncDevice, ready: usize, opened: &mut [Vec<u8>], table: &mut GROTable) -> io::Result<()> {
-    let Some(packets) = opened.get_mut(..ready).filter(|packets| !packets.is_empty()) else { return Ok(()) };
+/// Writes decrypted packets to the TUN interface.
+fn write_to_tun(device: &SyncDevice, ready: usize, decrypted: &mut [Vec<u8>], table: &mut GROTable) -> io::Result<()> {
+    let Some(packets) = decrypted.get_mut(..ready).filter(|packets| !packets.is_empty()) else { return Ok(()) };
     match device.send_multiple(table, packets, VIRTIO_NET_HDR_LEN) {
         Err(error) if error.raw_os_error() == Some(libc::EBADFD) => Err(error),
-        // What the kernel does not take is lost, as on any way.
+        // Packets that the kernel rejects are lost, as on any link.
         _ => Ok(()),
     }
 }
 
-struct Outward {
-    whole: Vec<u8>,
+struct OutboundBuffers {
+    raw: Vec<u8>,
     packets: Vec<Vec<u8>>,
     sizes: Vec<usize>,
 }
 
-impl Outward {
+impl OutboundBuffers {
     fn new(mtu: usize) -> Self {
         let packets = vec![vec![0; mtu]; IDEAL_BATCH_SIZE];
-        Self { whole: vec![0; VIRTIO_NET_HDR_LEN + LARGEST], packets, sizes: vec![0; IDEAL_BATCH_SIZE] }
+        Self { raw: vec![0; VIRTIO_NET_HDR_LEN + MAX_PACKET_LEN], packets, sizes: vec![0; IDEAL_BATCH_SIZE] }
     }
 }
 
-struct Inward {
+struct InboundBuffers {
     datagrams: Vec<Vec<u8>>,
     metas: Vec<RecvMeta>,
-    /// Packets for the kernel, of which so many are ready.
-    opened: Vec<Vec<u8>>,
+    /// Packets for the kernel; the first `ready` are filled.
+    decrypted: Vec<Vec<u8>>,
     ready: usize,
     table: GROTable,
 }
 
-impl Inward {
+impl InboundBuffers {
     fn new() -> Self {
-        const AT_ONCE: usize = 8;
+        const RECV_BATCH_SIZE: usize = 8;
         Self {
-            datagrams: vec![vec![0; LARGEST]; AT_ONCE],
-            metas: vec![RecvMeta::default(); AT_ONCE],
-            // With room for those that the kernel takes as one.
-            opened: (0..IDEAL_BATCH_SIZE).map(|_| Vec::with_capacity(LARGEST)).collect(),
+            datagrams: vec![vec![0; MAX_PACKET_LEN]; RECV_BATCH_SIZE],
+            metas: vec![RecvMeta::default(); RECV_BATCH_SIZE],
+            // With capacity for GRO to coalesce packets.
+            decrypted: (0..IDEAL_BATCH_SIZE).map(|_| Vec::with_capacity(MAX_PACKET_LEN)).collect(),
             ready: 0,
             table: GROTable::default(),
         }

@@ -1,9 +1,9 @@
-//! The Internet checksum of what IP carries.
+//! The Internet checksum for transport protocols.
 
-use crate::border::octets;
+use crate::interface::octets;
 use std::net::IpAddr;
 
-/// Over a message and its pseudo header (RFC 9293, section 3.1), whose sum is made alike in both families.
+/// Checksums a message and its pseudo header (RFC 9293, section 3.1), which sums the same way in both families.
 pub(super) fn checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     let length = (message.len() as u32).to_be_bytes();
     let all: Vec<u8> = [&octets(from)[..], &octets(to), &length, &[0, 0, 0, protocol], message].concat();

@@ -1,32 +1,35 @@
-//! Clients' connections to the addresses that this machine carries.
+//! Tracks client connections to the VIPs that this host announces.
 
-use crate::border::{IpFamily, TcpConnection, Tracked};
-use crate::nft::{Destination, Flow, Flows, NftError, NftSocket, TcpEvent, TcpEvents, delete_flows, established};
+use crate::interface::{ConnectionEvent, IpFamily, TcpConnection};
+use crate::nft::{
+    Destination, Flow, FlowSelection, NftError, NftSocket, TcpEvent, TcpEvents, delete_flows, established_flows,
+};
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use ipnet::IpNet;
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-/// Which are established. The kernel tells of each step of closing, and of the connections to every address.
-struct Connections {
+/// The established connections. The kernel reports every closing step, for all addresses, so events are filtered and
+/// deduplicated.
+struct ConnectionTracker {
     addresses: Vec<IpAddr>,
     open: HashSet<TcpConnection>,
 }
 
-impl Connections {
-    /// What is news among these events.
-    fn take(&mut self, events: impl IntoIterator<Item = TcpEvent>) -> Vec<Tracked> {
+impl ConnectionTracker {
+    /// Applies conntrack events and returns the resulting changes.
+    fn apply(&mut self, events: impl IntoIterator<Item = TcpEvent>) -> Vec<ConnectionEvent> {
         let ours = events.into_iter().filter(|event| self.addresses.contains(&event.flow.destination.ip()));
-        let news = ours.filter_map(|TcpEvent { flow, established }| {
-            let one = connection(&flow);
+        let changes = ours.filter_map(|TcpEvent { flow, established }| {
+            let tracked = connection(&flow);
             if established {
-                self.open.insert(one).then_some(Tracked::Established(one))
+                self.open.insert(tracked).then_some(ConnectionEvent::Established(tracked))
             } else {
-                self.open.remove(&one).then_some(Tracked::Ended(one))
+                self.open.remove(&tracked).then_some(ConnectionEvent::Closed(tracked))
             }
         });
-        news.collect()
+        changes.collect()
     }
 }
 
@@ -34,30 +37,31 @@ fn connection(flow: &Flow) -> TcpConnection {
     TcpConnection { client: flow.source, server: flow.destination }
 }
 
-/// Those that there are, then each change. Blocks while it looks at the former.
-pub(super) fn follow(addresses: Vec<IpAddr>) -> Result<BoxStream<'static, Vec<Tracked>>, NftError> {
+/// Streams the existing connections, then each change. Blocks while it lists the existing ones.
+pub(super) fn watch(addresses: Vec<IpAddr>) -> Result<BoxStream<'static, Vec<ConnectionEvent>>, NftError> {
     let events = TcpEvents::open()?;
-    let there = established(&mut NftSocket::open()?, |flow| addresses.contains(&flow.destination.ip()))?;
-    let mut connections = Connections { addresses, open: HashSet::new() };
-    let first = connections.take(there.into_iter().map(|flow| TcpEvent { flow, established: true }));
+    let existing = established_flows(&mut NftSocket::open()?, |flow| addresses.contains(&flow.destination.ip()))?;
+    let mut connections = ConnectionTracker { addresses, open: HashSet::new() };
+    let first = connections.apply(existing.into_iter().map(|flow| TcpEvent { flow, established: true }));
     let changes = stream::unfold((events, connections), |(events, mut connections)| async move {
         loop {
-            let news = connections.take(events.next().await.ok()?);
-            if !news.is_empty() {
-                return Some((news, (events, connections)));
+            let batch = connections.apply(events.next().await.ok()?);
+            if !batch.is_empty() {
+                return Some((batch, (events, connections)));
             }
         }
     });
     Ok(stream::iter([first]).chain(changes).boxed())
 }
 
-/// Deletes the flows of those that lead into these ranges. Blocks.
-pub(super) fn forget(addresses: &[IpAddr], led_to: &[IpNet]) -> Result<Vec<TcpConnection>, NftError> {
+/// Deletes the flows to `addresses` whose backend is in `backend_cidrs`, and returns their connections. Blocks.
+pub(super) fn flush(addresses: &[IpAddr], backend_cidrs: &[IpNet]) -> Result<Vec<TcpConnection>, NftError> {
     let mut socket = NftSocket::open()?;
-    let lost = |flow: &Flow| {
-        addresses.contains(&flow.destination.ip()) && led_to.iter().any(|range| range.contains(&flow.replier.ip()))
+    let is_lost = |flow: &Flow| {
+        addresses.contains(&flow.destination.ip())
+            && backend_cidrs.iter().any(|range| range.contains(&flow.reply_source.ip()))
     };
-    let flows = established(&mut socket, lost)?;
+    let flows = established_flows(&mut socket, is_lost)?;
     for family in IpFamily::BOTH {
         let mut destinations = Vec::new();
         for flow in flows.iter().filter(|flow| IpFamily::of(flow.destination.ip()) == family) {
@@ -67,7 +71,7 @@ pub(super) fn forget(addresses: &[IpAddr], led_to: &[IpNet]) -> Result<Vec<TcpCo
                 destinations.push(to);
             }
         }
-        delete_flows(&mut socket, family.into(), &destinations, Flows::All, lost)?;
+        delete_flows(&mut socket, family.into(), &destinations, FlowSelection::All, is_lost)?;
     }
     Ok(flows.iter().map(connection).collect())
 }

@@ -1,5 +1,5 @@
-//! Addresses that move between machines, on the interfaces that have the host's own: the control plane's virtual address, and those
-//! of load balancers.
+//! Virtual IPs (VIPs) that move between hosts: the control plane VIP and load balancer IPs. They are added to the
+//! interfaces that have the host's own addresses.
 
 mod arp;
 mod checksum;
@@ -10,8 +10,8 @@ mod reset_filter;
 mod tickle;
 mod uplinks;
 
-use crate::border::{
-    AskLink, IpFamily, NetworkError, SendFrame, SharedAddresses, TcpConnection, Tracked, VirtualAddress,
+use crate::interface::{
+    ConnectionEvent, ExchangeFrames, IpFamily, NetworkError, SendFrame, SharedAddresses, TcpConnection, VirtualAddress,
 };
 use futures::stream::BoxStream;
 use ipnet::IpNet;
@@ -23,47 +23,48 @@ use std::sync::Arc;
 use std::time::Duration;
 use uplinks::Uplinks;
 
-/// When an address is held, announced and released.
-pub mod carry {
-    pub use super::plan::{Act, Carrier, FRESH, Facts, LIFETIME, RENEW};
+/// The state machine that decides when a VIP is held, announced and released.
+pub mod announcer {
+    pub use super::plan::{ADDRESS_TTL, Announcer, CONFIRMATION_TTL, Ownership, RENEW_INTERVAL, VipAction};
 }
 
-/// Whoever has an address answers within this on a link.
-const ANSWER: Duration = Duration::from_millis(150);
+/// How long to wait for replies to an ARP or NDP probe.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
-fn failed(what: &str, reason: &impl Display) -> NetworkError {
+fn kernel_error(what: &str, reason: &impl Display) -> NetworkError {
     NetworkError::Kernel { what: what.to_owned(), reason: reason.to_string() }
 }
 
-/// Asks the kernel on a thread that may wait.
+/// Runs a kernel request on a blocking thread.
 async fn blocking<T: Send + 'static, E: Display + Send + 'static>(
     what: &str,
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, NetworkError> {
-    let done = tokio::task::spawn_blocking(work).await.map_err(|error| failed(what, &error))?;
-    done.map_err(|error| failed(what, &error))
+    let result = tokio::task::spawn_blocking(work).await.map_err(|error| kernel_error(what, &error))?;
+    result.map_err(|error| kernel_error(what, &error))
 }
 
 async fn tickle(connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
-    tickle::tickle(connections).await.map_err(|error| failed("tell clients that their connections are gone", &error))
+    tickle::tickle(connections).await.map_err(|error| kernel_error("send tickle ACKs to clients", &error))
 }
 
-/// The control plane's virtual address on a link of this process's network namespace.
-pub struct LinkAddress {
+/// The control plane VIP, on a link of this process's network namespace.
+pub struct ControlPlaneVip {
     address: IpAddr,
     uplinks: Uplinks,
     /// Installed while the address is held. `None`: the kernel has no netfilter netlink.
     reset_filter: Option<Arc<Mutex<ResetFilter>>>,
 }
 
-impl LinkAddress {
-    /// The virtual address with the API's port, on the interface that has the address `beside`. Changes nothing yet.
+impl ControlPlaneVip {
+    /// `server` is the VIP with the API port. It will be added to the interface that has `host_ip`. Changes nothing
+    /// yet.
     ///
     /// # Errors
-    /// `Invalid` for IPv6, which has no virtual address so far; `Kernel` when route netlink cannot be opened.
-    pub async fn new(server: SocketAddr, beside: IpAddr, send: SendFrame) -> Result<Self, NetworkError> {
+    /// `Invalid` for IPv6, which is not supported yet; `Kernel` if rtnetlink cannot be opened.
+    pub async fn new(server: SocketAddr, host_ip: IpAddr, send: SendFrame) -> Result<Self, NetworkError> {
         let address = server.ip();
-        for (what, ip) in [("the address", address), ("this host's address", beside)] {
+        for (what, ip) in [("the address", address), ("this host's address", host_ip)] {
             if ip.is_ipv6() {
                 return Err(NetworkError::Invalid(format!(
                     "vip {address}: {what} {ip} is IPv6, and the virtual address works with IPv4 only: give an IPv4 address, \
@@ -75,17 +76,17 @@ impl LinkAddress {
             tracing::warn!(%error, "cannot use nftables; if this process is killed, clients of the virtual address are refused until it moves");
         });
         let reset_filter = reset_filter.ok().map(|filter| Arc::new(Mutex::new(filter)));
-        Ok(Self { address, uplinks: Uplinks::new(vec![beside], send).await?, reset_filter })
+        Ok(Self { address, uplinks: Uplinks::new(vec![host_ip], send).await?, reset_filter })
     }
 }
 
 #[async_trait::async_trait]
-impl VirtualAddress for LinkAddress {
+impl VirtualAddress for ControlPlaneVip {
     async fn hold(&self, lifetime: Duration) -> Result<(), NetworkError> {
         self.uplinks.hold(self.address, lifetime).await?;
         let Some(filter) = self.reset_filter.clone() else { return Ok(()) };
         let ensured = tokio::task::spawn_blocking(move || filter.lock().ensure()).await;
-        ensured.map_err(|error| failed("install the nftables rule of the virtual address", &error))
+        ensured.map_err(|error| kernel_error("install the nftables rule of the virtual address", &error))
     }
 
     async fn announce(&self) -> Result<(), NetworkError> {
@@ -103,24 +104,25 @@ impl VirtualAddress for LinkAddress {
     }
 }
 
-/// Any addresses on the links of this process's network namespace, each beside the host's own of its family.
-pub struct LinkAddresses {
+/// Load balancer IPs on the links of this process's network namespace. Each goes on the interface with the host's
+/// address of the same family.
+pub struct LoadBalancerVips {
     uplinks: Uplinks,
-    ask: AskLink,
+    exchange: ExchangeFrames,
 }
 
-impl LinkAddresses {
-    /// Beside these addresses of the host. Changes nothing yet.
+impl LoadBalancerVips {
+    /// Changes nothing yet.
     ///
     /// # Errors
-    /// `Kernel` when route netlink cannot be opened.
-    pub async fn new(beside: Vec<IpAddr>, send: SendFrame, ask: AskLink) -> Result<Self, NetworkError> {
-        Ok(Self { uplinks: Uplinks::new(beside, send).await?, ask })
+    /// `Kernel` if rtnetlink cannot be opened.
+    pub async fn new(host_ips: Vec<IpAddr>, send: SendFrame, exchange: ExchangeFrames) -> Result<Self, NetworkError> {
+        Ok(Self { uplinks: Uplinks::new(host_ips, send).await?, exchange })
     }
 }
 
 #[async_trait::async_trait]
-impl SharedAddresses for LinkAddresses {
+impl SharedAddresses for LoadBalancerVips {
     async fn hold(&self, address: IpAddr, lifetime: Duration) -> Result<(), NetworkError> {
         self.uplinks.hold(address, lifetime).await
     }
@@ -133,44 +135,52 @@ impl SharedAddresses for LinkAddresses {
         self.uplinks.release(address).await
     }
 
-    async fn elsewhere(&self, addresses: &[IpAddr]) -> Result<Vec<IpAddr>, NetworkError> {
+    async fn find_conflicts(&self, addresses: &[IpAddr]) -> Result<Vec<IpAddr>, NetworkError> {
         let mut found = Vec::new();
         for family in IpFamily::BOTH {
-            let asked: Vec<IpAddr> = addresses.iter().copied().filter(|ip| IpFamily::of(*ip) == family).collect();
-            let (Some(first), ask) = (asked.first().copied(), self.ask) else { continue };
-            let link = self.uplinks.of(first).await?;
+            let probed: Vec<IpAddr> = addresses.iter().copied().filter(|ip| IpFamily::of(*ip) == family).collect();
+            let (Some(first), exchange) = (probed.first().copied(), self.exchange) else { continue };
+            let link = self.uplinks.uplink_for(first).await?;
             let Some(mac) = link.mac else { continue };
-            let frames: Vec<Vec<u8>> = asked
+            let frames: Vec<Vec<u8>> = probed
                 .iter()
                 .map(|ip| match ip {
-                    IpAddr::V4(ip) => arp::question(mac, *ip).to_vec(),
-                    IpAddr::V6(ip) => ndp::question(mac, *ip),
+                    IpAddr::V4(ip) => arp::probe(mac, *ip).to_vec(),
+                    IpAddr::V6(ip) => ndp::probe(mac, *ip),
                 })
                 .collect();
             let listen = move || {
-                let mut heard = Vec::new();
-                let mut hear = |frame: &[u8]| {
-                    let by =
-                        arp::sender(frame, mac).map(IpAddr::V4).or_else(|| ndp::sender(frame, mac).map(IpAddr::V6));
-                    heard.extend(by.filter(|ip| asked.contains(ip)));
+                let mut conflicts = Vec::new();
+                let mut on_frame = |frame: &[u8]| {
+                    let claimed = arp::claimed_address(frame, mac)
+                        .map(IpAddr::V4)
+                        .or_else(|| ndp::claimed_address(frame, mac).map(IpAddr::V6));
+                    conflicts.extend(claimed.filter(|ip| probed.contains(ip)));
                 };
-                ask(link.index, &frames, ANSWER, &mut hear).map(|()| heard)
+                exchange(link.index, &frames, PROBE_TIMEOUT, &mut on_frame).map(|()| conflicts)
             };
-            found.extend(blocking("ask the link for addresses", listen).await?);
+            found.extend(blocking("probe the link for address conflicts", listen).await?);
         }
         found.sort_unstable();
         found.dedup();
         Ok(found)
     }
 
-    async fn connections(&self, addresses: &[IpAddr]) -> Result<BoxStream<'static, Vec<Tracked>>, NetworkError> {
+    async fn connections(
+        &self,
+        addresses: &[IpAddr],
+    ) -> Result<BoxStream<'static, Vec<ConnectionEvent>>, NetworkError> {
         let addresses = addresses.to_vec();
-        blocking("follow the connections to load balancers", || connections::follow(addresses)).await
+        blocking("watch the connections to load balancers", || connections::watch(addresses)).await
     }
 
-    async fn forget(&self, addresses: &[IpAddr], led_to: &[IpNet]) -> Result<Vec<TcpConnection>, NetworkError> {
-        let (addresses, led_to) = (addresses.to_vec(), led_to.to_vec());
-        blocking("forget connections to load balancers", move || connections::forget(&addresses, &led_to)).await
+    async fn flush_connections(
+        &self,
+        addresses: &[IpAddr],
+        backend_cidrs: &[IpNet],
+    ) -> Result<Vec<TcpConnection>, NetworkError> {
+        let (addresses, backend_cidrs) = (addresses.to_vec(), backend_cidrs.to_vec());
+        blocking("flush connections to load balancers", move || connections::flush(&addresses, &backend_cidrs)).await
     }
 
     async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {

@@ -3,7 +3,7 @@
 //! The address outlives the process by up to its lifetime, and the kernel answers each SYN with a reset meanwhile. An nftables rule,
 //! which also outlives the process, drops those resets: the client retransmits its SYN and reaches the next leader.
 
-use crate::nft::{Base, Expr, Family, Header, Hook, MetaKey, NftError, NftSocket, Op, Verdict, reg};
+use crate::nft::{BaseChain, Expr, Family, Header, Hook, MetaKey, NftError, NftSocket, Op, Verdict, reg};
 use crate::rules::parts::{Rule, destination_is, source_in};
 use std::net::SocketAddr;
 
@@ -55,7 +55,7 @@ impl ResetFilter {
         }
         // After connection tracking, which must see the reset: it then forgets the attempt, and a local pod's retransmission is
         // masqueraded like a new connection.
-        let base = Base { kind: "filter", hook: Hook::Output, priority: 0 };
+        let base = BaseChain { kind: "filter", hook: Hook::Output, priority: 0 };
         let ops = [
             Op::AddTable,
             Op::AddChain { name: CHAIN.to_owned(), base: Some(base) },

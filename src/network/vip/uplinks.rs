@@ -1,8 +1,8 @@
-//! The interfaces that have the host's own addresses, and others put beside them for a while.
+//! Adds VIPs to the interfaces that have the host's own addresses.
 
 use super::{arp, ndp};
-use crate::border::{IpFamily, NetworkError, SendFrame};
-use crate::links::{Conn, Namespace, address};
+use crate::interface::{IpFamily, NetworkError, SendFrame};
+use crate::links::{Namespace, RouteConn, address_of};
 use futures::TryStreamExt as _;
 use rtnetlink::packet_route::address::AddressScope;
 use rtnetlink::packet_route::link::LinkAttribute;
@@ -11,93 +11,91 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// Puts addresses beside the host's own.
 pub(super) struct Uplinks {
-    /// The host's own, at most one of each family.
-    beside: Vec<IpAddr>,
-    conn: Conn,
+    /// The host's addresses, at most one per IP family.
+    host_ips: Vec<IpAddr>,
+    conn: RouteConn,
     send: SendFrame,
-    known: Mutex<BTreeMap<IpFamily, Uplink>>,
+    cache: Mutex<BTreeMap<IpFamily, Uplink>>,
 }
 
-/// An interface.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Uplink {
     pub index: u32,
-    /// Its link layer address, if it has one as Ethernet has them.
+    /// `None` if the link has no Ethernet address.
     pub mac: Option<[u8; 6]>,
 }
 
 impl Uplinks {
-    pub async fn new(beside: Vec<IpAddr>, send: SendFrame) -> Result<Self, NetworkError> {
-        let conn = Conn::open(&Namespace::new(None)).await?;
-        Ok(Self { beside, conn, send, known: Mutex::default() })
+    pub async fn new(host_ips: Vec<IpAddr>, send: SendFrame) -> Result<Self, NetworkError> {
+        let conn = RouteConn::open(&Namespace::new(None)).await?;
+        Ok(Self { host_ips, conn, send, cache: Mutex::default() })
     }
 
-    fn remember(&self, family: IpFamily, found: Option<Uplink>) {
-        if let Ok(mut known) = self.known.lock() {
+    fn update_cache(&self, family: IpFamily, found: Option<Uplink>) {
+        if let Ok(mut cache) = self.cache.lock() {
             match found {
-                Some(uplink) => drop(known.insert(family, uplink)),
-                None => drop(known.remove(&family)),
+                Some(uplink) => drop(cache.insert(family, uplink)),
+                None => drop(cache.remove(&family)),
             }
         }
     }
 
-    /// The interface for an address: that of the host's own one of its family.
-    pub async fn of(&self, ip: IpAddr) -> Result<Uplink, NetworkError> {
+    /// Returns the interface for a VIP: the one with the host's address of the same family.
+    pub async fn uplink_for(&self, ip: IpAddr) -> Result<Uplink, NetworkError> {
         let family = IpFamily::of(ip);
-        if let Some(uplink) = self.known.lock().ok().and_then(|known| known.get(&family).copied()) {
+        if let Some(uplink) = self.cache.lock().ok().and_then(|cache| cache.get(&family).copied()) {
             return Ok(uplink);
         }
-        let beside = self.beside.iter().copied().find(|own| IpFamily::of(*own) == family);
-        let beside = beside.ok_or_else(|| {
+        let host_ip = self.host_ips.iter().copied().find(|own| IpFamily::of(*own) == family);
+        let host_ip = host_ip.ok_or_else(|| {
             NetworkError::Invalid(format!(
-                "address {ip}: this host has no {family} address of its own to put it beside"
+                "address {ip}: this host has no {family} address, so there is no interface to add it to"
             ))
         })?;
         let addresses = self.conn.addresses().await?;
-        let home = addresses.iter().find(|found| address(found) == Some(beside));
-        let index = home.map(|found| found.header.index).ok_or_else(|| {
-            NetworkError::Invalid(format!("address {ip}: no interface has this host's address {beside}"))
+        let host_address = addresses.iter().find(|found| address_of(found) == Some(host_ip));
+        let index = host_address.map(|found| found.header.index).ok_or_else(|| {
+            NetworkError::Invalid(format!("address {ip}: no interface has this host's address {host_ip}"))
         })?;
-        let failed = |error: rtnetlink::Error| crate::links::failed(&format!("look at interface {index}"), &error);
+        let failed = |error: rtnetlink::Error| crate::links::netlink_error(&format!("query interface {index}"), &error);
         let link = self.conn.handle.link().get().match_index(index).execute().try_next().await.map_err(failed)?;
         let mac = link.iter().flat_map(|link| &link.attributes).find_map(|attribute| match attribute {
             LinkAttribute::Address(mac) => mac.as_slice().try_into().ok(),
             _ => None,
         });
         let found = Uplink { index, mac };
-        self.remember(family, Some(found));
+        self.update_cache(family, Some(found));
         Ok(found)
     }
 
     pub async fn hold(&self, ip: IpAddr, lifetime: Duration) -> Result<(), NetworkError> {
-        let index = self.of(ip).await?.index;
-        let held = self.conn.hold_address(index, ip, AddressScope::Universe, lifetime).await;
-        if held.is_err() {
-            // Another one may have the host's address now.
-            self.remember(IpFamily::of(ip), None);
+        let index = self.uplink_for(ip).await?.index;
+        let result = self.conn.hold_address(index, ip, AddressScope::Universe, lifetime).await;
+        if result.is_err() {
+            // The host's address may have moved to another interface.
+            self.update_cache(IpFamily::of(ip), None);
         }
-        held
+        result
     }
 
     pub async fn announce(&self, ip: IpAddr) -> Result<(), NetworkError> {
-        let Uplink { index, mac } = self.of(ip).await?;
-        // A link without link layer addresses has no neighbours to tell.
+        let Uplink { index, mac } = self.uplink_for(ip).await?;
+        // A link without link-layer addresses has no neighbour caches to update.
         let Some(mac) = mac else { return Ok(()) };
         let sent = match ip {
             IpAddr::V4(ip) => (self.send)(index, &arp::announcement(mac, ip)),
             IpAddr::V6(ip) => (self.send)(index, &ndp::announcement(mac, ip)),
         };
         sent.map_err(|error| {
-            self.remember(IpFamily::of(ip), None);
+            self.update_cache(IpFamily::of(ip), None);
             NetworkError::Kernel { what: format!("announce address {ip}"), reason: error.to_string() }
         })
     }
 
     pub async fn release(&self, ip: IpAddr) -> Result<(), NetworkError> {
         for message in self.conn.addresses().await? {
-            if address(&message) == Some(ip) {
+            if address_of(&message) == Some(ip) {
                 self.conn.delete_address(message).await?;
             }
         }

@@ -1,21 +1,21 @@
-//! The whole agent in one process: fake rooms, masters on loopback.
+//! Tests of the whole agent in one process, with a fake runtime and network, and fake masters on loopback.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod beside;
+mod admission;
 mod directories;
-mod fenced;
-mod isolated;
+mod fencing;
 mod masters;
 mod network;
+mod network_policy;
+mod pod_interaction;
 mod pods;
-mod pressed;
-mod resized;
-mod statics;
+mod pressure;
+mod resize;
+mod static_pods;
 mod tokens;
-mod unfit;
 
-use crate::testing::{Cluster, FakeImages, FakeMaster, FakeNetwork, FakePods, Heard, TestPki};
-use crate::{Agent, Doors};
+use crate::testing::{Cluster, FakeImages, FakeMaster, FakeNetwork, FakePods, Received, TestPki};
+use crate::{Agent, Dependencies};
 use raftsman_api::config::{HostConfig, KubeletConfig, MasterAddress, NetworkConfig, Pki, Ports, Role, Timing};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -24,29 +24,29 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Bench {
+struct Fixture {
     dir: tempfile::TempDir,
     pki: TestPki,
     pods: Arc<FakePods>,
     network: Arc<FakeNetwork>,
     cluster: Arc<Cluster>,
     kubelet: KubeletConfig,
-    heard: mpsc::UnboundedReceiver<Heard>,
-    sender: mpsc::UnboundedSender<Heard>,
+    received: mpsc::UnboundedReceiver<Received>,
+    sender: mpsc::UnboundedSender<Received>,
 }
 
-struct Running {
+struct RunningAgent {
     stop: CancellationToken,
     task: JoinHandle<Result<(), crate::AgentError>>,
     port: u16,
 }
 
-impl Running {
+impl RunningAgent {
     async fn stop(self) {
         self.stop.cancel();
-        tokio::time::timeout(LIMIT, self.task).await.unwrap().unwrap().unwrap();
+        tokio::time::timeout(TEST_TIMEOUT, self.task).await.unwrap().unwrap().unwrap();
     }
 }
 
@@ -54,30 +54,30 @@ fn free_port() -> u16 {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let pki = TestPki::new();
         pki.write(dir.path());
-        let (sender, heard) = mpsc::unbounded_channel();
+        let (sender, received) = mpsc::unbounded_channel();
         let (pods, network) = (Arc::new(FakePods::new()), Arc::default());
         let kubelet = KubeletConfig::default();
-        Self { dir, pki, pods, network, cluster: Arc::default(), kubelet, heard, sender }
+        Self { dir, pki, pods, network, cluster: Arc::default(), kubelet, received, sender }
     }
 
-    async fn master(&self) -> FakeMaster {
+    async fn start_master(&self) -> FakeMaster {
         FakeMaster::start(&self.pki, self.cluster.clone(), self.sender.clone()).await
     }
 
-    /// Masters listen on ports of their own here, so the first is configured and the others are learnt from disk.
-    fn agent(&self, masters: &[&FakeMaster]) -> Running {
+    /// Each fake master has its own port, so the first is configured and the others are read from the position file.
+    fn start_agent(&self, masters: &[&FakeMaster]) -> RunningAgent {
         let desired = self.dir.path().join("node/desired");
         std::fs::create_dir_all(&desired).unwrap();
-        let known = desired.join("position.json");
+        let position_path = desired.join("position.json");
         let mut position: Value =
-            std::fs::read(&known).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or(json!({}));
+            std::fs::read(&position_path).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or(json!({}));
         position["masters"] = masters.iter().map(|master| master.address.to_string()).collect();
-        std::fs::write(&known, position.to_string()).unwrap();
+        std::fs::write(&position_path, position.to_string()).unwrap();
         let port = free_port();
         let loopback = "127.0.0.1".parse().unwrap();
         let config = HostConfig {
@@ -118,40 +118,40 @@ impl Bench {
             vip: None,
             node_labels: Default::default(),
         };
-        let doors = Doors {
+        let deps = Dependencies {
             pods: self.pods.clone(),
             images: Arc::new(FakeImages),
             network: self.network.clone(),
             addresses: self.network.clone(),
-            goes_down: || true,
+            is_shutting_down: || true,
         };
         let stop = CancellationToken::new();
-        let task = tokio::spawn(Agent::run_with(config, doors, stop.clone()));
-        Running { stop, task, port }
+        let task = tokio::spawn(Agent::run_with(config, deps, stop.clone()));
+        RunningAgent { stop, task, port }
     }
 
-    async fn hear<T>(&mut self, mut want: impl FnMut(&Heard) -> Option<T>) -> T {
+    async fn wait_for<T>(&mut self, mut matcher: impl FnMut(&Received) -> Option<T>) -> T {
         let found = async {
             loop {
-                let heard = self.heard.recv().await.unwrap();
-                if let Some(found) = want(&heard) {
+                let message = self.received.recv().await.unwrap();
+                if let Some(found) = matcher(&message) {
                     return found;
                 }
             }
         };
-        tokio::time::timeout(LIMIT, found).await.expect("the node did not say it in time")
+        tokio::time::timeout(TEST_TIMEOUT, found).await.expect("timed out waiting for a message from the node")
     }
 
-    async fn phase(&mut self, uid: &str, phase: &str) -> Value {
-        self.hear(|heard| match heard {
-            Heard::Pod(of, status) if of == uid && status["phase"] == phase => Some(status.clone()),
+    async fn wait_for_phase(&mut self, uid: &str, phase: &str) -> Value {
+        self.wait_for(|message| match message {
+            Received::Pod(pod_uid, status) if pod_uid == uid && status["phase"] == phase => Some(status.clone()),
             _ => None,
         })
         .await
     }
 }
 
-fn node(master: &FakeMaster) {
+fn put_nodes(master: &FakeMaster) {
     let own =
         json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": {"podCIDR": "10.244.1.0/24"}});
     master.put("nodes", "", "n1", own);

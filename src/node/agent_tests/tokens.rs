@@ -1,14 +1,14 @@
-//! Tokens of service accounts in pods.
+//! Agent tests for projected ServiceAccount tokens.
 
-use super::{Bench, LIMIT, node, pod};
-use crate::testing::Heard;
+use super::{Fixture, TEST_TIMEOUT, pod, put_nodes};
+use crate::testing::Received;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
 use serde_json::json;
 use std::time::Duration;
 
-/// Issued so long ago, for an hour.
+/// Returns a one-hour token issued `age` seconds ago.
 fn token(age: i64) -> String {
     let issued = Timestamp::now().as_second() - age;
     let claims = json!({"iat": issued, "exp": issued + 3600}).to_string();
@@ -16,44 +16,46 @@ fn token(age: i64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pod_has_a_token_and_keeps_it_while_no_master_answers() {
-    let mut bench = Bench::new();
-    let master = bench.master().await;
-    node(&master);
-    let agent = bench.agent(&[&master]);
-    let mut wanted = pod("p1", json!({"volumeMounts": [{"name": "t", "mountPath": "/t"}]}));
+async fn pod_keeps_token_while_refresh_fails() {
+    let mut bench = Fixture::new();
+    let master = bench.start_master().await;
+    put_nodes(&master);
+    let agent = bench.start_agent(&[&master]);
+    let mut desired = pod("p1", json!({"volumeMounts": [{"name": "t", "mountPath": "/t"}]}));
     let sources = json!([{"serviceAccountToken": {"audience": "vault", "expirationSeconds": 3600, "path": "token"}}]);
-    wanted["spec"]["volumes"] = json!([{"name": "t", "projected": {"sources": sources}}]);
-    master.put("pods", "default", "p1", wanted);
-    let refused = bench.hear(|heard| match heard {
-        Heard::Event(reason, message) if reason == "FailedMount" => Some(message.clone()),
+    desired["spec"]["volumes"] = json!([{"name": "t", "projected": {"sources": sources}}]);
+    master.put("pods", "default", "p1", desired);
+    let failure = bench.wait_for(|received| match received {
+        Received::Event(reason, message) if reason == "FailedMount" => Some(message.clone()),
         _ => None,
     });
     let expected =
         "MountVolume.SetUp failed for volume \"t\" : failed to fetch token: serviceaccounts \"web\" not found";
-    assert_eq!(refused.await, expected);
-    // Another pod does not wait for it.
+    assert_eq!(failure.await, expected);
+    // Other pods are not blocked.
     master.put("pods", "default", "p2", pod("p2", json!({})));
-    bench.phase("p2", "Running").await;
+    bench.wait_for_phase("p2", "Running").await;
     let old = token(3500);
     *bench.cluster.token.lock() = Some(old.clone());
-    bench.phase("p1", "Running").await;
-    let file = raftsman_runtime::border::Pods::pod_dir(&*bench.pods, "p1").join("volumes/t/token");
+    bench.wait_for_phase("p1", "Running").await;
+    let file = raftsman_runtime::interface::Pods::pod_dir(&*bench.pods, "p1").join("volumes/t/token");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), old);
     agent.stop().await;
-    // It is due, and nobody gives another: a new agent goes on with what the volume has.
+    // The token is due for refresh and none is issued, so the restarted agent keeps the one in the volume.
     *bench.cluster.token.lock() = None;
-    let agent = bench.agent(&[&master]);
+    let agent = bench.start_agent(&[&master]);
     bench
-        .hear(|heard| matches!(heard, Heard::Token(uid, audience) if uid == "p1" && audience == "vault").then_some(()))
+        .wait_for(|received| {
+            matches!(received, Received::Token(uid, audience) if uid == "p1" && audience == "vault").then_some(())
+        })
         .await;
     bench.pods.exit("p1", "c", 1);
-    let again = async {
+    let restarted = async {
         while bench.pods.started.lock().iter().filter(|(uid, ..)| uid == "p1").count() < 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(LIMIT, again).await.expect("the pod's container does not start again");
+    tokio::time::timeout(TEST_TIMEOUT, restarted).await.expect("the container did not restart");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), old);
     agent.stop().await;
     let _ = nix::mount::umount2(file.parent().unwrap(), nix::mount::MntFlags::MNT_DETACH);

@@ -1,98 +1,98 @@
-//! What a pod's claims come to on its node. Pure.
+//! Resolves a pod's ResourceClaims to drivers, devices and CDI IDs. No I/O.
 
 use super::DeviceError;
-use crate::world::World;
+use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use raftsman_api::devices;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// One claim of one pod.
+/// A ResourceClaim as used by one pod.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Claim {
-    /// What the pod calls it; it may name it more than once.
+    /// Names under `spec.resourceClaims`; a pod may reference a claim more than once.
     pub entries: Vec<String>,
     pub namespace: String,
     pub name: String,
     pub uid: String,
-    /// Who prepares its devices.
+    /// Drivers that prepare the claim's devices.
     pub drivers: BTreeSet<String>,
-    /// Those of them that no other claim has.
+    /// Devices allocated exclusively to this claim.
     pub devices: BTreeSet<String>,
-    /// What its drivers answered, once all have.
+    /// The drivers' results, set once all drivers have prepared the claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub prepared: Option<Vec<Prepared>>,
+    pub prepared: Option<Vec<PreparedDevice>>,
 }
 
-/// A device that is ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Prepared {
-    /// The requests that it serves; none: all.
+pub(super) struct PreparedDevice {
+    /// The requests that the device serves; empty means all.
     pub requests: Vec<String>,
     pub cdi_ids: Vec<String>,
 }
 
 impl Claim {
-    /// Those of a pod.
+    /// Returns the pod's claims.
     ///
     /// # Errors
-    /// One is not there, or is not for this pod to use.
-    pub fn all(pod: &Pod, world: &World) -> Result<Vec<Self>, DeviceError> {
+    /// A claim does not exist or is not reserved for this pod.
+    pub fn claims(pod: &Pod, cache: &ObjectCache) -> Result<Vec<Self>, DeviceError> {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let (namespace, called, uid) =
+        let (namespace, pod_name, uid) =
             (text(&pod.metadata.namespace), text(&pod.metadata.name), text(&pod.metadata.uid));
-        let mut all: Vec<Self> = Vec::new();
-        for (entry, source) in devices::of_pod(pod) {
+        let mut claims: Vec<Self> = Vec::new();
+        for (entry, source) in devices::pod_claims(pod) {
             let name = source.claim();
             let name = name
-                .ok_or_else(|| DeviceError(format!("pod \"{namespace}/{called}\": ResourceClaim not created yet")))?;
-            let claim = world.device_claim(&namespace, name);
+                .ok_or_else(|| DeviceError(format!("pod \"{namespace}/{pod_name}\": ResourceClaim not created yet")))?;
+            let claim = cache.device_claim(&namespace, name);
             let claim = claim.ok_or_else(|| DeviceError(format!("fetch ResourceClaim {name}: not found")))?;
             if !devices::is_reserved_for(claim, &uid) {
-                let own = text(&claim.metadata.uid);
+                let claim_uid = text(&claim.metadata.uid);
                 return Err(DeviceError(format!(
-                    "pod {called} ({uid}) is not allowed to use ResourceClaim {name} ({own})"
+                    "pod {pod_name} ({uid}) is not allowed to use ResourceClaim {name} ({claim_uid})"
                 )));
             }
-            match all.iter_mut().find(|known| known.name == name) {
-                Some(known) => known.entries.push(entry.to_owned()),
-                None => all.push(Self::of(entry, claim)),
+            match claims.iter_mut().find(|existing| existing.name == name) {
+                Some(existing) => existing.entries.push(entry.to_owned()),
+                None => claims.push(Self::new(entry, claim)),
             }
         }
-        Ok(all)
+        Ok(claims)
     }
 
-    fn of(entry: &str, claim: &ResourceClaim) -> Self {
+    fn new(entry: &str, claim: &ResourceClaim) -> Self {
         let (metadata, results) = (&claim.metadata, devices::results(claim));
         let [namespace, name, uid] =
             [&metadata.namespace, &metadata.name, &metadata.uid].map(|text| text.clone().unwrap_or_default());
         let drivers = results.iter().map(|result| result.driver.clone()).collect();
-        let devices = devices::exclusive(results).collect();
+        let devices = devices::exclusive_ids(results).collect();
         Self { entries: vec![entry.to_owned()], namespace, name, uid, drivers, devices, prepared: None }
     }
 
-    /// It is the same claim with the same devices, whichever pod has it.
-    pub fn is(&self, other: &Self) -> bool {
+    /// Whether both are the same claim with the same devices, regardless of pod.
+    pub fn is_same_allocation(&self, other: &Self) -> bool {
         self.uid == other.uid && self.drivers == other.drivers && self.devices == other.devices
     }
 
-    /// This one must be taken back before the other one is prepared: it has the other's devices, or is its earlier allocation.
-    pub fn precedes(&self, other: &Self) -> bool {
-        !self.is(other) && (self.uid == other.uid || !self.devices.is_disjoint(&other.devices))
+    /// Whether `self` must be unprepared before `other` is prepared: it holds one of the devices of `other`, or is an
+    /// earlier allocation of the same claim.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        !self.is_same_allocation(other) && (self.uid == other.uid || !self.devices.is_disjoint(&other.devices))
     }
 }
 
-/// The names of what a container gets of its pod's claims, each once.
+/// Returns the deduplicated CDI IDs that a container gets from its pod's claims.
 pub(super) fn cdi_ids(claims: &[Claim], container: &Container) -> Vec<String> {
     let mut ids: Vec<String> = Vec::new();
-    for wanted in container.resources.iter().flat_map(|resources| resources.claims.iter().flatten()) {
-        let request = wanted.request.as_deref().filter(|request| !request.is_empty());
-        // A request is served by whichever of its alternatives was chosen.
+    for claim_ref in container.resources.iter().flat_map(|resources| resources.claims.iter().flatten()) {
+        let request = claim_ref.request.as_deref().filter(|request| !request.is_empty());
+        // A subrequest (`request/subrequest`) serves its parent request.
         let is_wanted = |served: &String| request.is_none_or(|request| served.split('/').next() == Some(request));
-        let claims = claims.iter().filter(|claim| claim.entries.contains(&wanted.name));
+        let claims = claims.iter().filter(|claim| claim.entries.contains(&claim_ref.name));
         let devices = claims.flat_map(|claim| claim.prepared.iter().flatten());
         let devices = devices.filter(|device| device.requests.is_empty() || device.requests.iter().any(is_wanted));
         for id in devices.flat_map(|device| &device.cdi_ids) {

@@ -1,26 +1,27 @@
-//! Devices that pods claim (Dynamic Resource Allocation).
+//! Dynamic Resource Allocation (DRA): the node side, like the kubelet's DRA manager.
 //!
-//! A driver's plugin registers where drivers of volumes do ([`plugins`]). It prepares a claim before the first container of the
-//! claim's first pod on this node, and takes it back after the last container of the last one ([`preparing`]). What it was asked for
-//! is written down first ([`record`]), so that the next agent takes it back if this one does not. It answers with names of the
-//! Container Device Interface, which files of this machine turn into what containers get ([`cdi`]).
+//! DRA plugins register through the same directory as CSI drivers ([`registry`]). A ResourceClaim is prepared before
+//! the first container of its first pod on this node starts, and unprepared after the last container of its last pod
+//! exits ([`manager`]). Each claim is checkpointed before the driver is called ([`checkpoint`]), so a restarted agent
+//! can still unprepare it. Drivers return Container Device Interface (CDI) IDs, which local spec files resolve to
+//! container edits ([`cdi`]).
 
 mod cdi;
+mod checkpoint;
 mod claim;
+mod manager;
 mod plugin;
-mod plugins;
-mod preparing;
-mod record;
+mod registry;
 #[cfg(test)]
 mod tests;
 
-pub use plugins::PLUGIN_TYPE;
-pub use preparing::Devices;
+pub use manager::DeviceManager;
+pub use registry::PLUGIN_TYPE;
 
 use std::fmt::Display;
 use std::path::Path;
 
-/// A device cannot be given to a pod, or taken back; the text becomes an Event.
+/// Failure to prepare or unprepare a device. The text becomes an Event message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct DeviceError(pub String);

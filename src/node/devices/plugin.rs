@@ -1,45 +1,49 @@
-//! One driver of devices, by its socket.
+//! gRPC client for one DRA plugin.
 
 use super::DeviceError;
-use super::claim::{Claim, Prepared};
+use super::claim::{Claim, PreparedDevice};
 use raftsman_proto::dra::{v1, v1beta1};
 use raftsman_proto::registration::PluginInfo;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-/// A plugin that has not answered by then has failed, as with the kubelet. The call is made again.
-const PATIENCE: Duration = Duration::from_secs(45);
+/// Timeout for plugin calls, as in the kubelet. A failed call is retried.
+const CALL_TIMEOUT: Duration = Duration::from_secs(45);
 
 const V1: &str = "v1.DRAPlugin";
 const V1BETA1: &str = "v1beta1.DRAPlugin";
 
-/// A plugin that has registered.
+/// A registered DRA plugin.
 #[derive(Debug, Clone)]
 pub struct Plugin {
-    /// Its driver's name.
+    /// The driver name.
     pub name: String,
-    /// It serves the calls under their older name only.
-    beta: bool,
+    /// The plugin serves only the v1beta1 API.
+    is_v1beta1: bool,
     channel: Channel,
 }
 
-async fn answered<T>(call: &str, answer: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, DeviceError> {
-    match tokio::time::timeout(PATIENCE, answer).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
+async fn call_with_timeout<T>(
+    call: &str,
+    response: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, DeviceError> {
+    match tokio::time::timeout(CALL_TIMEOUT, response).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => {
             Err(DeviceError(format!("{call}: rpc error: code = {:?} desc = {}", status.code(), status.message())))
         }
-        Err(_) => Err(DeviceError(format!("{call}: the driver has not answered within {PATIENCE:?}"))),
+        Err(_) => Err(DeviceError(format!("{call}: the driver did not respond within {CALL_TIMEOUT:?}"))),
     }
 }
 
-fn named(claim: &Claim) -> Vec<v1::Claim> {
+fn to_proto_claims(claim: &Claim) -> Vec<v1::Claim> {
     vec![v1::Claim { namespace: claim.namespace.clone(), uid: claim.uid.clone(), name: claim.name.clone() }]
 }
 
-/// What a plugin says of one claim: `None` if nothing, else its error, which may be empty.
-fn judged(call: &str, claim: &Claim, error: Option<&str>) -> Result<(), DeviceError> {
+/// Checks a plugin's result for one claim. `error` is `None` if the claim is missing from the response, and empty on
+/// success.
+fn check_claim_result(call: &str, claim: &Claim, error: Option<&str>) -> Result<(), DeviceError> {
     match error {
         Some("") => Ok(()),
         Some(error) => Err(DeviceError(format!("{call} failed for ResourceClaim {}: {error}", claim.name))),
@@ -48,47 +52,50 @@ fn judged(call: &str, claim: &Claim, error: Option<&str>) -> Result<(), DeviceEr
 }
 
 impl Plugin {
-    /// The one that says this of itself.
+    /// Creates a client from the plugin's registration info.
     ///
     /// # Errors
-    /// It speaks no version that this node does.
+    /// The plugin supports no API version that this node supports.
     pub fn new(info: &PluginInfo, channel: Channel) -> Result<Self, DeviceError> {
         let (name, versions) = (info.name.clone(), &info.supported_versions);
         match [V1, V1BETA1].into_iter().find(|known| versions.iter().any(|version| version == known)) {
-            Some(version) => Ok(Self { name, beta: version == V1BETA1, channel }),
+            Some(version) => Ok(Self { name, is_v1beta1: version == V1BETA1, channel }),
             None => Err(DeviceError(format!("driver {name:?} serves {versions:?}: this node needs {V1} or {V1BETA1}"))),
         }
     }
 
-    /// Has the driver's devices of a claim made ready.
-    pub(super) async fn prepare(&self, claim: &Claim) -> Result<Vec<Prepared>, DeviceError> {
+    /// Prepares the claim's devices that belong to this driver.
+    pub(super) async fn prepare(&self, claim: &Claim) -> Result<Vec<PreparedDevice>, DeviceError> {
         const CALL: &str = "NodePrepareResources";
-        let (request, channel) = (v1::NodePrepareResourcesRequest { claims: named(claim) }, self.channel.clone());
+        let (request, channel) =
+            (v1::NodePrepareResourcesRequest { claims: to_proto_claims(claim) }, self.channel.clone());
         let call = async {
-            match self.beta {
+            match self.is_v1beta1 {
                 true => v1beta1::dra_plugin_client::DraPluginClient::new(channel).node_prepare_resources(request).await,
                 false => v1::dra_plugin_client::DraPluginClient::new(channel).node_prepare_resources(request).await,
             }
         };
-        let answer = answered(CALL, call).await?.claims.remove(&claim.uid);
-        judged(CALL, claim, answer.as_ref().map(|answer| answer.error.as_str()))?;
-        let devices = answer.into_iter().flat_map(|answer| answer.devices);
-        Ok(devices.map(|device| Prepared { requests: device.request_names, cdi_ids: device.cdi_device_ids }).collect())
+        let response = call_with_timeout(CALL, call).await?.claims.remove(&claim.uid);
+        check_claim_result(CALL, claim, response.as_ref().map(|response| response.error.as_str()))?;
+        let devices = response.into_iter().flat_map(|response| response.devices);
+        Ok(devices
+            .map(|device| PreparedDevice { requests: device.request_names, cdi_ids: device.cdi_device_ids })
+            .collect())
     }
 
-    /// Has them taken back.
     pub(super) async fn unprepare(&self, claim: &Claim) -> Result<(), DeviceError> {
         const CALL: &str = "NodeUnprepareResources";
-        let (request, channel) = (v1::NodeUnprepareResourcesRequest { claims: named(claim) }, self.channel.clone());
+        let (request, channel) =
+            (v1::NodeUnprepareResourcesRequest { claims: to_proto_claims(claim) }, self.channel.clone());
         let call = async {
-            match self.beta {
+            match self.is_v1beta1 {
                 true => {
                     v1beta1::dra_plugin_client::DraPluginClient::new(channel).node_unprepare_resources(request).await
                 }
                 false => v1::dra_plugin_client::DraPluginClient::new(channel).node_unprepare_resources(request).await,
             }
         };
-        let answer = answered(CALL, call).await?.claims.remove(&claim.uid);
-        judged(CALL, claim, answer.as_ref().map(|answer| answer.error.as_str()))
+        let response = call_with_timeout(CALL, call).await?.claims.remove(&claim.uid);
+        check_claim_result(CALL, claim, response.as_ref().map(|response| response.error.as_str()))
     }
 }

@@ -1,13 +1,13 @@
-//! Where this node's images come from, with whose credentials, and when they go.
+//! Node image management: registry configuration, pull secrets, peer-to-peer distribution and garbage collection.
 
-mod collector;
-mod meeting;
+mod gc;
 mod peers;
 mod registries;
+mod rendezvous;
 mod secrets;
 
-pub use collector::Collector;
-pub use meeting::Meeting;
+pub use gc::ImageGc;
 pub use peers::NodePeers;
-pub use registries::{collection, registries};
+pub use registries::{gc_policy, registries};
+pub use rendezvous::Rendezvous;
 pub use secrets::{PullSecrets, pull_secrets};

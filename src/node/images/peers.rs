@@ -1,14 +1,14 @@
-//! Other nodes, asked for content before a registry is.
+//! Peer-to-peer image distribution: fetches blobs from other nodes before falling back to a registry.
 
-use super::meeting::{Meeting, places};
-use crate::stream::{Identity, reach};
-use crate::world::{World, ready_agent};
+use super::rendezvous::{Rendezvous, rank_nodes};
+use crate::object_cache::{ObjectCache, ready_agent_address};
+use crate::stream::{Identity, connect_channel};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::{Mutex, RwLock};
 use raftsman_proto::v1::layers_client::LayersClient;
 use raftsman_proto::v1::{ContentRequest, MeetRequest};
-use raftsman_runtime::border::{Content, Peers, RuntimeError};
+use raftsman_runtime::interface::{BlobStream, ImagePeers, RuntimeError};
 use rand::seq::SliceRandom as _;
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -18,139 +18,146 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
-/// A node that does not answer so soon is passed over.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// A node from which nothing more comes for so long is left.
-const SILENCE: Duration = Duration::from_secs(15);
-/// A node that did not answer is left alone for so long.
-const LEFT_ALONE: Duration = Duration::from_secs(60);
-/// So many are asked of those that have the image, and of those that are getting it.
-const TRIES: usize = 3;
+/// A peer that does not respond within this time is skipped.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A transfer that stalls for this long is abandoned.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an unresponsive peer is skipped.
+const UNRESPONSIVE_BACKOFF_PERIOD: Duration = Duration::from_secs(60);
+/// Peers to try among those that have the image, and again among those that are downloading it.
+const MAX_ATTEMPTS: usize = 3;
 
-/// The others, as the masters told of them.
+/// Fetches blobs from the other nodes in the object cache.
 pub struct NodePeers {
     identity: Identity,
-    /// This node's name.
-    own: String,
-    world: Arc<RwLock<World>>,
-    /// Who asks here.
-    meeting: Arc<Mutex<Meeting>>,
+    node_name: String,
+    cache: Arc<RwLock<ObjectCache>>,
+    /// The rendezvous table that this node serves.
+    rendezvous: Arc<Mutex<Rendezvous>>,
     channels: Mutex<HashMap<SocketAddr, Channel>>,
-    /// When nodes did not answer.
-    silent: Mutex<HashMap<SocketAddr, Instant>>,
+    /// When each unresponsive peer last failed.
+    unresponsive: Mutex<HashMap<SocketAddr, Instant>>,
 }
 
-/// Another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Other {
+struct Peer {
     name: String,
     address: SocketAddr,
-    /// It has said that it has the image.
-    has: bool,
+    /// The peer lists the image in its Node status.
+    has_image: bool,
 }
 
-/// Nodes that are ready, and whether they have the image.
-fn others<'a>(nodes: impl Iterator<Item = (&'a String, &'a Arc<Node>)>, own: &str, image: &str) -> Vec<Other> {
-    let other = |(name, node): (&String, &Arc<Node>)| {
-        let address = ready_agent(node).filter(|_| name != own)?;
+/// Returns the other Ready nodes.
+fn ready_peers<'a>(
+    nodes: impl Iterator<Item = (&'a String, &'a Arc<Node>)>,
+    node_name: &str,
+    image: &str,
+) -> Vec<Peer> {
+    let peer = |(name, node): (&String, &Arc<Node>)| {
+        let address = ready_agent_address(node).filter(|_| name != node_name)?;
         let images = node.status.iter().flat_map(|status| status.images.iter().flatten());
-        let has = images.flat_map(|image| image.names.iter().flatten()).any(|name| name == image);
-        Some(Other { name: name.clone(), address, has })
+        let has_image = images.flat_map(|image| image.names.iter().flatten()).any(|name| name == image);
+        Some(Peer { name: name.clone(), address, has_image })
     };
-    nodes.filter_map(other).collect()
+    nodes.filter_map(peer).collect()
 }
 
 impl NodePeers {
-    /// Of this node; `meeting` is where the others ask.
-    pub fn new(identity: Identity, own: String, world: Arc<RwLock<World>>, meeting: Arc<Mutex<Meeting>>) -> Self {
-        Self { identity, own, world, meeting, channels: Mutex::default(), silent: Mutex::default() }
+    pub fn new(
+        identity: Identity,
+        node_name: String,
+        cache: Arc<RwLock<ObjectCache>>,
+        rendezvous: Arc<Mutex<Rendezvous>>,
+    ) -> Self {
+        Self { identity, node_name, cache, rendezvous, channels: Mutex::default(), unresponsive: Mutex::default() }
     }
 
     async fn client(&self, address: SocketAddr) -> Option<LayersClient<Channel>> {
-        let known = self.channels.lock().get(&address).cloned();
-        if let Some(channel) = known {
+        let cached = self.channels.lock().get(&address).cloned();
+        if let Some(channel) = cached {
             return Some(LayersClient::new(channel));
         }
-        let channel = reach(&self.identity.channel(&address.to_string()).ok()?).await.ok()?;
+        let channel = connect_channel(&self.identity.endpoint(&address.to_string()).ok()?).await.ok()?;
         self.channels.lock().insert(address, channel.clone());
         Some(LayersClient::new(channel))
     }
 
-    async fn ask(&self, other: &Other, digest: &str, from: u64) -> Option<Content> {
+    async fn fetch_from(&self, peer: &Peer, digest: &str, from: u64) -> Option<BlobStream> {
         let request = ContentRequest { digest: digest.to_owned(), from };
-        let answer = timeout(PATIENCE, async { Some(self.client(other.address).await?.content(request).await) }).await;
-        let answer = match answer {
-            Ok(Some(Ok(answer))) => answer,
+        let response =
+            timeout(REQUEST_TIMEOUT, async { Some(self.client(peer.address).await?.content(request).await) }).await;
+        let response = match response {
+            Ok(Some(Ok(response))) => response,
             Ok(Some(Err(status))) if status.code() == Code::NotFound => return None,
             _ => {
-                self.leave(other);
+                self.mark_unresponsive(peer);
                 return None;
             }
         };
-        tracing::debug!(digest, from, node = other.name, "content comes from another node");
-        let pieces = tokio_stream::StreamExt::timeout(answer.into_inner(), SILENCE);
-        let pieces = pieces.map(|piece| match piece {
+        tracing::debug!(digest, from, node = peer.name, "fetching blob from peer");
+        let chunks = tokio_stream::StreamExt::timeout(response.into_inner(), READ_TIMEOUT);
+        let chunks = chunks.map(|item| match item {
             Ok(Ok(chunk)) => Ok(chunk.data),
             Ok(Err(status)) => Err(RuntimeError::Transient(status.message().to_owned())),
-            Err(_) => Err(RuntimeError::Transient(format!("nothing came for {SILENCE:?}"))),
+            Err(_) => Err(RuntimeError::Transient(format!("no data received for {READ_TIMEOUT:?}"))),
         });
-        Some(pieces.boxed())
+        Some(chunks.boxed())
     }
 
-    /// Names of the nodes that wanted the same before this one.
-    async fn meet(&self, digest: &str, others: &[Other]) -> Vec<String> {
-        let names = others.iter().map(|other| other.name.as_str()).chain([self.own.as_str()]);
-        for place in places(digest, names).into_iter().take(2) {
-            let Some(other) = others.iter().find(|other| other.name == place) else {
-                return self.meeting.lock().join(digest, &self.own, Instant::now());
+    /// Returns the nodes that asked for the blob before this one.
+    async fn join_rendezvous(&self, digest: &str, peers: &[Peer]) -> Vec<String> {
+        let names = peers.iter().map(|peer| peer.name.as_str()).chain([self.node_name.as_str()]);
+        for candidate in rank_nodes(digest, names).into_iter().take(2) {
+            let Some(peer) = peers.iter().find(|peer| peer.name == candidate) else {
+                return self.rendezvous.lock().join(digest, &self.node_name, Instant::now());
             };
-            let request = MeetRequest { digest: digest.to_owned(), node: self.own.clone() };
-            let answer = timeout(PATIENCE, async { self.client(other.address).await?.meet(request).await.ok() }).await;
-            if let Ok(Some(answer)) = answer {
-                return answer.into_inner().nodes;
+            let request = MeetRequest { digest: digest.to_owned(), node: self.node_name.clone() };
+            let response =
+                timeout(REQUEST_TIMEOUT, async { self.client(peer.address).await?.meet(request).await.ok() }).await;
+            if let Ok(Some(response)) = response {
+                return response.into_inner().nodes;
             }
-            self.leave(other);
+            self.mark_unresponsive(peer);
         }
         Vec::new()
     }
 
-    /// It did not answer. Next time it may be another machine.
-    fn leave(&self, other: &Other) {
-        self.channels.lock().remove(&other.address);
-        self.silent.lock().insert(other.address, Instant::now());
+    /// Also drops the channel, since the address may belong to another machine next time.
+    fn mark_unresponsive(&self, peer: &Peer) {
+        self.channels.lock().remove(&peer.address);
+        self.unresponsive.lock().insert(peer.address, Instant::now());
     }
 
-    /// The nodes that may be asked.
-    fn others(&self, image: &str) -> Vec<Other> {
-        let mut others = others(self.world.read().nodes(), &self.own, image);
-        let mut silent = self.silent.lock();
-        silent.retain(|_, since| since.elapsed() < LEFT_ALONE);
-        others.retain(|other| !silent.contains_key(&other.address));
-        others
+    fn available_peers(&self, image: &str) -> Vec<Peer> {
+        let mut peers = ready_peers(self.cache.read().nodes(), &self.node_name, image);
+        let mut unresponsive = self.unresponsive.lock();
+        unresponsive.retain(|_, since| since.elapsed() < UNRESPONSIVE_BACKOFF_PERIOD);
+        peers.retain(|peer| !unresponsive.contains_key(&peer.address));
+        peers
     }
 }
 
 #[async_trait::async_trait]
-impl Peers for NodePeers {
-    async fn content(&self, image: &str, digest: &str, from: u64) -> Option<Content> {
-        let others = self.others(image);
-        if others.is_empty() {
+impl ImagePeers for NodePeers {
+    async fn fetch_blob(&self, image: &str, digest: &str, from: u64) -> Option<BlobStream> {
+        let peers = self.available_peers(image);
+        if peers.is_empty() {
             return None;
         }
-        let mut holders: Vec<&Other> = others.iter().filter(|other| other.has).collect();
+        let mut holders: Vec<&Peer> = peers.iter().filter(|peer| peer.has_image).collect();
         holders.shuffle(&mut rand::rng());
-        for other in holders.into_iter().take(TRIES) {
-            if let Some(content) = self.ask(other, digest, from).await {
+        for peer in holders.into_iter().take(MAX_ATTEMPTS) {
+            if let Some(content) = self.fetch_from(peer, digest, from).await {
                 return Some(content);
             }
         }
-        let before = self.meet(digest, &others).await;
-        let mut getting: Vec<&Other> =
-            others.iter().filter(|other| !other.has && before.contains(&other.name)).collect();
-        // Not all of them from the first one: what one is getting it already gives.
-        getting.shuffle(&mut rand::rng());
-        for other in getting.into_iter().take(TRIES) {
-            if let Some(content) = self.ask(other, digest, from).await {
+        let earlier = self.join_rendezvous(digest, &peers).await;
+        let mut downloading: Vec<&Peer> =
+            peers.iter().filter(|peer| !peer.has_image && earlier.contains(&peer.name)).collect();
+        // Spread the load: a peer can serve a blob while it is still downloading it.
+        downloading.shuffle(&mut rand::rng());
+        for peer in downloading.into_iter().take(MAX_ATTEMPTS) {
+            if let Some(content) = self.fetch_from(peer, digest, from).await {
                 return Some(content);
             }
         }
@@ -165,7 +172,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn nodes_that_are_ready_are_asked() {
+    fn only_other_ready_nodes_are_peers() {
         let node = |ready: &str, images: &[&str]| {
             let node = json!({ "metadata": {}, "status": {
                 "addresses": [{ "type": "Hostname", "address": "x" }, { "type": "InternalIP", "address": "10.0.0.2" }],
@@ -181,10 +188,10 @@ mod tests {
         ];
         let nodes: HashMap<String, Arc<Node>> =
             nodes.iter().map(|(name, ready, images)| ((*name).to_owned(), node(ready, images))).collect();
-        let mut found = others(nodes.iter(), "n1", "a:1");
+        let mut found = ready_peers(nodes.iter(), "n1", "a:1");
         found.sort_by(|a, b| a.name.cmp(&b.name));
         let address = "10.0.0.2:6445".parse().unwrap();
-        let other = |name: &str, has| Other { name: name.to_owned(), address, has };
-        assert_eq!(found, [other("n2", true), other("n4", false)]);
+        let peer = |name: &str, has_image| Peer { name: name.to_owned(), address, has_image };
+        assert_eq!(found, [peer("n2", true), peer("n4", false)]);
     }
 }

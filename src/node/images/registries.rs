@@ -1,38 +1,39 @@
-//! What the host's configuration says of images, in the runtime's terms.
+//! Converts the host's registry and image GC configuration to the runtime's types.
 
 use crate::error::AgentError;
 use raftsman_api::config::{self, CredentialProviders, HostConfig};
 use raftsman_api::duration;
-use raftsman_runtime::border::{Collection, CredentialProvider, Mirror, Registries, RegistryHost};
+use raftsman_runtime::interface::{CredentialProvider, GcPolicy, Mirror, Registries, RegistryHost};
 use serde::Deserialize;
 use std::path::PathBuf;
 
-/// The kubelet's directory: where people put credentials for it.
-const KUBELET: &str = "/var/lib/kubelet/config.json";
+/// The kubelet's conventional location for registry credentials.
+const KUBELET_DOCKER_CONFIG: &str = "/var/lib/kubelet/config.json";
 
-/// When unused images go.
-pub fn collection(config: &HostConfig) -> Collection {
-    let config::ImageCollection { high, low, least_age, most_age } = config.kubelet.image_collection();
-    Collection { high, low, least_age, most_age }
+pub fn gc_policy(config: &HostConfig) -> GcPolicy {
+    let config::ImageGcPolicy { high: high_percent, low: low_percent, min_age, max_age } =
+        config.kubelet.image_gc_policy();
+    GcPolicy { high_percent, low_percent, min_age, max_age }
 }
 
-/// How registries are reached.
+/// Builds the runtime's registry configuration.
 ///
 /// # Errors
-/// The configuration of credential providers cannot be read, or asks for what is not there.
+/// The credential provider configuration is unreadable or invalid.
 pub fn registries(config: &HostConfig) -> Result<Registries, AgentError> {
-    let given = &config.registries;
-    let mirrors = given.mirrors.iter().map(|(registry, mirror)| {
-        let rewrite = mirror.rewrite.iter().map(|(pattern, by)| (pattern.clone(), by.clone())).collect();
+    let settings = &config.registries;
+    let mirrors = settings.mirrors.iter().map(|(registry, mirror)| {
+        let rewrite =
+            mirror.rewrite.iter().map(|(pattern, replacement)| (pattern.clone(), replacement.clone())).collect();
         (registry.clone(), Mirror { endpoints: mirror.endpoint.clone(), rewrite })
     });
-    let hosts = given.configs.iter().map(|(host, config)| (host.clone(), host_of(config)));
-    let credential_files = match &given.credentials_file {
+    let hosts = settings.configs.iter().map(|(host, config)| (host.clone(), registry_host(config)));
+    let credential_files = match &settings.credentials_file {
         Some(file) => vec![file.clone()],
-        // Services have no home.
+        // `HOME` is not set for system services.
         None => {
             let home = std::env::var_os("HOME").map_or_else(|| PathBuf::from("/root"), PathBuf::from);
-            vec![PathBuf::from(KUBELET), home.join(".docker/config.json")]
+            vec![PathBuf::from(KUBELET_DOCKER_CONFIG), home.join(".docker/config.json")]
         }
     };
     Ok(Registries {
@@ -40,11 +41,11 @@ pub fn registries(config: &HostConfig) -> Result<Registries, AgentError> {
         hosts: hosts.collect(),
         plain_http: config.insecure_registries.clone(),
         credential_files,
-        providers: given.credential_providers.as_ref().map(providers).transpose()?.unwrap_or_default(),
+        providers: settings.credential_providers.as_ref().map(providers).transpose()?.unwrap_or_default(),
     })
 }
 
-fn host_of(config: &config::RegistryConfig) -> RegistryHost {
+fn registry_host(config: &config::RegistryConfig) -> RegistryHost {
     let (auth, tls) = (config.auth.clone().unwrap_or_default(), config.tls.clone().unwrap_or_default());
     RegistryHost {
         username: auth.username,
@@ -74,35 +75,36 @@ struct Provider {
     #[serde(default)]
     args: Vec<String>,
     #[serde(default)]
-    env: Vec<Variable>,
+    env: Vec<EnvVar>,
 }
 
 #[derive(Deserialize)]
-struct Variable {
+struct EnvVar {
     name: String,
     value: String,
 }
 
-fn providers(given: &CredentialProviders) -> Result<Vec<CredentialProvider>, AgentError> {
-    let wrong = |why: String| {
-        AgentError::Preflight(format!("registries.credentialProviders.config, {}: {why}", given.config.display()))
+fn providers(settings: &CredentialProviders) -> Result<Vec<CredentialProvider>, AgentError> {
+    let invalid = |reason: String| {
+        AgentError::Preflight(format!("registries.credentialProviders.config, {}: {reason}", settings.config.display()))
     };
-    let text = std::fs::read_to_string(&given.config).map_err(|error| wrong(error.to_string()))?;
-    let file: ProviderFile = serde_yaml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    let provider = |one: Provider| {
-        if one.name.contains('/') || one.name.starts_with('.') {
-            return Err(wrong(format!("provider {:?}: its name must be that of a program in binDir", one.name)));
+    let text = std::fs::read_to_string(&settings.config).map_err(|error| invalid(error.to_string()))?;
+    let file: ProviderFile = serde_yaml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+    let provider = |entry: Provider| {
+        if entry.name.contains('/') || entry.name.starts_with('.') {
+            return Err(invalid(format!("provider {:?}: name must be that of an executable in binDir", entry.name)));
         }
-        let cache = duration::parse(&one.default_cache_duration);
-        let cache =
-            cache.ok_or_else(|| wrong(format!("provider {:?}: defaultCacheDuration is no duration", one.name)))?;
+        let default_cache_ttl = duration::parse(&entry.default_cache_duration);
+        let default_cache_ttl = default_cache_ttl.ok_or_else(|| {
+            invalid(format!("provider {:?}: defaultCacheDuration is not a valid duration", entry.name))
+        })?;
         Ok(CredentialProvider {
-            program: given.bin_dir.join(one.name),
-            match_images: one.match_images,
-            cache,
-            api_version: one.api_version,
-            args: one.args,
-            env: one.env.into_iter().map(|variable| (variable.name, variable.value)).collect(),
+            program: settings.bin_dir.join(entry.name),
+            match_images: entry.match_images,
+            default_cache_ttl,
+            api_version: entry.api_version,
+            args: entry.args,
+            env: entry.env.into_iter().map(|variable| (variable.name, variable.value)).collect(),
         })
     };
     file.providers.into_iter().map(provider).collect()
@@ -114,10 +116,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kubelets_providers_are_understood() {
+    fn parses_kubelet_credential_provider_config() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("config.yaml");
-        let given = CredentialProviders { config: file.clone(), bin_dir: PathBuf::from("/opt/bin") };
+        let settings = CredentialProviders { config: file.clone(), bin_dir: PathBuf::from("/opt/bin") };
         let text = r#"
 apiVersion: kubelet.config.k8s.io/v1
 kind: CredentialProviderConfig
@@ -129,11 +131,11 @@ providers:
   env: [{ name: AWS_PROFILE, value: x }]
 "#;
         std::fs::write(&file, text).unwrap();
-        let found = providers(&given).unwrap().remove(0);
+        let found = providers(&settings).unwrap().remove(0);
         assert_eq!(found.program, PathBuf::from("/opt/bin/ecr-credential-provider"));
-        assert_eq!((found.cache.as_secs(), found.env.len()), (43_200, 1));
+        assert_eq!((found.default_cache_ttl.as_secs(), found.env.len()), (43_200, 1));
         std::fs::write(&file, format!("{text}  tokenAttributes: {{}}\n")).unwrap();
-        let error = providers(&given).unwrap_err().to_string();
+        let error = providers(&settings).unwrap_err().to_string();
         assert!(error.contains("tokenAttributes") && error.contains("config.yaml"), "{error}");
     }
 }

@@ -1,27 +1,26 @@
-//! The credentials that a pod names for its images.
+//! Resolves a pod's `imagePullSecrets`.
 
-use crate::world::World;
+use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use raftsman_runtime::border::PullSecret;
+use raftsman_runtime::interface::PullSecret;
 use serde_json::{Value, json};
 
-/// `imagePullSecrets` as they are now.
+/// The current state of a pod's `imagePullSecrets`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PullSecrets {
-    /// Those that are there.
     pub found: Vec<PullSecret>,
-    /// Names of those that are not.
+    /// Names of the Secrets that do not exist.
     pub missing: Vec<String>,
 }
 
-/// The pod's. Admission has given it those of its ServiceAccount, if it had none of its own.
-pub fn pull_secrets(pod: &Pod, world: &World) -> PullSecrets {
+/// Looks up the pod's pull secrets. Admission has already copied the ServiceAccount's to a pod that had none.
+pub fn pull_secrets(pod: &Pod, cache: &ObjectCache) -> PullSecrets {
     let mut secrets = PullSecrets::default();
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let named = pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten());
     for name in named.map(|reference| reference.name.as_str()).filter(|name| !name.is_empty()) {
-        match world.secret(namespace, name) {
-            Some(secret) => secrets.found.extend(configuration(secret).map(|config| PullSecret {
+        match cache.secret(namespace, name) {
+            Some(secret) => secrets.found.extend(docker_config(secret).map(|config| PullSecret {
                 name: format!("{namespace}/{name}"),
                 uid: secret.metadata.uid.clone().unwrap_or_default(),
                 config,
@@ -32,8 +31,8 @@ pub fn pull_secrets(pod: &Pod, world: &World) -> PullSecrets {
     secrets
 }
 
-/// As one docker configuration, whichever of the two types it has. Other secrets have no credentials for images.
-fn configuration(secret: &Secret) -> Option<Vec<u8>> {
+/// Converts either Docker Secret type to a Docker `config.json`. `None` for other types.
+fn docker_config(secret: &Secret) -> Option<Vec<u8>> {
     let data = |key: &str| secret.data.as_ref()?.get(key).map(|bytes| bytes.0.clone());
     match secret.type_.as_deref()? {
         "kubernetes.io/dockerconfigjson" => data(".dockerconfigjson"),
@@ -52,12 +51,12 @@ mod tests {
     use base64::Engine as _;
 
     #[test]
-    fn both_types_are_understood_and_the_missing_named() {
-        let mut world = World::default();
+    fn reads_both_secret_types_and_lists_missing() {
+        let mut cache = ObjectCache::default();
         let mut put = |name: &str, kind: &str, key: &str, text: &str| {
             let text = base64::engine::general_purpose::STANDARD.encode(text);
             let secret = json!({ "metadata": { "name": name, "uid": name }, "type": kind, "data": { key: text } });
-            world.put("secrets", &("default".to_owned(), name.to_owned()), secret.to_string().as_bytes()).unwrap();
+            cache.put("secrets", &("default".to_owned(), name.to_owned()), secret.to_string().as_bytes()).unwrap();
         };
         put("new", "kubernetes.io/dockerconfigjson", ".dockerconfigjson", r#"{"auths":{"a":{}}}"#);
         put("old", "kubernetes.io/dockercfg", ".dockercfg", r#"{"b":{}}"#);
@@ -65,7 +64,7 @@ mod tests {
         let names = ["new", "old", "other", "none", ""].map(|name| json!({ "name": name }));
         let pod =
             json!({ "metadata": { "namespace": "default" }, "spec": { "containers": [], "imagePullSecrets": names } });
-        let secrets = pull_secrets(&serde_json::from_value(pod).unwrap(), &world);
+        let secrets = pull_secrets(&serde_json::from_value(pod).unwrap(), &cache);
         let found: Vec<String> = secrets
             .found
             .iter()

@@ -1,4 +1,4 @@
-//! Debian's static busybox as an OCI archive called `busybox:test`.
+//! Builds an OCI archive `busybox:test` from Debian's static busybox.
 
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -31,12 +31,12 @@ fn append(
 }
 
 pub fn write(path: &Path) {
-    let program = std::fs::read("/bin/busybox").expect("package busybox-static is installed");
+    let binary = std::fs::read("/bin/busybox").expect("package busybox-static is installed");
     let mut layer = tar::Builder::new(Vec::new());
     for directory in ["bin/", "etc/", "tmp/", "proc/"] {
         append(&mut layer, directory, tar::EntryType::Directory, None, &[]);
     }
-    append(&mut layer, "bin/busybox", tar::EntryType::Regular, None, &program);
+    append(&mut layer, "bin/busybox", tar::EntryType::Regular, None, &binary);
     for name in ["sh", "cat", "echo", "sleep", "nc"] {
         append(&mut layer, &format!("bin/{name}"), tar::EntryType::Symlink, Some("busybox"), &[]);
     }

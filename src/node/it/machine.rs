@@ -1,5 +1,6 @@
-//! The agent on the real runtime and the real network, as root, in a network namespace of its own: a pod runs, is reached,
-//! outlives a killed agent, and goes. This program is the agent and the pods' supervisor too.
+//! Integration test of the agent with the real runtime and network. Runs as root in its own network namespace: a pod
+//! starts, is reachable, survives a killed agent, and is deleted. This binary also acts as the agent and the pod
+//! supervisor.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -23,39 +24,39 @@ use raftsman_proto::v1::agent_client::AgentClient;
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output;
 use raftsman_proto::v1::{ForwardInput, LogsRequest, PodRef, StreamInput, StreamStart};
-use raftsman_runtime::border::Images as _;
+use raftsman_runtime::interface::Images as _;
 use raftsman_runtime::{ImageStore, ImageStoreConfig, PodsConfig};
 use rtnetlink::{LinkBridge, LinkUnspec};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
-use testing::{Cluster, FakeMaster, Heard, TestPki};
+use testing::{Cluster, FakeMaster, Received, TestPki};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 const NODE_IP: &str = "10.89.77.11";
 const NODE_PORT: u16 = 6445;
-const LIMIT: Duration = Duration::from_secs(60);
-const TEST: &str = "a_pod_lives_on_a_real_machine";
+const TIMEOUT: Duration = Duration::from_secs(60);
+const TEST_NAME: &str = "a_pod_lives_on_a_real_machine";
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = args.iter().map(String::as_str).collect();
-    match words.as_slice() {
+    let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+    match argv.as_slice() {
         [command, rest @ ..] if *command == raftsman_runtime::supervisor::COMMAND => {
-            let rest: Vec<String> = rest.iter().map(|word| (*word).to_owned()).collect();
+            let rest: Vec<String> = rest.iter().map(|arg| (*arg).to_owned()).collect();
             std::process::exit(raftsman_runtime::supervisor::main(&rest));
         }
         [command, _, directory] if *command == raftsman_network::resolver::COMMAND => {
             std::process::exit(i32::from(raftsman_network::resolver::main(Path::new(directory), || {}).is_err()));
         }
         ["agent", config] => agent(Path::new(config)),
-        // What test runners ask of a program that is its own harness.
-        words if words.contains(&"--list") => {
-            if !words.contains(&"--ignored") {
-                println!("{TEST}: test");
+        // Test runners call a custom harness with `--list`.
+        argv if argv.contains(&"--list") => {
+            if !argv.contains(&"--ignored") {
+                println!("{TEST_NAME}: test");
             }
         }
         _ => test(),
@@ -69,18 +70,18 @@ async fn agent(config: &Path) {
     raftsman_node::Agent::run(config, CancellationToken::new()).await.unwrap();
 }
 
-/// Everything of the test on this machine; leaves nothing.
-struct Site {
+/// The test's directory, cgroup and agent process, all cleaned up on drop.
+struct Fixture {
     dir: PathBuf,
-    group: String,
+    cgroup: String,
     agent: Option<Child>,
 }
 
-impl Site {
+impl Fixture {
     fn start_agent(&mut self) {
-        let program = std::env::current_exe().unwrap();
+        let binary = std::env::current_exe().unwrap();
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.dir.join("log")).unwrap();
-        let child = Command::new(program).arg("agent").arg(self.dir.join("config.json")).stderr(log).spawn();
+        let child = Command::new(binary).arg("agent").arg(self.dir.join("config.json")).stderr(log).spawn();
         self.agent = Some(child.unwrap());
     }
 
@@ -92,12 +93,12 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.kill_agent();
         let _ = raftsman_network::end_resolver(&self.dir.join("node/names"));
         let _ = raftsman_runtime::unmount(&self.dir.join("kubelet"));
-        let problems = raftsman_runtime::purge(&PodsConfig::new(self.dir.join("node"), &self.group));
+        let problems = raftsman_runtime::purge(&PodsConfig::new(self.dir.join("node"), &self.cgroup));
         if std::thread::panicking() {
             eprintln!("{}", std::fs::read_to_string(self.dir.join("log")).unwrap_or_default());
         }
@@ -111,11 +112,11 @@ impl Drop for Site {
 fn test() {
     unshare(CloneFlags::CLONE_NEWNET).expect("this test needs root");
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(story());
-    println!("test {TEST} ... ok");
+    runtime.block_on(run_scenario());
+    println!("test {TEST_NAME} ... ok");
 }
 
-async fn interface() {
+async fn set_up_interface() {
     let (connection, handle, _) = rtnetlink::new_connection().unwrap();
     tokio::spawn(connection);
     handle.link().set(LinkUnspec::new_with_index(1).up().build()).execute().await.unwrap();
@@ -125,34 +126,34 @@ async fn interface() {
     handle.address().add(index, NODE_IP.parse().unwrap(), 24).execute().await.unwrap();
 }
 
-struct Ears(mpsc::UnboundedReceiver<Heard>);
+struct ReportReceiver(mpsc::UnboundedReceiver<Received>);
 
-impl Ears {
-    async fn hear<T>(&mut self, mut want: impl FnMut(&Heard) -> Option<T>) -> T {
+impl ReportReceiver {
+    async fn wait_for<T>(&mut self, mut matcher: impl FnMut(&Received) -> Option<T>) -> T {
         let found = async {
             loop {
-                let heard = self.0.recv().await.unwrap();
-                if let Heard::Event(reason, message) = &heard {
+                let received = self.0.recv().await.unwrap();
+                if let Received::Event(reason, message) = &received {
                     println!("event {reason}: {message}");
                 }
-                if let Some(found) = want(&heard) {
+                if let Some(found) = matcher(&received) {
                     return found;
                 }
             }
         };
-        tokio::time::timeout(LIMIT, found).await.expect("the node did not say it in time")
+        tokio::time::timeout(TIMEOUT, found).await.expect("timed out waiting for a report from the node")
     }
 
-    async fn pod(&mut self, want: impl Fn(&Value) -> bool) -> Value {
-        self.hear(|heard| match heard {
-            Heard::Pod(_, status) if want(status) => Some(status.clone()),
+    async fn wait_for_pod(&mut self, matcher: impl Fn(&Value) -> bool) -> Value {
+        self.wait_for(|received| match received {
+            Received::Pod(_, status) if matcher(status) => Some(status.clone()),
             _ => None,
         })
         .await
     }
 }
 
-fn config(dir: &Path, group: &str, master: &FakeMaster) -> HostConfig {
+fn config(dir: &Path, cgroup: &str, master: &FakeMaster) -> HostConfig {
     HostConfig {
         cluster: "test".to_owned(),
         cluster_id: "id".to_owned(),
@@ -176,9 +177,9 @@ fn config(dir: &Path, group: &str, master: &FakeMaster) -> HostConfig {
         kubelet_dir: Some(dir.join("kubelet")),
         insecure_registries: Vec::new(),
         registries: Default::default(),
-        cgroup_parent: Some(group.to_owned()),
+        cgroup_parent: Some(cgroup.to_owned()),
         pod_pids_limit: None,
-        // However little room this machine has.
+        // Disable eviction, however little disk or memory this machine has.
         kubelet: KubeletConfig { eviction_hard: Some(Default::default()), ..KubeletConfig::default() },
         static_pod_path: None,
         static_pod_url: None,
@@ -208,7 +209,7 @@ async fn exec(client: &mut AgentClient<Channel>, command: &[&str]) -> (i32, Stri
     let start = StreamStart {
         pod: pod_ref(),
         container: "main".to_owned(),
-        command: command.iter().map(|word| (*word).to_owned()).collect(),
+        command: command.iter().map(|arg| (*arg).to_owned()).collect(),
         stdout: true,
         stderr: true,
         ..StreamStart::default()
@@ -246,23 +247,23 @@ async fn forward(client: &mut AgentClient<Channel>, port: u32) -> String {
     String::from_utf8(chunk.data.to_vec()).unwrap()
 }
 
-async fn story() {
+async fn run_scenario() {
     let dir = tempfile::Builder::new().prefix("raftsman-node-").tempdir().unwrap().keep();
-    let group = format!("/raftsman-test/node-{}", std::process::id());
-    let mut site = Site { dir: dir.clone(), group: group.clone(), agent: None };
-    interface().await;
+    let cgroup = format!("/raftsman-test/node-{}", std::process::id());
+    let mut fixture = Fixture { dir: dir.clone(), cgroup: cgroup.clone(), agent: None };
+    set_up_interface().await;
     let store = ImageStore::open(ImageStoreConfig::at(dir.join("images"))).unwrap();
     image::write(&dir.join("busybox.tar"));
     store.load(&dir.join("busybox.tar")).await.unwrap();
     let pki = TestPki::new();
     pki.write(&dir);
-    let (sender, heard) = mpsc::unbounded_channel();
-    let mut ears = Ears(heard);
+    let (sender, received) = mpsc::unbounded_channel();
+    let mut reports = ReportReceiver(received);
     let master = FakeMaster::start(&pki, Default::default(), sender).await;
-    let host = config(&dir, &group, &master);
+    let host = config(&dir, &cgroup, &master);
     std::fs::write(dir.join("config.json"), serde_json::to_vec(&host).unwrap()).unwrap();
-    let own = json!({"metadata": {"name": "n1"}, "spec": {"podCIDR": "10.244.1.0/24"}});
-    master.put("nodes", "", "n1", own);
+    let own_node = json!({"metadata": {"name": "n1"}, "spec": {"podCIDR": "10.244.1.0/24"}});
+    master.put("nodes", "", "n1", own_node);
     master.put(
         "configmaps",
         "default",
@@ -273,8 +274,8 @@ async fn story() {
     let service = json!({"metadata": {"name": "web", "namespace": "default"}, "spec": {"clusterIP": "10.96.0.77", "clusterIPs": ["10.96.0.77"],
         "ports": [{"port": 80, "protocol": "TCP"}]}});
     master.put("services", "default", "web", service);
-    site.start_agent();
-    let begun = Instant::now();
+    fixture.start_agent();
+    let start = Instant::now();
     let script = "echo hello $COLOR $WEB_SERVICE_HOST; cat /config/file; echo; cat /safe/pass; echo; trap 'exit 0' TERM; \
         while true; do nc -l -p 8080 -e echo pong; done & while true; do sleep 1 & wait $!; done";
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "default", "uid": "uid-web"},
@@ -290,8 +291,8 @@ async fn story() {
                 "readinessProbe": {"exec": {"command": ["cat", "/scratch/by-init"]}, "periodSeconds": 1},
                 "volumeMounts": [{"name": "config", "mountPath": "/config"}, {"name": "safe", "mountPath": "/safe"}, {"name": "scratch", "mountPath": "/scratch"}]}]}});
     master.put("pods", "default", "web", pod.clone());
-    let status = ears.pod(|status| status["containerStatuses"][0]["ready"] == true).await;
-    println!("ready after {:?}: {status}", begun.elapsed());
+    let status = reports.wait_for_pod(|status| status["containerStatuses"][0]["ready"] == true).await;
+    println!("ready after {:?}: {status}", start.elapsed());
     assert_eq!(status["phase"], "Running");
     let id = status["containerStatuses"][0]["containerID"].clone();
     let ip = status["podIP"].as_str().unwrap().to_owned();
@@ -299,50 +300,50 @@ async fn story() {
         "endpoints": [{"addresses": [ip], "nodeName": "n1", "conditions": {"ready": true}}], "ports": [{"name": "", "port": 8080, "protocol": "TCP"}]});
     master.put("discovery.k8s.io/endpointslices", "default", "web-1", slice);
     let mut agent = client(&pki).await;
-    // It is ready by what another container has made, and may not have said all yet.
-    let said = async { while logs(&mut agent).await != "hello blue 10.96.0.77\nblue\nhush\n" {} };
-    tokio::time::timeout(LIMIT, said).await.expect("it did not say what it was to say");
+    // Readiness depends on the init container's file, so the log may still be incomplete.
+    let logged = async { while logs(&mut agent).await != "hello blue 10.96.0.77\nblue\nhush\n" {} };
+    tokio::time::timeout(TIMEOUT, logged).await.expect("timed out waiting for the expected log output");
     assert_eq!(exec(&mut agent, &["/bin/sh", "-c", "cat /scratch/by-init; exit 3"]).await, (3, "made\n".to_owned()));
     assert_eq!(forward(&mut agent, 8080).await, "pong\n");
-    service_answers().await;
+    wait_for_service().await;
     // Mounted files follow their ConfigMap.
     master.put("configmaps", "default", "settings", json!({"metadata": {"name": "settings"}, "data": {"file": "red"}}));
-    let follows = async { while exec(&mut agent, &["cat", "/config/file"]).await.1 != "red" {} };
-    tokio::time::timeout(LIMIT, follows).await.expect("the file did not follow");
-    // The agent dies; nothing else does.
-    site.kill_agent();
-    service_answers().await;
-    let mut held = pod.clone();
-    held["status"] = status.clone();
-    master.put("pods", "default", "web", held);
-    site.start_agent();
-    ears.hear(|heard| matches!(heard, Heard::Hello(_)).then_some(())).await;
-    let mut agent = reconnected(&pki).await;
+    let updated = async { while exec(&mut agent, &["cat", "/config/file"]).await.1 != "red" {} };
+    tokio::time::timeout(TIMEOUT, updated).await.expect("the mounted file was not updated");
+    // Kill the agent; the pod and the Service must keep working.
+    fixture.kill_agent();
+    wait_for_service().await;
+    let mut stored = pod.clone();
+    stored["status"] = status.clone();
+    master.put("pods", "default", "web", stored);
+    fixture.start_agent();
+    reports.wait_for(|received| matches!(received, Received::Hello(_)).then_some(())).await;
+    let mut agent = reconnect(&pki).await;
     assert_eq!(exec(&mut agent, &["cat", "/config/file"]).await.1, "red");
-    // A change makes it say what it has.
+    // Deleting the pod makes the new agent report its status.
     let mut deleted = pod.clone();
     deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     deleted["metadata"]["deletionGracePeriodSeconds"] = json!(5);
     master.put("pods", "default", "web", deleted);
-    let last = ears.pod(|status| status["containerStatuses"][0]["state"]["terminated"].is_object()).await;
+    let last = reports.wait_for_pod(|status| status["containerStatuses"][0]["state"]["terminated"].is_object()).await;
     assert_eq!(last["containerStatuses"][0]["containerID"], id);
     assert_eq!(last["containerStatuses"][0]["restartCount"], 0);
-    ears.hear(|heard| matches!(heard, Heard::Gone(uid) if uid == "uid-web").then_some(())).await;
+    reports.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "uid-web").then_some(())).await;
     assert!(!dir.join("node/pods/uid-web").exists());
 }
 
-async fn reconnected(pki: &TestPki) -> AgentClient<Channel> {
-    let begun = Instant::now();
+async fn reconnect(pki: &TestPki) -> AgentClient<Channel> {
+    let start = Instant::now();
     while tokio::net::TcpStream::connect((NODE_IP, NODE_PORT)).await.is_err() {
-        assert!(begun.elapsed() < LIMIT, "the agent does not listen");
+        assert!(start.elapsed() < TIMEOUT, "the agent does not listen");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     client(pki).await
 }
 
-async fn service_answers() {
+async fn wait_for_service() {
     use tokio::io::AsyncReadExt;
-    let begun = Instant::now();
+    let start = Instant::now();
     loop {
         let mut text = String::new();
         let connect = tokio::net::TcpStream::connect("10.96.0.77:80");
@@ -353,7 +354,7 @@ async fn service_answers() {
         {
             return;
         }
-        assert!(begun.elapsed() < LIMIT, "the service does not answer");
+        assert!(start.elapsed() < TIMEOUT, "the Service does not respond");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

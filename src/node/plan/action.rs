@@ -1,8 +1,8 @@
-//! What a plan says.
+//! The planner's output: pod actions and events.
 
-use super::Message;
+use super::EventMessage;
 use jiff::Timestamp;
-use raftsman_runtime::border::Resize;
+use raftsman_runtime::interface::Resize;
 use std::time::Duration;
 
 /// One step for one pod.
@@ -10,69 +10,59 @@ use std::time::Duration;
 pub enum PodAction {
     /// Prepare the pod's volumes.
     SetUpVolumes,
-    /// Make the pod's root.
-    CreateRoot,
-    /// Give the pod its interface and address, and record it.
+    CreateSandbox,
+    /// Set up the pod's interface and IP address, and record them.
     AttachNetwork,
-    /// Have the container's image on this machine, by its pull policy. Takes time.
+    /// Ensure that the container's image is present, according to its pull policy. Long-running.
     EnsureImage {
-        /// The container's name.
         container: String,
     },
-    /// Start a run of a container.
+    /// Start an instance of a container.
     Start {
-        /// The container's name.
         container: String,
-        /// The run.
         attempt: u32,
     },
-    /// End a container's run. Takes time.
+    /// Stop a container instance. Long-running.
     Stop {
-        /// The container's name.
         container: String,
-        /// Which run.
         attempt: u32,
-        /// How long it may take before it is killed.
+        /// Grace period before the container is killed.
         grace: Duration,
-        /// Why, for the Event.
-        why: String,
-        /// What it is part of.
+        /// Message for the Event.
+        message: String,
         cause: StopCause,
     },
-    /// Give the pod and what runs in it other limits.
+    /// Apply new resource limits to the pod and its running containers.
     Resize(Resize),
-    /// Forget an old run.
-    Forget {
-        /// The container's name.
+    /// Remove an old container instance.
+    RemoveContainer {
         container: String,
-        /// The run.
         attempt: u32,
     },
-    /// Ask for a leader's word that the pod is still this node's.
-    AskWord {
-        /// For this epoch of the node's promise.
+    /// Request a grant from the leader confirming that the pod is still bound to this node.
+    RequestGrant {
+        /// Epoch of the node's fencing lease.
         epoch: u32,
     },
-    /// Hand a leader's word to the pod's supervisor.
+    /// Pass the leader's grant to the pod's supervisor.
     Admit {
-        /// For this epoch of the node's promise.
+        /// Epoch of the node's fencing lease.
         epoch: u32,
     },
-    /// The pod has ended: give back all but what is known of it.
+    /// Release the resources of a finished pod, keeping its status.
     Release,
-    /// Take everything of the pod off this machine.
-    RemoveRoot,
-    /// Tell the masters that nothing is left.
-    Gone,
-    /// Tell people, once.
-    Announce {
-        /// What.
+    /// Remove everything that belongs to the pod from this node.
+    RemoveSandbox,
+    /// Report to the masters that the pod has been removed.
+    ReportRemoved,
+    /// Emit an Event once.
+    EmitEvent {
         event: PodEvent,
-        /// Remembered by this: container, subject, number.
-        once: Once,
+        /// Deduplication key.
+        key: EventKey,
     },
-    /// The pod will never run again: remember why.
-    End {
+    /// Record that the pod will never run again, and why.
+    MarkTerminal {
         /// `status.reason`.
         reason: String,
         /// `status.message`.
@@ -80,65 +70,65 @@ pub enum PodAction {
     },
 }
 
-/// What a stop is part of.
+/// Why a container is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopCause {
-    /// The whole pod ends: all stops of it share one grace.
-    PodEnds,
-    /// The run is bad.
-    Condemned,
-    /// The run is of an image that is no longer asked for: another one follows, whatever the restart policy.
+    /// The whole pod is terminating; all its stops share one grace period.
+    PodTermination,
+    /// The container instance was found unhealthy.
+    Unhealthy,
+    /// The instance is replaced (new image, resize or pod restart). A new one follows regardless of the restart policy.
     Replaced,
 }
 
-/// What an Event that is told once is remembered by: container, subject, number.
-pub type Once = (String, String, u32);
+/// Deduplication key for an Event that is emitted once: container, subject, number.
+pub type EventKey = (String, String, u32);
 
 /// An Event about a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PodEvent {
-    /// The container that it is about.
+    /// The container that the Event is about, if any.
     pub container: Option<String>,
-    /// What it says.
-    pub message: Message,
+    pub message: EventMessage,
 }
 
 /// The actions that are due, in order, and when to plan again if nothing happens before.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Due now.
     pub actions: Vec<PodAction>,
-    /// Something will be due then.
+    /// When the next action becomes due.
     pub wake_at: Option<Timestamp>,
 }
 
 impl PodAction {
-    /// What it does, for people who read of it when it went wrong.
-    pub fn doing(&self) -> String {
-        let of = |what: &str, container: &str| format!("{what} container {container}");
+    /// Describes the action for error messages.
+    pub fn describe(&self) -> String {
+        let on_container = |verb: &str, container: &str| format!("{verb} container {container}");
         match self {
-            Self::SetUpVolumes => "preparing its volumes".to_owned(),
-            Self::CreateRoot => "making its root".to_owned(),
-            Self::AttachNetwork => "attaching its network".to_owned(),
-            Self::EnsureImage { container } => of("looking for the image of", container),
-            Self::Start { container, .. } => of("starting", container),
-            Self::Stop { container, .. } => of("stopping", container),
-            Self::Resize(_) => "giving it other limits".to_owned(),
-            Self::Forget { container, .. } => of("forgetting an old run of", container),
-            Self::AskWord { .. } | Self::Admit { .. } => "having it admitted".to_owned(),
-            Self::Release => "giving back what it had".to_owned(),
-            Self::RemoveRoot => "removing it".to_owned(),
-            Self::Gone | Self::Announce { .. } | Self::End { .. } => "telling what became of it".to_owned(),
+            Self::SetUpVolumes => "setting up volumes".to_owned(),
+            Self::CreateSandbox => "creating the sandbox".to_owned(),
+            Self::AttachNetwork => "attaching the network".to_owned(),
+            Self::EnsureImage { container } => on_container("pulling the image of", container),
+            Self::Start { container, .. } => on_container("starting", container),
+            Self::Stop { container, .. } => on_container("stopping", container),
+            Self::Resize(_) => "resizing the pod".to_owned(),
+            Self::RemoveContainer { container, .. } => on_container("removing an old instance of", container),
+            Self::RequestGrant { .. } | Self::Admit { .. } => "obtaining a fencing grant".to_owned(),
+            Self::Release => "releasing pod resources".to_owned(),
+            Self::RemoveSandbox => "removing the sandbox".to_owned(),
+            Self::ReportRemoved | Self::EmitEvent { .. } | Self::MarkTerminal { .. } => {
+                "reporting pod status".to_owned()
+            }
         }
     }
 }
 
 impl Plan {
-    pub(super) fn act(&mut self, action: PodAction) {
+    pub(super) fn push(&mut self, action: PodAction) {
         self.actions.push(action);
     }
 
-    pub(super) fn wake(&mut self, at: Timestamp) {
+    pub(super) fn wake_by(&mut self, at: Timestamp) {
         self.wake_at = Some(self.wake_at.map_or(at, |other| other.min(at)));
     }
 }

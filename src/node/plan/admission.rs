@@ -1,7 +1,7 @@
-//! Whether the node takes a pod that was bound to it. A scheduler has looked at this before; who writes `spec.nodeName` has
-//! not. Reasons and words are the kubelet's.
+//! Node admission of bound pods. The scheduler has made the same checks, but a client that sets `spec.nodeName`
+//! directly has not. Reasons and messages are the kubelet's.
 
-use crate::statics::is_static;
+use crate::static_pods::is_static;
 use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Taint, Toleration};
 use raftsman_api::node_affinity;
 use raftsman_api::pod::{Resources, requests};
@@ -9,31 +9,29 @@ use raftsman_api::quantity::Quantity;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// A port of the machine: its address, protocol and number.
-type Port = (String, String, i32);
+/// Address, protocol and port number.
+type HostPort = (String, String, i32);
 
-/// Every address of the machine.
-const ANY: &str = "0.0.0.0";
+const ANY_ADDRESS: &str = "0.0.0.0";
 
-/// Why a node does not take a pod.
+/// Why the node rejects a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rejection {
     /// `status.reason`.
     pub reason: String,
-    /// What was in the way.
+    /// `status.message`.
     pub message: String,
 }
 
-/// What a pod takes of its node.
+/// The resource requests and host ports that a pod occupies on its node.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Claim {
+pub struct PodFootprint {
     requests: Resources,
-    ports: Vec<Port>,
+    ports: Vec<HostPort>,
 }
 
-impl Claim {
-    /// The pod's.
-    pub fn of(pod: &Pod) -> Self {
+impl PodFootprint {
+    pub fn from_pod(pod: &Pod) -> Self {
         let Some(spec) = &pod.spec else { return Self::default() };
         let json = serde_json::to_value(spec).unwrap_or(Value::Null);
         let sidecar = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
@@ -43,24 +41,29 @@ impl Claim {
     }
 }
 
-fn ports<'a>(spec: &PodSpec, container: &'a Container) -> impl Iterator<Item = Port> + 'a {
+fn ports<'a>(spec: &PodSpec, container: &'a Container) -> impl Iterator<Item = HostPort> + 'a {
     let host = spec.host_network == Some(true);
     container.ports.iter().flatten().filter_map(move |port| {
         let number = port.host_port.filter(|number| *number != 0).or(host.then_some(port.container_port))?;
-        let address = port.host_ip.clone().filter(|ip| !ip.is_empty()).unwrap_or_else(|| ANY.to_owned());
+        let address = port.host_ip.clone().filter(|ip| !ip.is_empty()).unwrap_or_else(|| ANY_ADDRESS.to_owned());
         Some((address, port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()), number))
     })
 }
 
-fn clash((address, protocol, number): &Port, (held, other, port): &Port) -> bool {
-    number == port && protocol == other && (address == held || address == ANY || held == ANY)
+fn ports_conflict(
+    (address, protocol, number): &HostPort,
+    (other_address, other_protocol, other_number): &HostPort,
+) -> bool {
+    number == other_number
+        && protocol == other_protocol
+        && (address == other_address || address == ANY_ADDRESS || other_address == ANY_ADDRESS)
 }
 
-/// Whether this node takes the pod beside those that it has.
+/// Checks whether the node can run the pod alongside its other pods.
 ///
 /// # Errors
-/// The first thing that is in the way, in the kubelet's order.
-pub fn admit(pod: &Pod, own: &Claim, others: &[&Claim], node: &Node) -> Result<(), Rejection> {
+/// The first failed check, in the kubelet's order.
+pub fn admit(pod: &Pod, own: &PodFootprint, others: &[&PodFootprint], node: &Node) -> Result<(), Rejection> {
     let spec = pod.spec.as_ref();
     if spec.and_then(|spec| spec.os.as_ref()).is_some_and(|os| os.name != "linux") {
         let message = "Failed to admit pod as the OS field doesn't match node OS".to_owned();
@@ -70,24 +73,28 @@ pub fn admit(pod: &Pod, own: &Claim, others: &[&Claim], node: &Node) -> Result<(
     let (selector, affinity) =
         (spec.and_then(|spec| spec.node_selector.as_ref()), spec.and_then(|spec| spec.affinity.as_ref()));
     let (name, none) = (node.metadata.name.as_deref().unwrap_or_default(), BTreeMap::new());
-    if !node_affinity::fits(selector, affinity, name, node.metadata.labels.as_ref().unwrap_or(&none)) {
-        return Err(failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
+    if !node_affinity::matches_node(selector, affinity, name, node.metadata.labels.as_ref().unwrap_or(&none)) {
+        return Err(predicate_failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
-    let taken = |port: &Port| others.iter().flat_map(|other| &other.ports).any(|held| clash(port, held));
-    if own.ports.iter().any(taken) {
-        return Err(failed("NodePorts", "node(s) didn't have free ports for the requested pod ports"));
+    let is_in_use =
+        |port: &HostPort| others.iter().flat_map(|other| &other.ports).any(|used| ports_conflict(port, used));
+    if own.ports.iter().any(is_in_use) {
+        return Err(predicate_failed("NodePorts", "node(s) didn't have free ports for the requested pod ports"));
     }
     // Eviction by the controller comes only after the containers have started. `NoSchedule` binds the scheduler alone.
     let tolerations = spec.and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
-    let repels = |taint: &Taint| taint.effect == "NoExecute" && !tolerations.iter().any(|one| tolerates(one, taint));
-    if !is_static(pod) && node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(repels) {
-        return Err(failed("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
+    let is_untolerated = |taint: &Taint| {
+        taint.effect == "NoExecute" && !tolerations.iter().any(|toleration| tolerates(toleration, taint))
+    };
+    if !is_static(pod) && node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(is_untolerated) {
+        return Err(predicate_failed("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
     }
     Ok(())
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let covers = |field: Option<&str>, of_taint: &str| field.is_none_or(|text| text.is_empty() || text == of_taint);
+    let covers =
+        |field: Option<&str>, taint_field: &str| field.is_none_or(|text| text.is_empty() || text == taint_field);
     let covers_value = match toleration.operator.as_deref().unwrap_or_default() {
         "Exists" => true,
         "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
@@ -96,61 +103,69 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
     covers_value && covers(toleration.key.as_deref(), &taint.key) && covers(toleration.effect.as_deref(), &taint.effect)
 }
 
-/// Whether the node has what one of its pods asks for in the place of what it holds.
+/// Checks whether a pod's requests can change from `current` to `own`.
 ///
 /// # Errors
-/// `Infeasible` if it never has, `Deferred` if others have it now; and what is short.
-pub fn enlarge(held: &Claim, own: &Claim, others: &[&Claim], node: &Node) -> Result<(), (&'static str, String)> {
-    let grows = |(name, asked): (&String, &Quantity)| held.requests.get(name).is_none_or(|held| asked > held);
+/// `Infeasible` if the node can never fit them, `Deferred` if other pods use the resources now; with a message naming
+/// the resource.
+pub fn admit_resize(
+    current: &PodFootprint,
+    own: &PodFootprint,
+    others: &[&PodFootprint],
+    node: &Node,
+) -> Result<(), (&'static str, String)> {
+    let grows =
+        |(name, requested): (&String, &Quantity)| current.requests.get(name).is_none_or(|current| requested > current);
     if !own.requests.iter().any(grows) {
         return Ok(());
     }
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref());
     for (name, number) in [("cpu", Quantity::milli_value as fn(Quantity) -> i64), ("memory", Quantity::value)] {
         let capacity = allocatable.and_then(|all| all.get(name)?.0.parse::<Quantity>().ok());
-        if let (Some(asked), Some(capacity)) = (own.requests.get(name), capacity)
-            && *asked > capacity
+        if let (Some(requested), Some(capacity)) = (own.requests.get(name), capacity)
+            && *requested > capacity
         {
-            let (asked, capacity) = (number(*asked), number(capacity));
-            let short = format!("Node didn't have enough capacity: {name}, requested: {asked}, capacity: {capacity}");
-            return Err(("Infeasible", short));
+            let (requested, capacity) = (number(*requested), number(capacity));
+            let message =
+                format!("Node didn't have enough capacity: {name}, requested: {requested}, capacity: {capacity}");
+            return Err(("Infeasible", message));
         }
     }
     fits(own, others, node).map_err(|rejection| ("Deferred", rejection.message))
 }
 
-fn failed(name: &str, why: &str) -> Rejection {
-    Rejection { reason: name.to_owned(), message: format!("Predicate {name} failed: {why}") }
+fn predicate_failed(name: &str, detail: &str) -> Rejection {
+    Rejection { reason: name.to_owned(), message: format!("Predicate {name} failed: {detail}") }
 }
 
-/// What is asked for against what is left; of what the node does not name it is not judged.
-fn fits(own: &Claim, others: &[&Claim], node: &Node) -> Result<(), Rejection> {
+/// Checks requests against the remaining allocatable resources. Resources that the node does not list are not checked.
+fn fits(own: &PodFootprint, others: &[&PodFootprint], node: &Node) -> Result<(), Rejection> {
     let Some(allocatable) = node.status.as_ref().and_then(|status| status.allocatable.as_ref()) else {
         return Ok(());
     };
-    let has = |name: &str| allocatable.get(name).and_then(|amount| amount.0.parse::<Quantity>().ok());
-    let short = |name: &str, asked: i64, used: i64, capacity: i64| Rejection {
+    let capacity_of = |name: &str| allocatable.get(name).and_then(|amount| amount.0.parse::<Quantity>().ok());
+    let insufficient = |name: &str, requested: i64, used: i64, capacity: i64| Rejection {
         reason: format!("OutOf{name}"),
         message: format!(
-            "Node didn't have enough resource: {name}, requested: {asked}, used: {used}, capacity: {capacity}"
+            "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"
         ),
     };
     let pods = i64::try_from(others.len()).unwrap_or(i64::MAX);
-    if let Some(most) = has("pods").map(Quantity::value)
-        && pods >= most
+    if let Some(limit) = capacity_of("pods").map(Quantity::value)
+        && pods >= limit
     {
-        return Err(short("pods", 1, pods, most));
+        return Err(insufficient("pods", 1, pods, limit));
     }
-    // The kubelet's order: what every node has comes first.
-    let usual = ["cpu", "memory", "ephemeral-storage"];
-    let more = own.requests.keys().map(String::as_str).filter(|name| !usual.contains(name));
-    for name in usual.into_iter().chain(more) {
-        let (Some(asked), Some(capacity)) = (own.requests.get(name), has(name)) else { continue };
+    // The kubelet's order: standard resources first.
+    let standard = ["cpu", "memory", "ephemeral-storage"];
+    let extended = own.requests.keys().map(String::as_str).filter(|name| !standard.contains(name));
+    for name in standard.into_iter().chain(extended) {
+        let (Some(requested), Some(capacity)) = (own.requests.get(name), capacity_of(name)) else { continue };
         let used = others.iter().filter_map(|other| other.requests.get(name));
         let used = used.fold(Quantity::default(), |sum, amount| sum + *amount);
-        if !asked.is_zero() && *asked > capacity - used {
+        if !requested.is_zero() && *requested > capacity - used {
             let number = if name == "cpu" { Quantity::milli_value } else { Quantity::value };
-            return Err(short(name, number(*asked), number(used), number(capacity)));
+            return Err(insufficient(name, number(*requested), number(used), number(capacity)));
         }
     }
     Ok(())

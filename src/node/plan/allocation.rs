@@ -1,4 +1,4 @@
-//! What a pod's containers were given of the node, beside what they ask for: that may change while they run.
+//! Resources allocated to a pod's containers. They can differ from the spec during an in-place resize.
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
 use raftsman_api::quantity::Quantity;
@@ -6,38 +6,37 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Resources of a pod as a whole and of its containers.
+/// Pod-level and per-container resources.
 #[derive(Debug, Clone, Default)]
 pub struct Allocation {
-    whole: ResourceRequirements,
+    pod_level: ResourceRequirements,
     containers: BTreeMap<String, ResourceRequirements>,
 }
 
-/// Why a pod does not have yet what it asks for since it runs.
+/// Why a resize has not been admitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingResize {
     /// `Infeasible` or `Deferred`.
     pub reason: &'static str,
-    /// What is in the way.
     pub message: String,
-    /// What it asks for, for its Event.
-    pub asked: String,
+    /// Summary of the requested resources, for the Event.
+    pub requested: String,
 }
 
-/// How a pod stands to what it asks for.
+/// State of a pod's in-place resize.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Resizing {
-    /// It does not have that yet.
-    pub pending: Option<Pending>,
-    /// The generation whose resources it was given last, if that was while it ran, and what these are.
-    pub given: Option<(i64, String)>,
+pub struct ResizeState {
+    /// Set while the requested resize is not admitted.
+    pub pending: Option<PendingResize>,
+    /// Generation and resource summary of the last admitted resize, if any.
+    pub allocated: Option<(i64, String)>,
 }
 
 fn containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.init_containers.iter().flatten().chain(&spec.containers)
 }
 
-/// What it comes to, however it is written.
+/// Parses requests and limits, so that different spellings of a quantity compare equal.
 fn amounts(resources: &ResourceRequirements) -> BTreeMap<(bool, &str), Option<Quantity>> {
     let requests = resources.requests.iter().flatten().map(|(name, amount)| ((false, name.as_str()), amount));
     let limits = resources.limits.iter().flatten().map(|(name, amount)| ((true, name.as_str()), amount));
@@ -46,47 +45,49 @@ fn amounts(resources: &ResourceRequirements) -> BTreeMap<(bool, &str), Option<Qu
 
 impl PartialEq for Allocation {
     fn eq(&self, other: &Self) -> bool {
-        let same = |((own, held), (other, asked)): ((&String, _), (&String, _))| {
-            own == other && amounts(held) == amounts(asked)
+        let same = |((name, resources), (other, other_resources)): ((&String, _), (&String, _))| {
+            name == other && amounts(resources) == amounts(other_resources)
         };
-        amounts(&self.whole) == amounts(&other.whole)
+        amounts(&self.pod_level) == amounts(&other.pod_level)
             && self.containers.len() == other.containers.len()
             && self.containers.iter().zip(&other.containers).all(same)
     }
 }
 
 impl Allocation {
-    /// What the pod asks for.
-    pub fn of(pod: &Pod) -> Self {
+    pub fn from_spec(pod: &Pod) -> Self {
         let Some(spec) = &pod.spec else { return Self::default() };
-        let of = |container: &Container| (container.name.clone(), container.resources.clone().unwrap_or_default());
-        Self { whole: spec.resources.clone().unwrap_or_default(), containers: containers(spec).map(of).collect() }
+        let entry = |container: &Container| (container.name.clone(), container.resources.clone().unwrap_or_default());
+        Self {
+            pod_level: spec.resources.clone().unwrap_or_default(),
+            containers: containers(spec).map(entry).collect(),
+        }
     }
 
-    /// What a pod that runs was given, as its status has it; what it asks for where that says nothing.
-    pub fn told(pod: &Pod) -> Self {
-        let mut told = Self::of(pod);
+    /// The allocation recorded in a running pod's status, falling back to the spec.
+    pub fn from_status(pod: &Pod) -> Self {
+        let mut allocation = Self::from_spec(pod);
         let status = pod.status.as_ref();
         let init = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
         let main = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
         for ContainerStatus { name, resources, allocated_resources, .. } in init.iter().chain(main) {
-            if let (Some(held), Some(resources)) = (told.containers.get_mut(name), resources) {
-                held.limits.clone_from(&resources.limits);
-                held.requests.clone_from(allocated_resources);
+            if let (Some(current), Some(resources)) = (allocation.containers.get_mut(name), resources) {
+                current.limits.clone_from(&resources.limits);
+                current.requests.clone_from(allocated_resources);
             }
         }
-        told
+        allocation
     }
 
-    /// The pod with these in the place of what it asks for.
-    pub fn give(&self, pod: &Arc<Pod>) -> Arc<Pod> {
-        if Self::of(pod) == *self {
+    /// Returns the pod with this allocation in place of the resources in its spec.
+    pub fn apply_to(&self, pod: &Arc<Pod>) -> Arc<Pod> {
+        if Self::from_spec(pod) == *self {
             return Arc::clone(pod);
         }
-        let mut given = Pod::clone(pod);
-        if let Some(spec) = &mut given.spec {
-            if self.whole != ResourceRequirements::default() || spec.resources.is_some() {
-                spec.resources = Some(self.whole.clone());
+        let mut allocated = Pod::clone(pod);
+        if let Some(spec) = &mut allocated.spec {
+            if self.pod_level != ResourceRequirements::default() || spec.resources.is_some() {
+                spec.resources = Some(self.pod_level.clone());
             }
             for container in spec.init_containers.iter_mut().flatten().chain(&mut spec.containers) {
                 if let Some(resources) = self.containers.get(&container.name) {
@@ -94,23 +95,23 @@ impl Allocation {
                 }
             }
         }
-        Arc::new(given)
+        Arc::new(allocated)
     }
 }
 
-/// What a pod asks for, as Events about it say it.
-pub fn summary(pod: &Pod) -> String {
-    let part = |containers: &[Container]| -> Vec<_> {
-        let one = |container: &Container| json!({"name": container.name, "resources": container.resources});
-        containers.iter().map(one).collect()
+/// The pod's requested resources, as shown in resize Events.
+pub fn resize_summary(pod: &Pod) -> String {
+    let to_list = |containers: &[Container]| -> Vec<_> {
+        let to_json = |container: &Container| json!({"name": container.name, "resources": container.resources});
+        containers.iter().map(to_json).collect()
     };
     let spec = pod.spec.as_ref();
-    let mut asked = json!({
-        "containers": part(spec.map(|spec| spec.containers.as_slice()).unwrap_or_default()),
+    let mut requested = json!({
+        "containers": to_list(spec.map(|spec| spec.containers.as_slice()).unwrap_or_default()),
         "generation": pod.metadata.generation.unwrap_or(0),
     });
     if let Some(init) = spec.and_then(|spec| spec.init_containers.as_deref()).filter(|init| !init.is_empty()) {
-        asked["initContainers"] = part(init).into();
+        requested["initContainers"] = to_list(init).into();
     }
-    asked.to_string()
+    requested.to_string()
 }

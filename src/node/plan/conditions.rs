@@ -1,64 +1,70 @@
 //! `status.conditions` of a pod.
 
-use super::container::Kind;
-use super::container_status::Seen;
-use super::restart::{Reset, could_restart_all};
-use super::{Input, resize};
-use crate::time::seconds;
+use super::container::ContainerKind;
+use super::container_status::ContainerSummary;
+use super::restart::{RestartAll, has_restart_all_rule};
+use super::{PlanInput, resize};
+use crate::time::to_meta_time;
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 
-struct Verdict {
+struct ConditionState {
     kind: &'static str,
-    holds: bool,
-    why: Option<(&'static str, String)>,
+    is_true: bool,
+    reason_and_message: Option<(&'static str, String)>,
 }
 
 /// `containers with unready status: [a b]`.
-fn named(what: &str, names: &[&str]) -> String {
-    format!("containers with {what} status: [{}]", names.join(" "))
+fn containers_message(adjective: &str, names: &[&str]) -> String {
+    format!("containers with {adjective} status: [{}]", names.join(" "))
 }
 
-fn containers_ready(seen: &[Seen], phase: &str) -> Verdict {
+fn containers_ready(summary: &[ContainerSummary], phase: &str) -> ConditionState {
     let kind = "ContainersReady";
     if phase == "Succeeded" {
-        return Verdict { kind, holds: false, why: Some(("PodCompleted", String::new())) };
+        return ConditionState { kind, is_true: false, reason_and_message: Some(("PodCompleted", String::new())) };
     }
     if phase == "Failed" {
-        return Verdict { kind, holds: false, why: Some(("PodFailed", String::new())) };
+        return ConditionState { kind, is_true: false, reason_and_message: Some(("PodFailed", String::new())) };
     }
-    let counted = seen.iter().filter(|seen| matches!(seen.kind, Kind::Main | Kind::Sidecar));
-    let unready: Vec<&str> = counted.filter(|seen| !seen.status.ready).map(|seen| seen.status.name.as_str()).collect();
-    let why = (!unready.is_empty()).then(|| ("ContainersNotReady", named("unready", &unready)));
-    Verdict { kind, holds: unready.is_empty(), why }
+    let counted = summary.iter().filter(|summary| matches!(summary.kind, ContainerKind::Main | ContainerKind::Sidecar));
+    let unready: Vec<&str> =
+        counted.filter(|summary| !summary.status.ready).map(|summary| summary.status.name.as_str()).collect();
+    let reason_and_message =
+        (!unready.is_empty()).then(|| ("ContainersNotReady", containers_message("unready", &unready)));
+    ConditionState { kind, is_true: unready.is_empty(), reason_and_message }
 }
 
-fn initialized(seen: &[Seen], phase: &str) -> Verdict {
+fn initialized(summary: &[ContainerSummary], phase: &str) -> ConditionState {
     let kind = "Initialized";
     if phase == "Succeeded" {
-        return Verdict { kind, holds: true, why: Some(("PodCompleted", String::new())) };
+        return ConditionState { kind, is_true: true, reason_and_message: Some(("PodCompleted", String::new())) };
     }
-    let main_ran = seen.iter().any(|seen| seen.kind == Kind::Main && seen.status.container_id.is_some());
-    let open = seen.iter().filter(|seen| !seen.initialized());
-    let open: Vec<&str> = open.map(|seen| seen.status.name.as_str()).collect();
-    let holds = open.is_empty() || main_ran;
-    let why = (!holds).then(|| ("ContainersNotInitialized", named("incomplete", &open)));
-    Verdict { kind, holds, why }
+    let main_ran =
+        summary.iter().any(|summary| summary.kind == ContainerKind::Main && summary.status.container_id.is_some());
+    let incomplete = summary.iter().filter(|summary| !summary.is_initialized());
+    let incomplete: Vec<&str> = incomplete.map(|summary| summary.status.name.as_str()).collect();
+    let is_true = incomplete.is_empty() || main_ran;
+    let reason_and_message =
+        (!is_true).then(|| ("ContainersNotInitialized", containers_message("incomplete", &incomplete)));
+    ConditionState { kind, is_true, reason_and_message }
 }
 
-fn ready(input: &Input<'_>, containers: &Verdict) -> Verdict {
+fn ready(input: &PlanInput<'_>, containers: &ConditionState) -> ConditionState {
     let kind = "Ready";
-    if containers.holds && input.held() {
-        let why = "frozen: the node's promise has ended, and no leader has said since that the pod may run".to_owned();
-        return Verdict { kind, holds: false, why: Some(("Frozen", why)) };
+    if containers.is_true && input.is_frozen() {
+        let detail =
+            "frozen: the node's fencing lease has expired and no leader has granted the pod permission to run since"
+                .to_owned();
+        return ConditionState { kind, is_true: false, reason_and_message: Some(("Frozen", detail)) };
     }
-    if !containers.holds {
-        return Verdict { kind, holds: false, why: containers.why.clone() };
+    if !containers.is_true {
+        return ConditionState { kind, is_true: false, reason_and_message: containers.reason_and_message.clone() };
     }
     let gates = input.pod.spec.as_ref().and_then(|spec| spec.readiness_gates.as_deref()).unwrap_or_default();
-    let given = input.pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let existing = input.pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     for gate in gates {
         let gate = &gate.condition_type;
-        let problem = match given.iter().find(|condition| condition.type_ == *gate) {
+        let problem = match existing.iter().find(|condition| condition.type_ == *gate) {
             None => {
                 format!("corresponding condition of pod readiness gate \"{gate}\" does not exist.")
             }
@@ -67,57 +73,58 @@ fn ready(input: &Input<'_>, containers: &Verdict) -> Verdict {
             }
             Some(_) => continue,
         };
-        return Verdict { kind, holds: false, why: Some(("ReadinessGatesNotReady", problem)) };
+        return ConditionState { kind, is_true: false, reason_and_message: Some(("ReadinessGatesNotReady", problem)) };
     }
-    Verdict { kind, holds: true, why: None }
+    ConditionState { kind, is_true: true, reason_and_message: None }
 }
 
-fn all_restarting(input: &Input<'_>, phase: &str) -> Verdict {
-    let holds = Reset::of(input).is_some_and(|reset| reset.is_under_way(input));
-    let why = match phase {
+fn all_restarting(input: &PlanInput<'_>, phase: &str) -> ConditionState {
+    let is_true = RestartAll::latest(input).is_some_and(|reset| reset.is_in_progress(input));
+    let reason_and_message = match phase {
         "Succeeded" => Some(("PodCompleted", String::new())),
         "Failed" => Some(("PodFailed", String::new())),
-        _ => holds.then(|| ("RestartAllContainersStarted", "container exited with restart policy rule".to_owned())),
+        _ => is_true.then(|| ("RestartAllContainersStarted", "container exited with restart policy rule".to_owned())),
     };
-    Verdict { kind: "AllContainersRestarting", holds, why }
+    ConditionState { kind: "AllContainersRestarting", is_true, reason_and_message }
 }
 
-/// All conditions that the agent owns; transition times are kept from `before` where nothing changed.
+/// Computes the conditions that the agent owns. Unchanged conditions keep their transition time from `previous`.
 pub(super) fn conditions(
-    input: &Input<'_>,
-    seen: &[Seen],
+    input: &PlanInput<'_>,
+    summary: &[ContainerSummary],
     phase: &str,
-    before: Option<&PodStatus>,
+    previous: Option<&PodStatus>,
 ) -> Vec<PodCondition> {
-    let rooted = input.observed.is_some_and(|pod| pod.ready && (input.host_network() || !pod.addresses.is_empty()));
-    let containers = containers_ready(seen, phase);
-    let verdicts = [
-        Verdict { kind: "PodReadyToStartContainers", holds: rooted, why: None },
-        initialized(seen, phase),
+    let has_sandbox =
+        input.observed.is_some_and(|pod| pod.ready && (input.host_network() || !pod.addresses.is_empty()));
+    let containers = containers_ready(summary, phase);
+    let standard = [
+        ConditionState { kind: "PodReadyToStartContainers", is_true: has_sandbox, reason_and_message: None },
+        initialized(summary, phase),
         ready(input, &containers),
         containers,
-        Verdict { kind: "PodScheduled", holds: true, why: None },
+        ConditionState { kind: "PodScheduled", is_true: true, reason_and_message: None },
     ];
-    let before = before.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let ended = raftsman_api::pod::is_terminal_phase(phase);
-    let resizes = resize::conditions(input).into_iter().filter(|_| !ended);
-    let resizes = resizes.map(|(kind, why)| Verdict { kind, holds: true, why });
-    let ending = input.memory.ending.as_ref().filter(|ending| ending.disrupts);
-    let disrupted = ending.map(|ending| Verdict {
+    let previous = previous.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let is_finished = raftsman_api::pod::is_terminal_phase(phase);
+    let resizes = resize::conditions(input).into_iter().filter(|_| !is_finished);
+    let resizes = resizes.map(|(kind, reason_and_message)| ConditionState { kind, is_true: true, reason_and_message });
+    let termination = input.state.termination.as_ref().filter(|termination| termination.is_disruption);
+    let disrupted = termination.map(|termination| ConditionState {
         kind: "DisruptionTarget",
-        holds: true,
-        why: Some(("TerminationByKubelet", ending.message.clone())),
+        is_true: true,
+        reason_and_message: Some(("TerminationByKubelet", termination.message.clone())),
     });
-    let restarting = could_restart_all(input.pod).then(|| all_restarting(input, phase));
-    let all = verdicts.into_iter().chain(restarting).chain(resizes).chain(disrupted);
-    all.map(|verdict| condition(verdict, before, input)).collect()
+    let restarting = has_restart_all_rule(input.pod).then(|| all_restarting(input, phase));
+    let all = standard.into_iter().chain(restarting).chain(resizes).chain(disrupted);
+    all.map(|computed| condition(computed, previous, input)).collect()
 }
 
-fn condition(verdict: Verdict, before: &[PodCondition], input: &Input<'_>) -> PodCondition {
-    let status = if verdict.holds { "True" } else { "False" };
-    let old = before.iter().find(|old| old.type_ == verdict.kind && old.status == status);
-    let since = old.and_then(|old| old.last_transition_time.clone()).unwrap_or_else(|| seconds(input.now));
-    let (reason, message) = match verdict.why {
+fn condition(computed: ConditionState, previous: &[PodCondition], input: &PlanInput<'_>) -> PodCondition {
+    let status = if computed.is_true { "True" } else { "False" };
+    let old = previous.iter().find(|old| old.type_ == computed.kind && old.status == status);
+    let since = old.and_then(|old| old.last_transition_time.clone()).unwrap_or_else(|| to_meta_time(input.now));
+    let (reason, message) = match computed.reason_and_message {
         Some((reason, message)) => (Some(reason.to_owned()), (!message.is_empty()).then_some(message)),
         None => (None, None),
     };
@@ -127,7 +134,7 @@ fn condition(verdict: Verdict, before: &[PodCondition], input: &Input<'_>) -> Po
         observed_generation: input.pod.metadata.generation,
         reason,
         status: status.to_owned(),
-        type_: verdict.kind.to_owned(),
+        type_: computed.kind.to_owned(),
         ..PodCondition::default()
     }
 }

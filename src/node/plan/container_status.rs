@@ -1,21 +1,21 @@
-//! `status.containerStatuses`: one container as people see it.
+//! Computes a container's entry in `status.containerStatuses`.
 
-use super::container::Kind;
-use super::next::{Next, next};
-use super::planner::{full_name, hooked, started};
-use super::restart::Reset;
-use super::{ImageState, Input, Run, RunState, VolumeState, pull_error_shown, resize, runs};
-use crate::time::{after, seconds};
+use super::container::ContainerKind;
+use super::next_step::{NextStep, next_step};
+use super::planner::{full_name, is_in_post_start, is_started};
+use super::restart::RestartAll;
+use super::{ImageState, Instance, InstanceState, PlanInput, VolumeState, instances, pull_error_period, resize};
+use crate::time::{saturating_add, to_meta_time};
 use k8s_openapi::api::core::v1::{
     Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
     ContainerUser, LinuxContainerUser, ResourceRequirements,
 };
 
-fn container_id(run: &Run) -> Option<String> {
+fn container_id(run: &Instance) -> Option<String> {
     run.id.as_ref().map(|id| format!("raftsman://{id}"))
 }
 
-fn user(run: &Run) -> Option<ContainerUser> {
+fn user(run: &Instance) -> Option<ContainerUser> {
     let user = run.user.as_ref()?;
     let groups: Vec<i64> = user.groups.iter().copied().map(i64::from).collect();
     let supplemental_groups = Some(groups).filter(|groups| !groups.is_empty());
@@ -24,19 +24,19 @@ fn user(run: &Run) -> Option<ContainerUser> {
     })
 }
 
-fn terminated(run: &Run) -> Option<ContainerState> {
-    let RunState::Exited { started, finished, code, signal, reason, message } = &run.state else {
+fn terminated(run: &Instance) -> Option<ContainerState> {
+    let InstanceState::Exited { started, finished, code, signal, reason, message } = &run.state else {
         return None;
     };
     Some(ContainerState {
         terminated: Some(ContainerStateTerminated {
             container_id: container_id(run),
             exit_code: *code,
-            finished_at: Some(seconds(*finished)),
+            finished_at: Some(to_meta_time(*finished)),
             message: (!message.is_empty()).then(|| message.clone()),
             reason: Some((*reason).to_owned()),
             signal: signal.filter(|signal| *signal != 0),
-            started_at: started.map(seconds),
+            started_at: started.map(to_meta_time),
         }),
         ..ContainerState::default()
     })
@@ -49,101 +49,111 @@ fn waiting(reason: &str, message: Option<String>) -> ContainerState {
     }
 }
 
-/// Why a container that should start has not.
-fn start_waits(input: &Input<'_>, container: &Container) -> ContainerState {
-    if let Some(ImageState::Failed(retry)) = input.memory.images.get(&container.name) {
-        let shown = after(retry.failed_at, pull_error_shown(retry.failures)) > input.now;
-        if retry.reason == "ErrImagePull" && !shown {
+/// The Waiting state of a container that is due to start but has not.
+fn waiting_to_start(input: &PlanInput<'_>, container: &Container) -> ContainerState {
+    if let Some(ImageState::Failed(retry)) = input.state.images.get(&container.name) {
+        let shows_error = saturating_add(retry.failed_at, pull_error_period(retry.failures)) > input.now;
+        if retry.reason == "ErrImagePull" && !shows_error {
             let image = container.image.as_deref().unwrap_or_default();
             let text = format!("Back-off pulling image \"{image}\": ErrImagePull: {}", retry.message);
             return waiting("ImagePullBackOff", Some(text));
         }
         return waiting(&retry.reason, Some(retry.message.clone()));
     }
-    if let Some(retry) = input.memory.container(&container.name).and_then(|memory| memory.unmade.as_ref()) {
+    if let Some(retry) = input.state.container(&container.name).and_then(|state| state.create_error.as_ref()) {
         return waiting(&retry.reason, Some(retry.message.clone()));
     }
-    not_begun(input)
+    not_started(input)
 }
 
-/// What the kubelet shows of every container that has not begun: of a pod with init containers also of these.
-fn not_begun(input: &Input<'_>) -> ContainerState {
+/// The kubelet's Waiting reason for a container that has not started. In a pod with init containers, all containers
+/// show `PodInitializing`.
+fn not_started(input: &PlanInput<'_>) -> ContainerState {
     let init = input.pod.spec.as_ref().and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
     waiting(if init.is_empty() { "ContainerCreating" } else { "PodInitializing" }, None)
 }
 
-/// What one container's status is made of.
-pub(super) struct Seen {
-    /// Its part.
-    pub kind: Kind,
-    /// What comes next for it.
-    pub next: Next,
-    /// Its status.
+/// A container's status together with its kind and next step.
+pub(super) struct ContainerSummary {
+    pub kind: ContainerKind,
+    pub next: NextStep,
     pub status: ContainerStatus,
 }
 
-impl Seen {
-    /// The init container has done its work, the sidecar has started.
-    pub fn initialized(&self) -> bool {
+impl ContainerSummary {
+    /// Whether an init container has completed or a sidecar has started.
+    pub fn is_initialized(&self) -> bool {
         match self.kind {
-            Kind::Init => self.next == Next::Done,
-            Kind::Sidecar => self.status.started == Some(true),
-            Kind::Main | Kind::Ephemeral => true,
+            ContainerKind::Init => self.next == NextStep::Succeeded,
+            ContainerKind::Sidecar => self.status.started == Some(true),
+            ContainerKind::Main | ContainerKind::Ephemeral => true,
         }
     }
 }
 
-/// One container. `ending`: it will not run again.
-pub(super) fn container_status(input: &Input<'_>, kind: Kind, container: &Container, ending: bool) -> Seen {
+/// Computes one container's status. `terminating`: the container will not run again.
+pub(super) fn container_status(
+    input: &PlanInput<'_>,
+    kind: ContainerKind,
+    container: &Container,
+    terminating: bool,
+) -> ContainerSummary {
     let name = &container.name;
-    let all = runs(input.observed, input.memory, name);
-    let newest = all.first();
-    let next = next(input, kind, container, newest);
-    let mut last = all.get(1);
-    // Until its hook has ended it is shown as it was before this run.
-    let hooked = newest.is_some_and(|run| hooked(input.memory, name, run));
+    let known = instances(input.observed, input.state, name);
+    let newest = known.first();
+    let next = next_step(input, kind, container, newest);
+    let mut last = known.get(1);
+    // Until its `postStart` hook finishes, the container is reported as it was before this instance.
+    let in_post_start = newest.is_some_and(|run| is_in_post_start(input.state, name, run));
     let state = match newest {
-        Some(_) if hooked => not_begun(input),
-        Some(run) if run.running() => {
-            let RunState::Running { since } = run.state else {
+        Some(_) if in_post_start => not_started(input),
+        Some(run) if run.is_running() => {
+            let InstanceState::Running { since } = run.state else {
                 return unknown(kind, next, container);
             };
-            let running = Some(ContainerStateRunning { started_at: Some(seconds(since)) });
+            let running = Some(ContainerStateRunning { started_at: Some(to_meta_time(since)) });
             ContainerState { running, ..ContainerState::default() }
         }
-        Some(run) if run.code().is_some() => match &next {
-            Next::BackOff { delay, .. } if !ending => {
+        Some(run) if run.exit_code().is_some() => match &next {
+            NextStep::BackOff { delay, .. } if !terminating => {
                 last = newest;
                 let pod = full_name(input.pod);
-                let text = format!("back-off {} restarting failed container={name} pod={pod}", human(delay.as_secs()));
+                let text = format!(
+                    "back-off {} restarting failed container={name} pod={pod}",
+                    format_go_duration(delay.as_secs())
+                );
                 waiting("CrashLoopBackOff", Some(text))
             }
-            Next::Start(_) if !ending && shown_as_waiting(input, container) => {
+            NextStep::Start(_) if !terminating && is_start_blocked(input, container) => {
                 last = newest;
-                start_waits(input, container)
+                waiting_to_start(input, container)
             }
-            Next::Start(_) if kind != Kind::Ephemeral && Reset::of(input).is_some_and(|reset| reset.undoes(run)) => {
+            NextStep::Start(_)
+                if kind != ContainerKind::Ephemeral
+                    && RestartAll::latest(input).is_some_and(|reset| reset.supersedes(run)) =>
+            {
                 last = newest;
                 let text = "The container is removed because RestartAllContainers in place";
                 waiting("RestartingAllContainers", Some(text.to_owned()))
             }
             _ => terminated(run).unwrap_or_default(),
         },
-        _ if ending && input.memory.ended.is_none() && newest.is_none() => not_begun(input),
-        _ => start_waits(input, container),
+        _ if terminating && input.state.terminal.is_none() && newest.is_none() => not_started(input),
+        _ => waiting_to_start(input, container),
     };
-    let newest_running = newest.filter(|run| run.running());
-    let started = started(input, container, newest);
+    let newest_running = newest.filter(|run| run.is_running());
+    let started = is_started(input, container, newest);
     let ready = match kind {
-        Kind::Init => next == Next::Done,
-        _ => newest_running.is_some() && started && ready(input, container, newest_running),
+        ContainerKind::Init => next == NextStep::Succeeded,
+        _ => newest_running.is_some() && started && is_ready(input, container, newest_running),
     };
-    // The newest run's own id, or, while it waits for the next, the id of the one before.
-    let shown = newest.filter(|_| !hooked).or(last);
+    // Report the newest instance's ID or, while that instance is not shown yet, the previous one's.
+    let shown = newest.filter(|_| !in_post_start).or(last);
     let image = shown
-        .and_then(|run| input.memory.container(name)?.images.get(&run.attempt).cloned())
+        .and_then(|run| input.state.container(name)?.images.get(&run.attempt).cloned())
         .or_else(|| container.image.clone());
-    let resources = (kind != Kind::Ephemeral).then(|| resize::resources_of(input, kind, container, had(input, name)));
+    let resources = (kind != ContainerKind::Ephemeral)
+        .then(|| resize::actual_resources(input, kind, container, last_reported_resources(input, name)));
     let status = ContainerStatus {
         allocated_resources: container.resources.as_ref().and_then(|resources| resources.requests.clone()),
         resources,
@@ -154,50 +164,51 @@ pub(super) fn container_status(input: &Input<'_>, kind: Kind, container: &Contai
         name: name.clone(),
         ready,
         restart_count: newest
-            .filter(|_| !hooked)
+            .filter(|_| !in_post_start)
             .or(last)
             .map_or(0, |run| i32::try_from(run.attempt).unwrap_or(i32::MAX)),
-        started: Some(if kind == Kind::Init { newest_running.is_some() } else { started }),
+        started: Some(if kind == ContainerKind::Init { newest_running.is_some() } else { started }),
         state: Some(state),
         user: shown.and_then(user),
         ..ContainerStatus::default()
     };
-    Seen { kind, next, status }
+    ContainerSummary { kind, next, status }
 }
 
-/// The resources that were last said to be this container's.
-fn had<'a>(input: &Input<'a>, name: &str) -> Option<&'a ResourceRequirements> {
-    let said = input.memory.status.as_ref().or(input.pod.status.as_ref())?;
-    let mut all = said.init_container_statuses.iter().chain(&said.container_statuses).flatten();
+/// The resources last reported in the container's status.
+fn last_reported_resources<'a>(input: &PlanInput<'a>, name: &str) -> Option<&'a ResourceRequirements> {
+    let reported = input.state.status.as_ref().or(input.pod.status.as_ref())?;
+    let mut all = reported.init_container_statuses.iter().chain(&reported.container_statuses).flatten();
     all.find(|status| status.name == name)?.resources.as_ref()
 }
 
-/// A run that ended is shown as such until something keeps the next one from starting.
-fn shown_as_waiting(input: &Input<'_>, container: &Container) -> bool {
-    matches!(input.memory.images.get(&container.name), Some(ImageState::Failed(_)))
-        || input.memory.container(&container.name).is_some_and(|memory| memory.unmade.is_some())
-        || matches!(input.memory.volumes, VolumeState::Failed(_) | VolumeState::Working { last: Some(_), .. })
+/// An exited container is reported as Terminated unless something blocks its restart.
+fn is_start_blocked(input: &PlanInput<'_>, container: &Container) -> bool {
+    matches!(input.state.images.get(&container.name), Some(ImageState::Failed(_)))
+        || input.state.container(&container.name).is_some_and(|state| state.create_error.is_some())
+        || matches!(input.state.volumes, VolumeState::Failed(_) | VolumeState::InProgress { last: Some(_), .. })
 }
 
-fn ready(input: &Input<'_>, container: &Container, run: Option<&Run>) -> bool {
-    // After the machine was lost, its containers are recorded as running until new supervisors have settled how they ended.
+fn is_ready(input: &PlanInput<'_>, container: &Container, run: Option<&Instance>) -> bool {
+    // After a machine crash, containers remain recorded as running until new supervisors have determined how they
+    // exited.
     let mut recorded = input.observed.iter().flat_map(|pod| &pod.containers);
-    if recorded.any(|it| it.pid.is_none() && run.is_some_and(|run| run.id.as_ref() == Some(&it.id))) {
+    if recorded.any(|instance| instance.pid.is_none() && run.is_some_and(|run| run.id.as_ref() == Some(&instance.id))) {
         return false;
     }
     if container.readiness_probe.is_none() {
         return true;
     }
-    let verdict = input.memory.container(&container.name).and_then(|memory| memory.ready);
-    verdict.is_some_and(|(attempt, ready)| ready && run.is_some_and(|run| run.attempt == attempt))
+    let probe_result = input.state.container(&container.name).and_then(|state| state.ready);
+    probe_result.is_some_and(|(attempt, ready)| ready && run.is_some_and(|run| run.attempt == attempt))
 }
 
-fn unknown(kind: Kind, next: Next, container: &Container) -> Seen {
+fn unknown(kind: ContainerKind, next: NextStep, container: &Container) -> ContainerSummary {
     let status = ContainerStatus { name: container.name.clone(), ..ContainerStatus::default() };
-    Seen { kind, next, status }
+    ContainerSummary { kind, next, status }
 }
 
-/// `10s`, `2m40s`, `5m0s`: as Go writes durations.
-fn human(seconds: u64) -> String {
+/// Formats a duration as Go does: `10s`, `2m40s`, `5m0s`.
+fn format_go_duration(seconds: u64) -> String {
     if seconds < 60 { format!("{seconds}s") } else { format!("{}m{}s", seconds / 60, seconds % 60) }
 }

@@ -1,40 +1,41 @@
-//! Pods with the largest and smallest numbers that the API takes, in every state: nothing panics, plans stay short,
-//! and expansions are bounded.
+//! Randomized test with the most extreme numbers that the API accepts, in every pod state: nothing panics, plans stay
+//! short, and variable expansion is bounded.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use super::fixture::{at, exited, prepared, root, running};
-use super::{Claim, Containers, Fence, ImageState, Input, Memory, Retry, Stop, VolumeState, admit, plan, status};
-use crate::probe::{Outcome, Parameters, Tally, target};
+use super::fixture::{at, exited, prepared, running, sandbox};
+use super::{
+    Containers, FenceState, ImageState, PendingStop, PlanInput, PodFootprint, PodWorkerState, Retry, VolumeState,
+    admit, plan, status,
+};
+use crate::object_cache::ObjectCache;
+use crate::probe::{ProbeResult, ProbeSettings, ResultCounter, resolve_target};
 use crate::reconcile::host_ports;
-use crate::spec::{Facts, Resolver, container_spec, environment, pod_spec, resource_field, resources};
+use crate::spec::{DnsSettings, DownwardInfo, container_spec, environment, pod_spec, resource_field, resources};
 use crate::volumes;
-use crate::world::World;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_runtime::border::ResolvedImage;
+use raftsman_runtime::interface::ResolvedImage;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 
-const PODS: u64 = 300;
+const SEEDS: u64 = 300;
 const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-struct Extremes(StdRng);
+struct Generator(StdRng);
 
-impl Extremes {
-    fn one<T: Clone>(&mut self, of: &[T]) -> T {
-        of.choose(&mut self.0).unwrap().clone()
+impl Generator {
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices.choose(&mut self.0).unwrap().clone()
     }
 
-    /// An int32 of the API.
-    fn small(&mut self) -> i32 {
-        self.one(&[0, 1, 2, 65_535, 65_536, i32::MAX - 1, i32::MAX, -1, i32::MIN])
+    fn int32(&mut self) -> i32 {
+        self.pick(&[0, 1, 2, 65_535, 65_536, i32::MAX - 1, i32::MAX, -1, i32::MIN])
     }
 
-    /// An int64 of the API.
-    fn large(&mut self) -> i64 {
-        self.one(&[0, 1, 30, 2_147_483_647, 4_294_967_295, 4_294_967_296, i64::MAX - 1, i64::MAX, -1, i64::MIN])
+    fn int64(&mut self) -> i64 {
+        self.pick(&[0, 1, 30, 2_147_483_647, 4_294_967_295, 4_294_967_296, i64::MAX - 1, i64::MAX, -1, i64::MIN])
     }
 
     fn quantity(&mut self) -> &'static str {
@@ -51,7 +52,7 @@ impl Extremes {
             "999999Ei",
             "-1",
         ];
-        self.one(&all)
+        self.pick(&all)
     }
 
     fn resources(&mut self) -> Value {
@@ -62,9 +63,9 @@ impl Extremes {
 
     fn probe(&mut self) -> Value {
         json!({
-            "initialDelaySeconds": self.small(), "periodSeconds": self.small(), "timeoutSeconds": self.small(),
-            "successThreshold": self.small(), "failureThreshold": self.small(),
-            "terminationGracePeriodSeconds": self.large(), "tcpSocket": {"port": self.small()},
+            "initialDelaySeconds": self.int32(), "periodSeconds": self.int32(), "timeoutSeconds": self.int32(),
+            "successThreshold": self.int32(), "failureThreshold": self.int32(),
+            "terminationGracePeriodSeconds": self.int64(), "tcpSocket": {"port": self.int32()},
         })
     }
 
@@ -74,10 +75,10 @@ impl Extremes {
         json!({
             "name": name, "image": "a", "resources": self.resources(),
             "livenessProbe": self.probe(), "readinessProbe": self.probe(), "startupProbe": self.probe(),
-            "ports": [{"containerPort": self.small(), "hostPort": self.small()}],
-            "securityContext": {"runAsUser": self.large(), "runAsGroup": self.large()},
-            "lifecycle": {"preStop": {"sleep": {"seconds": self.large()}}},
-            // Each stands for the one before twice.
+            "ports": [{"containerPort": self.int32(), "hostPort": self.int32()}],
+            "securityContext": {"runAsUser": self.int64(), "runAsGroup": self.int64()},
+            "lifecycle": {"preStop": {"sleep": {"seconds": self.int64()}}},
+            // Each variable expands to twice the previous one.
             "env": (0..40).map(|at| json!({"name": format!("V{at}"), "value": match at {
                 0 => "xxxxxxxxxxxxxxxx".to_owned(),
                 at => format!("$(V{})$(V{})", at - 1, at - 1),
@@ -90,114 +91,117 @@ impl Extremes {
         if self.0.random() {
             init["restartPolicy"] = json!("Always");
         }
-        let medium = self.one(&["", "Memory"]);
+        let medium = self.pick(&["", "Memory"]);
         let mut json = json!({
             "metadata": {"name": "p", "namespace": "ns", "uid": "u"},
             "spec": {
-                "restartPolicy": self.one(&["Always", "OnFailure", "Never"]), "resources": self.resources(),
-                "activeDeadlineSeconds": self.large(), "terminationGracePeriodSeconds": self.large(),
-                "securityContext": {"fsGroup": self.large(), "supplementalGroups": [self.large()]},
-                "overhead": {"cpu": self.quantity()}, "priority": self.small(),
+                "restartPolicy": self.pick(&["Always", "OnFailure", "Never"]), "resources": self.resources(),
+                "activeDeadlineSeconds": self.int64(), "terminationGracePeriodSeconds": self.int64(),
+                "securityContext": {"fsGroup": self.int64(), "supplementalGroups": [self.int64()]},
+                "overhead": {"cpu": self.quantity()}, "priority": self.int32(),
                 "initContainers": [init], "containers": [self.container("c"), self.container("d")],
                 "volumes": [{"name": "v", "emptyDir": {"medium": medium, "sizeLimit": self.quantity()}}],
             },
         });
         if self.0.random() {
             json["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-            json["metadata"]["deletionGracePeriodSeconds"] = json!(self.large());
+            json["metadata"]["deletionGracePeriodSeconds"] = json!(self.int64());
         }
         if self.0.random() {
-            let restarts = self.small();
-            json["status"] = json!({"phase": "Running", "startTime": self.one(&["0001-01-01T00:00:00Z", "9999-12-30T00:00:00Z"]),
+            let restarts = self.int32();
+            json["status"] = json!({"phase": "Running", "startTime": self.pick(&["0001-01-01T00:00:00Z", "9999-12-30T00:00:00Z"]),
                 "containerStatuses": [{"name": "c", "image": "a", "imageID": "", "ready": true, "restartCount": restarts,
                     "containerID": "raftsman://x"}]});
         }
         serde_json::from_value(json).unwrap()
     }
 
-    fn memory(&mut self) -> Memory {
-        let (now, grace) = (at(0), self.large());
-        let mut memory = prepared(&["i", "c", "d"]);
+    fn worker_state(&mut self) -> PodWorkerState {
+        let (now, grace) = (at(0), self.int64());
+        let mut state = prepared(&["i", "c", "d"]);
         let failed = Retry { failures: u32::MAX, ..Retry::next(None, now, "x", String::new()) };
         for name in ["i", "c", "d"] {
-            let of = memory.container_mut(name);
-            of.streak = self.one(&[None, Some(0), Some(u32::MAX)]);
-            of.condemned = self.one(&[None, Some((0, String::new(), Some(crate::time::given(grace))))]);
-            of.stop = self.one(&[None, Some(Stop { attempt: 0, kill_at: jiff::Timestamp::MAX })]);
-            of.hook = self.one(&[None, Some(0)]);
+            let container_state = state.container_mut(name);
+            container_state.crash_streak = self.pick(&[None, Some(0), Some(u32::MAX)]);
+            container_state.unhealthy =
+                self.pick(&[None, Some((0, String::new(), Some(crate::time::duration_from_secs(grace))))]);
+            container_state.stop = self.pick(&[None, Some(PendingStop { attempt: 0, kill_at: jiff::Timestamp::MAX })]);
+            container_state.pending_post_start = self.pick(&[None, Some(0)]);
             if self.0.random() {
-                memory.images.insert(name.to_owned(), ImageState::Failed(failed.clone()));
+                state.images.insert(name.to_owned(), ImageState::Failed(failed.clone()));
             }
         }
-        memory.volumes = self.one(&[
+        state.volumes = self.pick(&[
             VolumeState::Absent,
             VolumeState::Ready,
             VolumeState::Failed(failed.clone()),
-            VolumeState::Working { since: jiff::Timestamp::MAX, last: Some(failed.clone()) },
+            VolumeState::InProgress { since: jiff::Timestamp::MAX, last: Some(failed.clone()) },
         ]);
-        (memory.root, memory.removal) = (self.one(&[None, Some(failed.clone())]), self.one(&[None, Some(failed)]));
-        memory.ending_since = self.one(&[None, Some(jiff::Timestamp::MIN), Some(jiff::Timestamp::MAX)]);
-        memory
+        (state.sandbox_error, state.removal_error) =
+            (self.pick(&[None, Some(failed.clone())]), self.pick(&[None, Some(failed)]));
+        state.terminating_since = self.pick(&[None, Some(jiff::Timestamp::MIN), Some(jiff::Timestamp::MAX)]);
+        state
     }
 }
 
-fn feed(extremes: &mut Extremes) {
-    let (pod, memory) = (extremes.pod(), extremes.memory());
-    let attempt = extremes.one(&[0, 1, u32::MAX - 1, u32::MAX]);
-    let end = extremes.one(&[1, 1000, 1 << 40]);
-    let runs = match extremes.0.random_range(0..4) {
+fn exercise(generator: &mut Generator) {
+    let (pod, state) = (generator.pod(), generator.worker_state());
+    let attempt = generator.pick(&[0, 1, u32::MAX - 1, u32::MAX]);
+    let end = generator.pick(&[1, 1000, 1 << 40]);
+    let runs = match generator.0.random_range(0..4) {
         0 => None,
         1 => Some(vec![]),
         2 => Some(vec![exited("i", 0, 0, end, 0), running("c", attempt, end), exited("d", attempt, 0, end, 1)]),
         _ => Some(vec![running("i", attempt, 0)]),
     };
-    let observed = runs.map(root);
-    let orphan = extremes.0.random();
-    let now = extremes.one(&[at(0), at(1 << 30), jiff::Timestamp::MIN, jiff::Timestamp::MAX]);
-    let (observed, memory) = (observed.as_ref(), &memory);
-    let input = Input {
+    let observed = runs.map(sandbox);
+    let orphan = generator.0.random();
+    let now = generator.pick(&[at(0), at(1 << 30), jiff::Timestamp::MIN, jiff::Timestamp::MAX]);
+    let (observed, state) = (observed.as_ref(), &state);
+    let input = PlanInput {
         pod: &pod,
         orphan,
         observed,
-        memory,
+        state,
         network_ready: true,
-        fence: Fence::default(),
+        fence: FenceState::default(),
         host_ips: IP.into(),
         now,
     };
     assert!(plan(&input).actions.len() < 100);
     status(&input);
-    let facts = Facts { host_ips: IP.into(), pod_ips: Vec::new(), memory: 1 << 30, allocatable: Default::default() };
-    let resolver = Resolver { cluster: IP, domain: "cluster.local".to_owned(), host: String::new() };
+    let facts =
+        DownwardInfo { host_ips: IP.into(), pod_ips: Vec::new(), memory: 1 << 30, allocatable: Default::default() };
+    let resolver = DnsSettings { cluster: IP, domain: "cluster.local".to_owned(), host: String::new() };
     let _ = pod_spec(&pod, "n1", None, &resolver, false);
     resources::pod_limits(&pod);
     host_ports(&pod, &[IP]);
-    volumes::limits(&pod);
+    volumes::empty_dir_limits(&pod);
     let node =
-        json!({"status": {"allocatable": {"cpu": extremes.quantity(), "memory": extremes.quantity(), "pods": "3"}}});
-    let claim = Claim::of(&pod);
+        json!({"status": {"allocatable": {"cpu": generator.quantity(), "memory": generator.quantity(), "pods": "3"}}});
+    let claim = PodFootprint::from_pod(&pod);
     let _ = admit(&pod, &claim, &[&claim, &claim], &serde_json::from_value(node).unwrap());
-    for (_, container) in Containers::of(&pod) {
+    for (_, container) in Containers::iter(&pod) {
         resources::limits(&pod, container, 1 << 30);
         let image = ResolvedImage { id: String::new(), digest: String::new(), config: Default::default() };
-        // Too long for any process, and found out before it is made.
-        assert!(environment(&pod, container, &World::default(), &Default::default(), &facts).is_err());
+        // The environment is too large for any process, and is rejected before it is built.
+        assert!(environment(&pod, container, &ObjectCache::default(), &Default::default(), &facts).is_err());
         let _ = container_spec(&pod, container, attempt, &image, &Default::default(), Default::default(), &facts);
         let field = container.env.as_ref().unwrap().last().unwrap().value_from.as_ref().unwrap();
         let _ = resource_field(&pod, Some(container), field.resource_field_ref.as_ref().unwrap(), &facts);
         for probe in [&container.liveness_probe, &container.readiness_probe, &container.startup_probe] {
             let probe = probe.as_ref().unwrap();
-            let (parameters, _) = (Parameters::of(probe), target(container, probe));
-            let _ = tokio::time::Instant::now() + parameters.delay + parameters.period + parameters.timeout;
-            Tally::default().add(&Outcome::Success, &parameters);
+            let (parameters, _) = (ProbeSettings::from_probe(probe), resolve_target(container, probe));
+            let _ = tokio::time::Instant::now() + parameters.initial_delay + parameters.period + parameters.timeout;
+            ResultCounter::default().record(&ProbeResult::Success, &parameters);
         }
     }
 }
 
 #[test]
-fn no_number_is_too_large_or_too_small() {
-    for seed in 0..PODS {
-        let fed = std::panic::catch_unwind(|| feed(&mut Extremes(StdRng::seed_from_u64(seed))));
-        assert!(fed.is_ok(), "the pod of seed {seed}");
+fn extreme_values_do_not_panic() {
+    for seed in 0..SEEDS {
+        let result = std::panic::catch_unwind(|| exercise(&mut Generator(StdRng::seed_from_u64(seed))));
+        assert!(result.is_ok(), "panicked with seed {seed}");
     }
 }

@@ -1,44 +1,42 @@
-//! Pods and what the runtime has of them, for tests.
+//! Test fixtures: pods and their observed runtime state.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use super::{Fence, ImageState, Input, Memory, VolumeState};
+use super::{FenceState, ImageState, PlanInput, PodWorkerState, VolumeState};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_runtime::border::{ContainerPhase, ContainerStatus, Exit, PodSpec, PodStatus, ResolvedImage};
+use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, Exit, PodSpec, PodStatus, ResolvedImage};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-/// Seconds after the tests' beginning of time.
+/// The timestamp `seconds` after the test epoch.
 pub fn at(seconds: u64) -> Timestamp {
     Timestamp::from_second(1_000_000 + i64::try_from(seconds).unwrap()).unwrap()
 }
 
-/// The same, as the runtime has it.
-pub fn system(seconds: u64) -> SystemTime {
+/// Like [`at`], as a `SystemTime`.
+pub fn system_time(seconds: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000 + seconds)
 }
 
-/// A pod with this spec.
 pub fn pod(spec: Value) -> Pod {
     serde_json::from_value(json!({"metadata": {"name": "p", "namespace": "ns", "uid": "u"}, "spec": spec})).unwrap()
 }
 
 /// A pod with one container.
-pub fn simple(policy: &str) -> Pod {
+pub fn simple_pod(policy: &str) -> Pod {
     pod(json!({"restartPolicy": policy, "containers": [{"name": "c", "image": "app:1"}]}))
 }
 
-/// A run that goes on.
 pub fn running(name: &str, attempt: u32, since: u64) -> ContainerStatus {
-    status(name, attempt, ContainerPhase::Running { started_at: system(since) })
+    status(name, attempt, ContainerPhase::Running { started_at: system_time(since) })
 }
 
-/// A run that ended.
 pub fn exited(name: &str, attempt: u32, from: u64, to: u64, code: i32) -> ContainerStatus {
-    let exit = Exit { code, signal: None, oom_killed: code == 137, finished_at: system(to), message: String::new() };
-    status(name, attempt, ContainerPhase::Exited { started_at: Some(system(from)), exit })
+    let exit =
+        Exit { code, signal: None, oom_killed: code == 137, finished_at: system_time(to), message: String::new() };
+    status(name, attempt, ContainerPhase::Exited { started_at: Some(system_time(from)), exit })
 }
 
 fn status(name: &str, attempt: u32, phase: ContainerPhase) -> ContainerStatus {
@@ -47,32 +45,41 @@ fn status(name: &str, attempt: u32, phase: ContainerPhase) -> ContainerStatus {
     ContainerStatus { id, name, attempt, image_id, image, limits: Default::default(), user: None, phase, pid: Some(1) }
 }
 
-/// A root with an address, and these runs.
-pub fn root(containers: Vec<ContainerStatus>) -> PodStatus {
+/// A ready sandbox with an IP address and these container instances.
+pub fn sandbox(containers: Vec<ContainerStatus>) -> PodStatus {
     PodStatus {
         spec: PodSpec { uid: "u".to_owned(), ..PodSpec::default() },
         netns: Some(PathBuf::from("/ns")),
         addresses: vec![IpAddr::V4(Ipv4Addr::new(10, 244, 1, 2))],
         fence: None,
         ready: true,
-        root_since: None,
+        sandbox_created_at: None,
         released: false,
         containers,
     }
 }
 
-/// Everything is prepared and these containers' images are here.
-pub fn prepared(images: &[&str]) -> Memory {
-    let mut memory = Memory { volumes: VolumeState::Ready, attached: true, ..Memory::new(at(0)) };
+/// Worker state with volumes and network set up and the images of these containers present.
+pub fn prepared(images: &[&str]) -> PodWorkerState {
+    let mut state = PodWorkerState { volumes: VolumeState::Ready, attached: true, ..PodWorkerState::new(at(0)) };
     for name in images {
         let image = ResolvedImage { id: "sha256:i".to_owned(), digest: String::new(), config: Default::default() };
-        memory.images.insert((*name).to_owned(), ImageState::Present(image));
+        state.images.insert((*name).to_owned(), ImageState::Present(image));
     }
-    memory
+    state
 }
 
-/// All of it, at this second.
-pub fn input<'a>(pod: &'a Pod, observed: Option<&'a PodStatus>, memory: &'a Memory, now: u64) -> Input<'a> {
+/// Planner input at `now` seconds after the test epoch.
+pub fn input<'a>(pod: &'a Pod, observed: Option<&'a PodStatus>, state: &'a PodWorkerState, now: u64) -> PlanInput<'a> {
     let host_ips = IpAddr::V4(Ipv4Addr::new(10, 89, 0, 11)).into();
-    Input { pod, orphan: false, observed, memory, network_ready: true, fence: Fence::default(), host_ips, now: at(now) }
+    PlanInput {
+        pod,
+        orphan: false,
+        observed,
+        state,
+        network_ready: true,
+        fence: FenceState::default(),
+        host_ips,
+        now: at(now),
+    }
 }

@@ -1,7 +1,8 @@
-//! The pod life-cycle planner: what to do next for one pod, and what to say about it. Pure: time is passed in.
+//! Pod lifecycle planner, like the kubelet's `computePodActions` and `generateAPIPodStatus`. No I/O: time is passed in.
 //!
-//! [`plan`] looks at the desired pod, at what the runtime has of it, and at the agent's memory (back-off, images, probes); it
-//! names the actions that are due now, and when to look again. [`status`] says the same in `core/v1` terms.
+//! [`plan`] takes the desired pod, the runtime's observed state and the pod worker's state (backoff, images, probes),
+//! and returns the actions due now and when to plan again. [`status`] derives the `core/v1` PodStatus from the same
+//! input.
 
 mod action;
 mod admission;
@@ -10,82 +11,81 @@ mod backoff;
 mod conditions;
 mod container;
 mod container_status;
-mod fence;
-mod memory;
-mod message;
-mod next;
+mod events;
+mod fencing;
+mod instance;
+mod next_step;
 mod phase;
 mod planner;
-mod replacing;
+mod replacement;
 mod resize;
 mod restart;
-mod run;
 mod status;
+mod worker_state;
 
-pub use action::{Once, Plan, PodAction, PodEvent, StopCause};
-pub use admission::{Claim, Rejection, admit, enlarge};
-pub use allocation::{Allocation, Pending, Resizing, summary};
+pub use action::{EventKey, Plan, PodAction, PodEvent, StopCause};
+pub use admission::{PodFootprint, Rejection, admit, admit_resize};
+pub use allocation::{Allocation, PendingResize, ResizeState, resize_summary};
 pub(crate) use backoff::retry_delay;
-pub use backoff::{CRASH_MOST, CRASH_RESET, crash_delay, pull_delay, pull_error_shown};
-pub use container::{Containers, Kind, gather, mains};
-pub use fence::Fence;
-pub use memory::{ContainerMemory, Ending, FailedStart, ImageState, Memory, Retry, Stop, VolumeState};
-pub use message::Message;
-pub use planner::{EVICTED, FORGOTTEN, SYSCTL_FORBIDDEN, plan};
-pub(crate) use planner::{full_name, hooked, removed};
-pub use replacing::untold_until;
-pub use resize::comes_and_goes;
-pub use run::{Run, RunState, runs};
-pub(crate) use status::is_final;
+pub use backoff::{CRASH_RESET_PERIOD, MAX_CRASH_DELAY, crash_delay, pull_delay, pull_error_period};
+pub use container::{ContainerKind, Containers, main_containers, normalize_pod};
+pub use events::EventMessage;
+pub use fencing::FenceState;
+pub use instance::{Instance, InstanceState, instances};
+pub use planner::{CONTAINER_REMOVED_KEY, EVICTED, SYSCTL_FORBIDDEN, plan};
+pub(crate) use planner::{full_name, is_in_post_start, sandbox_removed_key};
+pub use replacement::status_deferred_until;
+pub use resize::is_resize_condition;
+pub(crate) use status::is_terminal;
 pub use status::status;
+pub use worker_state::{
+    ContainerWorkerState, FailedStart, ImageState, PendingStop, PodWorkerState, Retry, Termination, VolumeState,
+};
 
-use crate::time::of_system;
+use crate::time::from_system_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::config::PerFamily;
-use raftsman_runtime::border::PodStatus as Observed;
+use raftsman_runtime::interface::PodStatus as ObservedPod;
 use std::net::IpAddr;
 
-/// Everything that a plan is made from.
 #[derive(Clone, Copy)]
-pub struct Input<'a> {
-    /// The pod as it should be.
+pub struct PlanInput<'a> {
+    /// The desired pod.
     pub pod: &'a Pod,
-    /// The masters no longer know this pod: it must go, and nobody needs to be told.
+    /// The masters no longer have this pod: remove it without reporting status.
     pub orphan: bool,
-    /// What the runtime has of it; `None`: nothing.
-    pub observed: Option<&'a Observed>,
-    /// What the agent remembers.
-    pub memory: &'a Memory,
+    /// The runtime's state of the pod; `None` if it has none.
+    pub observed: Option<&'a ObservedPod>,
+    /// The pod worker's in-memory state.
+    pub state: &'a PodWorkerState,
     /// The node's own network is configured.
     pub network_ready: bool,
-    /// What is known of the node's promise.
-    pub fence: Fence,
+    /// State of the node's fencing lease.
+    pub fence: FenceState,
     /// The node's addresses.
     pub host_ips: PerFamily<IpAddr>,
-    /// Now.
     pub now: Timestamp,
 }
 
-impl Input<'_> {
-    /// Its deletion was asked for, or the masters forgot it.
-    pub fn ending(&self) -> bool {
+impl PlanInput<'_> {
+    /// Whether the pod is being deleted or is an orphan.
+    pub fn is_terminating(&self) -> bool {
         self.orphan || self.pod.metadata.deletion_timestamp.is_some()
     }
 
-    /// Whether this run has its effects in the namespaces that the pod has now: those of a run before the machine's last start
-    /// are gone.
-    pub fn of_this_root(&self, run: &Run) -> bool {
-        let Some(since) = self.observed.and_then(|pod| pod.root_since) else {
+    /// Whether the container instance ran in the pod's current sandbox. The effects of one from before the last reboot
+    /// are gone with the old namespaces.
+    pub fn is_in_current_sandbox(&self, run: &Instance) -> bool {
+        let Some(since) = self.observed.and_then(|pod| pod.sandbox_created_at) else {
             return true;
         };
         match &run.state {
-            RunState::Created | RunState::Running { .. } => true,
-            RunState::Exited { started, finished, .. } => started.unwrap_or(*finished) >= of_system(since),
+            InstanceState::Created | InstanceState::Running { .. } => true,
+            InstanceState::Exited { started, finished, .. } => started.unwrap_or(*finished) >= from_system_time(since),
         }
     }
 
-    /// It shares the host's network.
     pub fn host_network(&self) -> bool {
         self.pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false)
     }

@@ -1,32 +1,33 @@
-//! `status.phase`.
+//! Computes `status.phase`.
 
-use super::Input;
-use super::container::Kind;
-use super::container_status::Seen;
-use super::next::Next;
+use super::PlanInput;
+use super::container::ContainerKind;
+use super::container_status::ContainerSummary;
+use super::next_step::NextStep;
 
-/// The phase that the containers' states make.
-pub(super) fn phase(input: &Input<'_>, seen: &[Seen], stopped: bool) -> &'static str {
-    if let Some(last) = final_phase(input, seen, stopped) {
+/// Derives the phase from the container states.
+pub(super) fn phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped: bool) -> &'static str {
+    if let Some(last) = final_phase(input, summary, stopped) {
         return last;
     }
-    let init: Vec<&Seen> = seen.iter().filter(|seen| matches!(seen.kind, Kind::Init | Kind::Sidecar)).collect();
-    if init.iter().any(|seen| seen.next == Next::Failed) {
+    let init: Vec<&ContainerSummary> =
+        summary.iter().filter(|summary| matches!(summary.kind, ContainerKind::Init | ContainerKind::Sidecar)).collect();
+    if init.iter().any(|summary| summary.next == NextStep::Failed) {
         return "Failed";
     }
-    let mains: Vec<&Seen> = seen.iter().filter(|seen| seen.kind == Kind::Main).collect();
-    let main_ran = mains.iter().any(|seen| seen.status.container_id.is_some());
-    if !main_ran && init.iter().any(|seen| !seen.initialized()) {
+    let mains: Vec<&ContainerSummary> = summary.iter().filter(|summary| summary.kind == ContainerKind::Main).collect();
+    let main_ran = mains.iter().any(|summary| summary.status.container_id.is_some());
+    if !main_ran && init.iter().any(|summary| !summary.is_initialized()) {
         return "Pending";
     }
-    let (mut running, mut waiting, mut ended) = (0, 0, 0);
+    let (mut running, mut waiting, mut exited) = (0, 0, 0);
     for main in &mains {
         let state = main.status.state.as_ref();
         let last = main.status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
         if state.is_some_and(|state| state.running.is_some()) {
             running += 1;
         } else if state.is_some_and(|state| state.terminated.is_some()) || last.is_some() {
-            ended += 1;
+            exited += 1;
         } else {
             waiting += 1;
         }
@@ -37,30 +38,32 @@ pub(super) fn phase(input: &Input<'_>, seen: &[Seen], stopped: bool) -> &'static
     if running > 0 {
         return "Running";
     }
-    if ended == 0 {
+    if exited == 0 {
         return "Pending";
     }
-    if mains.iter().any(|main| !matches!(main.next, Next::Done | Next::Failed)) {
+    if mains.iter().any(|main| !matches!(main.next, NextStep::Succeeded | NextStep::Failed)) {
         return "Running";
     }
-    if mains.iter().all(|main| main.next == Next::Done) { "Succeeded" } else { "Failed" }
+    if mains.iter().all(|main| main.next == NextStep::Succeeded) { "Succeeded" } else { "Failed" }
 }
 
-/// A pod that ended stays so; a deleted one ends when its last container does.
-fn final_phase(input: &Input<'_>, seen: &[Seen], stopped: bool) -> Option<&'static str> {
-    let known = input.pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    match known {
+/// A terminal phase is permanent. A deleted pod reaches one when its last container exits.
+fn final_phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped: bool) -> Option<&'static str> {
+    let reported = input.pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    match reported {
         Some("Failed") => return Some("Failed"),
         Some("Succeeded") => return Some("Succeeded"),
         _ => {}
     }
-    if input.memory.ended.is_some() {
+    if input.state.terminal.is_some() {
         return Some("Failed");
     }
-    if !input.ending() || !stopped {
+    if !input.is_terminating() || !stopped {
         return None;
     }
-    let code = |seen: &Seen| seen.status.state.as_ref()?.terminated.as_ref().map(|over| over.exit_code);
-    let mains = seen.iter().filter(|seen| seen.kind == Kind::Main);
+    let code = |summary: &ContainerSummary| {
+        summary.status.state.as_ref()?.terminated.as_ref().map(|terminated| terminated.exit_code)
+    };
+    let mains = summary.iter().filter(|summary| summary.kind == ContainerKind::Main);
     Some(if mains.map(code).all(|code| code == Some(0)) { "Succeeded" } else { "Failed" })
 }

@@ -1,450 +1,482 @@
-//! The plan.
+//! Computes the actions that are due for one pod, like the kubelet's `computePodActions`.
 
-use super::container::{Containers, Kind};
-use super::next::{Next, next};
-use super::restart::{Reset, restarts_all};
-use super::status::is_final;
+use super::container::{ContainerKind, Containers};
+use super::next_step::{NextStep, next_step};
+use super::restart::{RestartAll, restart_all_time};
+use super::status::is_terminal;
 use super::{
-    ImageState, Input, Memory, Message, Plan, PodAction, PodEvent, Rejection, Run, StopCause, VolumeState,
-    pull_error_shown, resize, runs,
+    EventMessage, ImageState, Instance, Plan, PlanInput, PodAction, PodEvent, PodWorkerState, Rejection, StopCause,
+    VolumeState, instances, pull_error_period, resize,
 };
 use crate::spec::forbidden_sysctl;
-use crate::time::{after, given, until};
+use crate::time::{duration_from_secs, saturating_add, until};
 use k8s_openapi::api::core::v1::Container;
 use std::time::Duration;
 
-const GRACE: i64 = 30;
-/// A network that is not ready for so long is worth an Event.
-const NETWORK_PATIENCE: Duration = Duration::from_secs(1);
+const DEFAULT_GRACE_PERIOD_SECONDS: i64 = 30;
+/// How long the network may be unready before an Event is emitted.
+const NETWORK_NOT_READY_EVENT_DELAY: Duration = Duration::from_secs(1);
 
-/// A pod that goes waits so long for a volume that is being prepared.
-const VOLUME_PATIENCE: Duration = Duration::from_secs(30);
+/// How long removal of a pod waits for a volume setup in progress.
+const VOLUME_SETUP_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A pod that ran is shown as terminating for at least so long: clients that delete it and look again expect to find it.
-const TERMINATING: Duration = Duration::from_millis(250);
+/// Minimum time that a pod which ran stays Terminating. Clients that delete a pod and then get it expect to find it.
+const MIN_TERMINATING_PERIOD: Duration = Duration::from_millis(250);
 
-/// `status.reason` of a pod that would change its node's kernel.
+/// `status.reason` of a pod with a sysctl that would affect the node.
 pub const SYSCTL_FORBIDDEN: &str = "SysctlForbidden";
 
-/// What a removed run is remembered by: it is tried once.
-pub const FORGOTTEN: &str = "Forgotten";
+/// Deduplication key for the removal of an old instance, which is attempted only once.
+pub const CONTAINER_REMOVED_KEY: &str = "Forgotten";
 
-/// What to do now for this pod, and when to look again.
-pub fn plan(input: &Input<'_>) -> Plan {
+/// Returns the actions that are due now for this pod, and when to plan again.
+pub fn plan(input: &PlanInput<'_>) -> Plan {
     let mut plan = Plan::default();
-    if input.memory.gone {
+    if input.state.removal_reported {
         return plan;
     }
     if !input.observed.is_some_and(|pod| pod.released) {
-        super::fence::seek(input, &mut plan);
+        super::fencing::plan_grant(input, &mut plan);
     }
-    if input.held() && frozen(input, &mut plan) {
+    if input.is_frozen() && plan_frozen(input, &mut plan) {
         return plan;
     }
-    if input.ending() {
-        end(input, &mut plan);
-    } else if input.memory.ended.is_some() || terminal(input) {
+    if input.is_terminating() {
+        plan_deletion(input, &mut plan);
+    } else if input.state.terminal.is_some() || has_terminal_phase(input) {
         if stop_all(input, &mut plan, "Stopping container") {
-            release(input, &mut plan);
+            plan_release(input, &mut plan);
         }
-    } else if let Some(message) = overdue(input, &mut plan) {
-        announce(&mut plan, None, Message::deadline(), 0);
-        plan.act(PodAction::End { reason: "DeadlineExceeded".to_owned(), message });
-    } else if let Some(Rejection { reason, message: why }) = rejection(input).filter(|_| input.observed.is_none()) {
-        announce(&mut plan, None, Message::rejected(reason.clone(), why.clone()), 0);
-        plan.act(PodAction::End { reason, message: format!("Pod was rejected: {why}") });
+    } else if let Some(message) = check_active_deadline(input, &mut plan) {
+        emit_event(&mut plan, None, EventMessage::deadline_exceeded(), 0);
+        plan.push(PodAction::MarkTerminal { reason: "DeadlineExceeded".to_owned(), message });
+    } else if let Some(Rejection { reason, message: detail }) = rejection(input).filter(|_| input.observed.is_none()) {
+        emit_event(&mut plan, None, EventMessage::rejected(reason.clone(), detail.clone()), 0);
+        plan.push(PodAction::MarkTerminal { reason, message: format!("Pod was rejected: {detail}") });
     } else {
-        run(input, &mut plan);
+        plan_running(input, &mut plan);
     }
     plan
 }
 
-/// Why the node does not take this pod, if it does not.
-fn rejection(input: &Input<'_>) -> Option<Rejection> {
+/// Why the node rejects this pod, if it does.
+fn rejection(input: &PlanInput<'_>) -> Option<Rejection> {
     let forbidden = || {
         let message = forbidden_sysctl(input.pod)?;
         Some(Rejection { reason: SYSCTL_FORBIDDEN.to_owned(), message })
     };
-    input.memory.rejected.clone().or_else(forbidden)
+    input.state.rejected.clone().or_else(forbidden)
 }
 
-/// A fenced pod that may not run and has something that would: nothing is started, asked or stopped in it. Only one that is
-/// no longer this node's goes, and does not run again before. True if that is all there is to do.
-fn frozen(input: &Input<'_>, plan: &mut Plan) -> bool {
+/// Plans for a frozen pod with running containers: nothing is started, probed or stopped. An orphan is removed without
+/// being thawed. Returns true if nothing else is to be planned.
+fn plan_frozen(input: &PlanInput<'_>, plan: &mut Plan) -> bool {
     let mut names = input.observed.iter().flat_map(|pod| &pod.containers).map(|container| &container.name);
-    let runs = names.any(|name| runs(input.observed, input.memory, name).iter().any(Run::running));
+    let runs = names.any(|name| instances(input.observed, input.state, name).iter().any(Instance::is_running));
     if !runs {
         return false;
     }
     if input.orphan {
-        match &input.memory.removal {
-            Some(retry) if retry.at > input.now => plan.wake(retry.at),
-            _ => plan.act(PodAction::RemoveRoot),
+        match &input.state.removal_error {
+            Some(retry) if retry.at > input.now => plan.wake_by(retry.at),
+            _ => plan.push(PodAction::RemoveSandbox),
         }
     }
     true
 }
 
-/// Whether what the pod has may be taken away: while its volumes are being prepared something would be left, so that is waited
-/// for, but not for ever.
-fn removable(input: &Input<'_>, plan: &mut Plan) -> bool {
-    let VolumeState::Working { since, .. } = &input.memory.volumes else { return true };
-    let over = after(*since, VOLUME_PATIENCE);
-    if over > input.now {
-        plan.wake(over);
+/// Whether the pod's resources may be removed. Removal during volume setup would leak them, so it waits, up to a
+/// timeout.
+fn is_removable(input: &PlanInput<'_>, plan: &mut Plan) -> bool {
+    let VolumeState::InProgress { since, .. } = &input.state.volumes else { return true };
+    let deadline = saturating_add(*since, VOLUME_SETUP_WAIT_TIMEOUT);
+    if deadline > input.now {
+        plan.wake_by(deadline);
     }
-    over <= input.now
+    deadline <= input.now
 }
 
-/// Nothing of it runs, and the masters know that nothing ever will: what it has is others' now.
-fn release(input: &Input<'_>, plan: &mut Plan) {
-    let kept = input.observed.is_some_and(|pod| !pod.released);
-    if kept && terminal(input) && removable(input, plan) && due(input.memory.release.as_ref(), input, plan) {
-        plan.act(PodAction::Release);
+/// Releases the resources of a stopped pod once the masters have stored its terminal phase.
+fn plan_release(input: &PlanInput<'_>, plan: &mut Plan) {
+    let retained = input.observed.is_some_and(|pod| !pod.released);
+    if retained
+        && has_terminal_phase(input)
+        && is_removable(input, plan)
+        && is_retry_due(input.state.release_error.as_ref(), input, plan)
+    {
+        plan.push(PodAction::Release);
     }
 }
 
-/// The masters hold a final phase of it.
-pub(super) fn terminal(input: &Input<'_>) -> bool {
-    input.pod.status.as_ref().is_some_and(is_final)
+/// Whether the masters have stored a terminal phase for the pod.
+pub(super) fn has_terminal_phase(input: &PlanInput<'_>) -> bool {
+    input.pod.status.as_ref().is_some_and(is_terminal)
 }
 
-fn overdue(input: &Input<'_>, plan: &mut Plan) -> Option<String> {
+fn check_active_deadline(input: &PlanInput<'_>, plan: &mut Plan) -> Option<String> {
     let limit = input.pod.spec.as_ref().and_then(|spec| spec.active_deadline_seconds)?;
-    let known = input.pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
-    let start = known.unwrap_or(input.memory.first_seen);
-    let at = after(start, given(limit));
+    let reported = input.pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
+    let start = reported.unwrap_or(input.state.first_seen);
+    let at = saturating_add(start, duration_from_secs(limit));
     if at > input.now {
-        plan.wake(at);
+        plan.wake_by(at);
         return None;
     }
     Some("Pod was active on the node longer than the specified deadline".to_owned())
 }
 
-/// Its deletion was asked for.
-fn end(input: &Input<'_>, plan: &mut Plan) {
-    if input.observed.is_none() && input.memory.removal.is_none() && input.memory.announced.contains(&removed()) {
-        match input.memory.ending_since.map(|since| after(since, TERMINATING)) {
-            Some(shown) if shown > input.now && !input.orphan => plan.wake(shown),
-            _ => plan.act(PodAction::Gone),
+fn plan_deletion(input: &PlanInput<'_>, plan: &mut Plan) {
+    if input.observed.is_none()
+        && input.state.removal_error.is_none()
+        && input.state.emitted_events.contains(&sandbox_removed_key())
+    {
+        match input.state.terminating_since.map(|since| saturating_add(since, MIN_TERMINATING_PERIOD)) {
+            Some(shown) if shown > input.now && !input.orphan => plan.wake_by(shown),
+            _ => plan.push(PodAction::ReportRemoved),
         }
         return;
     }
-    if !stop_all(input, plan, "Stopping container") || !removable(input, plan) {
+    if !stop_all(input, plan, "Stopping container") || !is_removable(input, plan) {
         return;
     }
-    match &input.memory.removal {
-        Some(retry) if retry.at > input.now => plan.wake(retry.at),
-        _ => plan.act(PodAction::RemoveRoot),
+    match &input.state.removal_error {
+        Some(retry) if retry.at > input.now => plan.wake_by(retry.at),
+        _ => plan.push(PodAction::RemoveSandbox),
     }
 }
 
-/// The mark that a pod's root was removed in this life of the agent.
-pub(crate) fn removed() -> (String, String, u32) {
+/// Key that records that this agent process has removed the pod's sandbox.
+pub(crate) fn sandbox_removed_key() -> (String, String, u32) {
     (String::new(), "Removed".to_owned(), 0)
 }
 
-/// `status.reason` of a pod that the node had to end.
+/// `status.reason` of an evicted pod.
 pub const EVICTED: &str = "Evicted";
-/// As the kubelet ends those at once.
-const EVICTION_GRACE: Duration = Duration::from_secs(1);
-/// A sidecar has this however long the others took, if its pod has any grace at all.
-const LEAST_GRACE: Duration = Duration::from_secs(2);
-/// A stop begins a moment after it was planned: so much less of grace is no news.
-const SLACK: Duration = Duration::from_secs(1);
+/// The kubelet also stops evicted pods almost at once.
+const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// A sidecar gets at least this long however long the others took, unless the pod's grace period is shorter.
+const MIN_SIDECAR_GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// A stop begins slightly after it is planned, so a deadline that is earlier by less than this is not a shorter grace
+/// period.
+const STOP_TOLERANCE_PERIOD: Duration = Duration::from_secs(1);
 
-fn grace(input: &Input<'_>) -> Duration {
-    let evicted = input.memory.ended.as_ref().is_some_and(|(reason, _)| reason == EVICTED);
-    let most = input.memory.ending.as_ref().map(|ending| ending.grace).or(evicted.then_some(EVICTION_GRACE));
-    let grace = asked_grace(input);
-    most.map_or(grace, |most| grace.min(most))
+fn grace_period(input: &PlanInput<'_>) -> Duration {
+    let evicted = input.state.terminal.as_ref().is_some_and(|(reason, _)| reason == EVICTED);
+    let max = input
+        .state
+        .termination
+        .as_ref()
+        .map(|termination| termination.grace)
+        .or(evicted.then_some(EVICTION_GRACE_PERIOD));
+    let grace = requested_grace_period(input);
+    max.map_or(grace, |max| grace.min(max))
 }
 
-fn asked_grace(input: &Input<'_>) -> Duration {
+fn requested_grace_period(input: &PlanInput<'_>) -> Duration {
     let metadata = &input.pod.metadata;
-    let asked = metadata.deletion_timestamp.as_ref().and(metadata.deletion_grace_period_seconds);
-    let own = input.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
-    given(asked.or(own).unwrap_or(GRACE))
+    let requested = metadata.deletion_timestamp.as_ref().and(metadata.deletion_grace_period_seconds);
+    let from_spec = input.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
+    duration_from_secs(requested.or(from_spec).unwrap_or(DEFAULT_GRACE_PERIOD_SECONDS))
 }
 
-/// Stops what runs, sidecars after the others and in reverse order. True when nothing runs.
-fn stop_all(input: &Input<'_>, plan: &mut Plan, why: &str) -> bool {
-    let mut rows: Vec<(Kind, String, Run)> = Vec::new();
-    for (kind, container) in Containers::of(input.pod) {
-        if let Some(run) = runs(input.observed, input.memory, &container.name).into_iter().find(Run::running) {
-            rows.push((kind, container.name.clone(), run));
+/// Stops all running containers, sidecars last and in reverse order. Returns true if none is running.
+fn stop_all(input: &PlanInput<'_>, plan: &mut Plan, prefix: &str) -> bool {
+    let mut running: Vec<(ContainerKind, String, Instance)> = Vec::new();
+    for (kind, container) in Containers::iter(input.pod) {
+        if let Some(run) =
+            instances(input.observed, input.state, &container.name).into_iter().find(Instance::is_running)
+        {
+            running.push((kind, container.name.clone(), run));
         }
     }
     for status in input.observed.iter().flat_map(|pod| &pod.containers) {
         if Containers::find(input.pod, &status.name).is_none() {
-            let run = runs(input.observed, input.memory, &status.name).into_iter().find(Run::running);
-            rows.extend(run.map(|run| (Kind::Main, status.name.clone(), run)));
+            let run = instances(input.observed, input.state, &status.name).into_iter().find(Instance::is_running);
+            running.extend(run.map(|run| (ContainerKind::Main, status.name.clone(), run)));
         }
     }
-    if rows.is_empty() {
+    if running.is_empty() {
         return true;
     }
-    let only_sidecars = rows.iter().all(|(kind, ..)| *kind == Kind::Sidecar);
-    let last = rows.len() - 1;
-    for (at, (kind, name, run)) in rows.iter().enumerate() {
+    let only_sidecars = running.iter().all(|(kind, ..)| *kind == ContainerKind::Sidecar);
+    let last = running.len() - 1;
+    for (at, (kind, name, run)) in running.iter().enumerate() {
         let grace = match kind {
-            Kind::Sidecar if only_sidecars && at == last => what_is_left(input),
-            Kind::Sidecar => continue,
-            _ => grace(input),
+            ContainerKind::Sidecar if only_sidecars && at == last => remaining_grace_period(input),
+            ContainerKind::Sidecar => continue,
+            _ => grace_period(input),
         };
-        stop(input, plan, name, run, grace, format!("{why} {name}"), StopCause::PodEnds);
+        plan_stop(input, plan, name, run, grace, format!("{prefix} {name}"), StopCause::PodTermination);
     }
     false
 }
 
-/// All share one grace; who comes last has a little of it still.
-fn what_is_left(input: &Input<'_>) -> Duration {
-    let grace = grace(input);
-    let spent = input.memory.ending_since.map_or(Duration::ZERO, |since| until(input.now, since));
-    grace.saturating_sub(spent).max(LEAST_GRACE.min(grace))
+/// All containers share one grace period; the last sidecar still gets a minimum.
+fn remaining_grace_period(input: &PlanInput<'_>) -> Duration {
+    let grace = grace_period(input);
+    let spent = input.state.terminating_since.map_or(Duration::ZERO, |since| until(input.now, since));
+    grace.saturating_sub(spent).max(MIN_SIDECAR_GRACE_PERIOD.min(grace))
 }
 
-/// Stops a run, unless that is under way with no longer a grace.
-fn stop(input: &Input<'_>, plan: &mut Plan, name: &str, run: &Run, grace: Duration, why: String, cause: StopCause) {
-    let kill_at = after(input.now, grace);
-    let under_way = input.memory.container(name).and_then(|container| container.stop.as_ref());
-    let under_way = under_way.is_some_and(|stop| stop.attempt == run.attempt && stop.kill_at <= after(kill_at, SLACK));
-    if !under_way {
-        plan.act(PodAction::Stop { container: name.to_owned(), attempt: run.attempt, grace, why, cause });
+/// Stops an instance, unless a stop with an equal or earlier deadline is in progress.
+fn plan_stop(
+    input: &PlanInput<'_>,
+    plan: &mut Plan,
+    name: &str,
+    run: &Instance,
+    grace: Duration,
+    message: String,
+    cause: StopCause,
+) {
+    let kill_at = saturating_add(input.now, grace);
+    let in_progress = input.state.container(name).and_then(|container| container.stop.as_ref());
+    let in_progress = in_progress.is_some_and(|stop| {
+        stop.attempt == run.attempt && stop.kill_at <= saturating_add(kill_at, STOP_TOLERANCE_PERIOD)
+    });
+    if !in_progress {
+        plan.push(PodAction::Stop { container: name.to_owned(), attempt: run.attempt, grace, message, cause });
     }
 }
 
-fn due(retry: Option<&super::Retry>, input: &Input<'_>, plan: &mut Plan) -> bool {
+fn is_retry_due(retry: Option<&super::Retry>, input: &PlanInput<'_>, plan: &mut Plan) -> bool {
     match retry {
         Some(retry) if retry.at > input.now => {
-            plan.wake(retry.at);
+            plan.wake_by(retry.at);
             false
         }
         _ => true,
     }
 }
 
-/// Everything that a pod which should run needs.
-fn run(input: &Input<'_>, plan: &mut Plan) {
-    let memory = input.memory;
-    let retry = match &memory.volumes {
+/// Plans volumes, sandbox, network and containers for a pod that should be running.
+fn plan_running(input: &PlanInput<'_>, plan: &mut Plan) {
+    let state = input.state;
+    let retry = match &state.volumes {
         VolumeState::Failed(retry) => Some(retry),
         _ => None,
     };
-    if memory.volumes != VolumeState::Ready {
-        if !matches!(memory.volumes, VolumeState::Working { .. }) && due(retry, input, plan) {
-            plan.act(PodAction::SetUpVolumes);
+    if state.volumes != VolumeState::Ready {
+        if !matches!(state.volumes, VolumeState::InProgress { .. }) && is_retry_due(retry, input, plan) {
+            plan.push(PodAction::SetUpVolumes);
         }
-        // What runs goes on: an adopted pod's volumes are there.
+        // An adopted pod keeps running: its volumes are already mounted.
         if input.observed.is_none() {
             return;
         }
     }
     if input.observed.is_none_or(|pod| !pod.ready) {
         if !input.host_network() && !input.network_ready {
-            // The first moments of an agent are no news.
-            let told_at = after(memory.first_seen, NETWORK_PATIENCE);
-            if told_at > input.now {
-                plan.wake(told_at);
-            } else if !memory.was_announced("", "NetworkNotReady", 0) {
-                announce(plan, None, Message::no_network(), 0);
+            // No Event while the agent is still starting.
+            let report_at = saturating_add(state.first_seen, NETWORK_NOT_READY_EVENT_DELAY);
+            if report_at > input.now {
+                plan.wake_by(report_at);
+            } else if !state.was_emitted("", "NetworkNotReady", 0) {
+                emit_event(plan, None, EventMessage::network_not_ready(), 0);
             }
-        } else if due(memory.root.as_ref(), input, plan) {
-            plan.act(PodAction::CreateRoot);
+        } else if is_retry_due(state.sandbox_error.as_ref(), input, plan) {
+            plan.push(PodAction::CreateSandbox);
         }
         return;
     }
     resize::plan(input, plan);
-    let unattached = !memory.attached && !input.host_network() && input.network_ready;
-    if unattached && due(memory.network.as_ref(), input, plan) {
-        plan.act(PodAction::AttachNetwork);
+    let unattached = !state.attached && !input.host_network() && input.network_ready;
+    if unattached && is_retry_due(state.network_error.as_ref(), input, plan) {
+        plan.push(PodAction::AttachNetwork);
     }
-    let addressed =
-        input.host_network() || (memory.attached && input.observed.is_some_and(|pod| !pod.addresses.is_empty()));
-    containers(input, plan, addressed);
+    let has_network =
+        input.host_network() || (state.attached && input.observed.is_some_and(|pod| !pod.addresses.is_empty()));
+    plan_containers(input, plan, has_network);
 }
 
-/// Kills what still runs of the time before a reset. True when nothing does.
-fn clear(input: &Input<'_>, plan: &mut Plan, reset: Reset) -> bool {
-    let mut clear = true;
-    for (_, container) in Containers::of(input.pod).filter(|(kind, _)| *kind != Kind::Ephemeral) {
+/// Kills the instances that predate a `RestartAllContainers` restart. Returns true if none is running.
+fn stop_for_restart_all(input: &PlanInput<'_>, plan: &mut Plan, reset: RestartAll) -> bool {
+    let mut all_stopped = true;
+    for (_, container) in Containers::iter(input.pod).filter(|(kind, _)| *kind != ContainerKind::Ephemeral) {
         let name = &container.name;
-        for run in runs(input.observed, input.memory, name).iter().filter(|run| run.running() && reset.undoes(run)) {
-            let why = format!("Container {name} is killed, for all containers of the pod start again");
-            stop(input, plan, name, run, Duration::ZERO, why, StopCause::Replaced);
-            clear = false;
+        for run in
+            instances(input.observed, input.state, name).iter().filter(|run| run.is_running() && reset.supersedes(run))
+        {
+            let message = format!("Container {name} is killed because all containers of the pod are restarting");
+            plan_stop(input, plan, name, run, Duration::ZERO, message, StopCause::Replaced);
+            all_stopped = false;
         }
     }
-    clear
+    all_stopped
 }
 
-fn containers(input: &Input<'_>, plan: &mut Plan, addressed: bool) {
-    let reset = Reset::of(input);
-    if reset.is_some_and(|reset| !clear(input, plan, reset)) {
+fn plan_containers(input: &PlanInput<'_>, plan: &mut Plan, has_network: bool) {
+    let reset = RestartAll::latest(input);
+    if reset.is_some_and(|reset| !stop_for_restart_all(input, plan, reset)) {
         return;
     }
-    let counts = |run: &Run| input.of_this_root(run) && reset.is_none_or(|reset| !reset.undoes(run));
+    let counts = |run: &Instance| input.is_in_current_sandbox(run) && reset.is_none_or(|reset| !reset.supersedes(run));
     let mut initialized = true;
-    let (mut mains, mut over, mut broken) = (0, 0, false);
-    let mut busy = Containers::of(input.pod).any(|(_, container)| {
-        let all = runs(input.observed, input.memory, &container.name);
-        all.first().is_some_and(|run| hooked(input.memory, &container.name, run))
+    let (mut mains, mut finished, mut init_failed) = (0, 0, false);
+    let mut blocked = Containers::iter(input.pod).any(|(_, container)| {
+        let known_instances = instances(input.observed, input.state, &container.name);
+        known_instances.first().is_some_and(|run| is_in_post_start(input.state, &container.name, run))
     });
     let later_ran = |name: &str| {
-        let after = Containers::of(input.pod).skip_while(|(_, other)| other.name != name).skip(1);
+        let after = Containers::iter(input.pod).skip_while(|(_, other)| other.name != name).skip(1);
         after
-            .filter(|(kind, _)| *kind != Kind::Ephemeral)
-            .any(|(_, other)| runs(input.observed, input.memory, &other.name).iter().any(counts))
+            .filter(|(kind, _)| *kind != ContainerKind::Ephemeral)
+            .any(|(_, other)| instances(input.observed, input.state, &other.name).iter().any(counts))
     };
-    for (kind, container) in Containers::of(input.pod) {
+    for (kind, container) in Containers::iter(input.pod) {
         let name = &container.name;
-        let all = runs(input.observed, input.memory, name);
-        // A reset is known by the run that asked for it.
-        let kept = all.iter().find(|run| restarts_all(container, run).is_some());
-        for old in all.iter().skip(2).filter(|run| run.id.is_some() && Some(*run) != kept) {
-            if input.memory.was_announced(name, FORGOTTEN, old.attempt) {
+        let known_instances = instances(input.observed, input.state, name);
+        // Keep the instance that triggered `RestartAllContainers`: the restart is derived from it.
+        let retained = known_instances.iter().find(|run| restart_all_time(container, run).is_some());
+        for old in known_instances.iter().skip(2).filter(|run| run.id.is_some() && Some(*run) != retained) {
+            if input.state.was_emitted(name, CONTAINER_REMOVED_KEY, old.attempt) {
                 continue;
             }
-            plan.act(PodAction::Forget { container: name.clone(), attempt: old.attempt });
+            plan.push(PodAction::RemoveContainer { container: name.clone(), attempt: old.attempt });
         }
-        let next = next(input, kind, container, all.first());
-        if kind == Kind::Main {
+        let next = next_step(input, kind, container, known_instances.first());
+        if kind == ContainerKind::Main {
             mains += 1;
-            over += usize::from(matches!(next, Next::Done | Next::Failed));
+            finished += usize::from(matches!(next, NextStep::Succeeded | NextStep::Failed));
         }
-        broken |= kind == Kind::Init && next == Next::Failed;
-        if !initialized && kind != Kind::Ephemeral {
+        init_failed |= kind == ContainerKind::Init && next == NextStep::Failed;
+        if !initialized && kind != ContainerKind::Ephemeral {
             continue;
         }
-        // An init container whose record was lost, though later ones ran, is not run again.
-        let lost = kind == Kind::Init && all.is_empty() && later_ran(name);
+        // Do not rerun an init container whose record was lost if later containers have run.
+        let lost = kind == ContainerKind::Init && known_instances.is_empty() && later_ran(name);
         if !lost {
-            step(input, plan, (kind, container), all.first(), &next, addressed && !busy);
-            let begins =
-                matches!(plan.actions.last(), Some(PodAction::Start { container: begun, .. }) if begun == name);
-            busy |= (begins && has_hook(container)) || is_next(input, kind, name, &next);
+            plan_container(input, plan, (kind, container), known_instances.first(), &next, has_network && !blocked);
+            let is_starting =
+                matches!(plan.actions.last(), Some(PodAction::Start { container: starting, .. }) if starting == name);
+            blocked |=
+                (is_starting && has_post_start_hook(container)) || blocks_later_containers(input, kind, name, &next);
         }
         initialized = match (kind, &next) {
             _ if lost => true,
-            (Kind::Ephemeral, _) => initialized,
-            (Kind::Main, _) | (Kind::Init, Next::Done) => true,
-            (Kind::Init, _) => false,
-            (Kind::Sidecar, Next::Running) => started(input, container, all.first()) || later_ran(name),
-            (Kind::Sidecar, _) => later_ran(name),
+            (ContainerKind::Ephemeral, _) => initialized,
+            (ContainerKind::Main, _) | (ContainerKind::Init, NextStep::Succeeded) => true,
+            (ContainerKind::Init, _) => false,
+            (ContainerKind::Sidecar, NextStep::Running) => {
+                is_started(input, container, known_instances.first()) || later_ran(name)
+            }
+            (ContainerKind::Sidecar, _) => later_ran(name),
         };
     }
-    if broken || (mains > 0 && mains == over) {
-        // All work is done: sidecars have nothing left to serve.
+    if init_failed || (mains > 0 && mains == finished) {
+        // The pod's work is finished, so stop the sidecars.
         plan.actions.retain(|action| !matches!(action, PodAction::Start { .. } | PodAction::EnsureImage { .. }));
         stop_all(input, plan, "Stopping container");
     }
 }
 
-/// The run's `postStart` hook has not ended well yet. The kubelet starts no other container of the pod meanwhile, and calls
-/// the run itself not started.
-pub(crate) fn hooked(memory: &Memory, name: &str, run: &Run) -> bool {
-    run.running() && memory.container(name).is_some_and(|memory| memory.hook == Some(run.attempt))
+/// Whether the instance's `postStart` hook has not succeeded yet. Meanwhile the kubelet starts no other container of
+/// the pod and reports the instance as not started.
+pub(crate) fn is_in_post_start(state: &PodWorkerState, name: &str, run: &Instance) -> bool {
+    run.is_running() && state.container(name).is_some_and(|state| state.pending_post_start == Some(run.attempt))
 }
 
-/// It is about to begin, once its image is here: those behind it wait. One whose image cannot be had holds up nobody.
-fn is_next(input: &Input<'_>, kind: Kind, name: &str, next: &Next) -> bool {
-    let looked_for = matches!(input.memory.images.get(name), None | Some(ImageState::Working));
-    kind != Kind::Ephemeral && matches!(next, Next::Start(_)) && looked_for && !input.memory.pulls.contains_key(name)
+/// Whether the container will start once its image is present, so later ones must wait. A container whose pull has
+/// failed blocks none.
+fn blocks_later_containers(input: &PlanInput<'_>, kind: ContainerKind, name: &str, next: &NextStep) -> bool {
+    let image_pending = matches!(input.state.images.get(name), None | Some(ImageState::InProgress));
+    kind != ContainerKind::Ephemeral
+        && matches!(next, NextStep::Start(_))
+        && image_pending
+        && !input.state.pull_errors.contains_key(name)
 }
 
-fn has_hook(container: &Container) -> bool {
+fn has_post_start_hook(container: &Container) -> bool {
     container.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.post_start.is_some())
 }
 
 /// Whether the startup probe lets the container count as started.
-pub(super) fn started(input: &Input<'_>, container: &Container, run: Option<&Run>) -> bool {
-    let Some(run) = run.filter(|run| run.running() && !hooked(input.memory, &container.name, run)) else {
+pub(super) fn is_started(input: &PlanInput<'_>, container: &Container, run: Option<&Instance>) -> bool {
+    let Some(run) = run.filter(|run| run.is_running() && !is_in_post_start(input.state, &container.name, run)) else {
         return false;
     };
     container.startup_probe.is_none()
-        || input.memory.container(&container.name).is_some_and(|memory| memory.started == Some(run.attempt))
+        || input.state.container(&container.name).is_some_and(|state| state.started == Some(run.attempt))
 }
 
-/// The run is of another image than the one that is asked for now.
-fn outdated(kind: Kind, container: &Container, run: &Run) -> bool {
-    let asked = container.image.as_deref().unwrap_or_default();
-    kind != Kind::Init && !run.image.is_empty() && run.image != asked
+/// Whether the instance runs a different image than the spec now names.
+fn has_outdated_image(kind: ContainerKind, container: &Container, run: &Instance) -> bool {
+    let requested = container.image.as_deref().unwrap_or_default();
+    kind != ContainerKind::Init && !run.image.is_empty() && run.image != requested
 }
 
-fn step(
-    input: &Input<'_>,
+fn plan_container(
+    input: &PlanInput<'_>,
     plan: &mut Plan,
-    (kind, container): (Kind, &Container),
-    run: Option<&Run>,
-    next: &Next,
-    addressed: bool,
+    (kind, container): (ContainerKind, &Container),
+    run: Option<&Instance>,
+    next: &NextStep,
+    has_network: bool,
 ) {
     let name = &container.name;
-    let memory = input.memory.container(name);
+    let container_state = input.state.container(name);
     match next {
-        Next::Done | Next::Failed => {}
-        Next::Running => {
-            let condemned = memory.and_then(|memory| memory.condemned.as_ref());
-            if let Some(run) = run.filter(|run| outdated(kind, container, run)) {
-                let why = format!("Container {name} definition changed, will be restarted");
-                stop(input, plan, name, run, grace(input), why, StopCause::Replaced);
-            } else if let Some(run) = run.filter(|_| resize::restarts(input, kind, container)) {
-                let why = format!("Container {name} resize requires restart");
-                stop(input, plan, name, run, grace(input), why, StopCause::Replaced);
-            } else if let (Some(run), Some((attempt, why, own))) = (run, condemned)
+        NextStep::Succeeded | NextStep::Failed => {}
+        NextStep::Running => {
+            let unhealthy = container_state.and_then(|container_state| container_state.unhealthy.as_ref());
+            if let Some(run) = run.filter(|run| has_outdated_image(kind, container, run)) {
+                let message = format!("Container {name} definition changed, will be restarted");
+                plan_stop(input, plan, name, run, grace_period(input), message, StopCause::Replaced);
+            } else if let Some(run) = run.filter(|_| resize::requires_restart(input, kind, container)) {
+                let message = format!("Container {name} resize requires restart");
+                plan_stop(input, plan, name, run, grace_period(input), message, StopCause::Replaced);
+            } else if let (Some(run), Some((attempt, message, probe_grace))) = (run, unhealthy)
                 && *attempt == run.attempt
             {
-                let grace = own.unwrap_or_else(|| grace(input));
-                stop(input, plan, name, run, grace, why.clone(), StopCause::Condemned);
+                let grace = probe_grace.unwrap_or_else(|| grace_period(input));
+                plan_stop(input, plan, name, run, grace, message.clone(), StopCause::Unhealthy);
             }
         }
-        Next::BackOff { at, .. } => {
-            plan.wake(*at);
+        NextStep::BackOff { at, .. } => {
+            plan.wake_by(*at);
             let attempt = run.map_or(0, |run| run.attempt);
-            if !input.memory.was_announced(name, "BackOff", attempt) {
-                let message = Message::back_off(name, &full_name(input.pod));
-                announce(plan, Some(name), message, attempt);
+            if !input.state.was_emitted(name, "BackOff", attempt) {
+                let message = EventMessage::back_off(name, &full_name(input.pod));
+                emit_event(plan, Some(name), message, attempt);
             }
         }
-        Next::Start(attempt) => start(input, plan, container, *attempt, addressed),
+        NextStep::Start(attempt) => plan_start(input, plan, container, *attempt, has_network),
     }
 }
 
-fn start(input: &Input<'_>, plan: &mut Plan, container: &Container, attempt: u32, addressed: bool) {
+fn plan_start(input: &PlanInput<'_>, plan: &mut Plan, container: &Container, attempt: u32, has_network: bool) {
     let name = &container.name;
-    match input.memory.images.get(name) {
-        Some(ImageState::Working) => {}
+    match input.state.images.get(name) {
+        Some(ImageState::InProgress) => {}
         Some(ImageState::Failed(retry)) if retry.at > input.now => {
-            plan.wake(retry.at);
-            let shown = after(retry.failed_at, pull_error_shown(retry.failures));
+            plan.wake_by(retry.at);
+            let shown = saturating_add(retry.failed_at, pull_error_period(retry.failures));
             if shown > input.now {
-                plan.wake(shown);
-            } else if retry.reason == "ErrImagePull" && !input.memory.was_announced(name, "PullBackOff", retry.failures)
-            {
-                let message = Message::pull_back_off(container.image.as_deref().unwrap_or_default());
+                plan.wake_by(shown);
+            } else if retry.reason == "ErrImagePull" && !input.state.was_emitted(name, "PullBackOff", retry.failures) {
+                let message = EventMessage::pull_back_off(container.image.as_deref().unwrap_or_default());
                 let event = PodEvent { container: Some(name.clone()), message };
-                let once = (name.clone(), "PullBackOff".to_owned(), retry.failures);
-                plan.act(PodAction::Announce { event, once });
+                let key = (name.clone(), "PullBackOff".to_owned(), retry.failures);
+                plan.push(PodAction::EmitEvent { event, key });
             }
         }
-        Some(ImageState::Present(_)) if input.held() => {}
+        Some(ImageState::Present(_)) if input.is_frozen() => {}
         Some(ImageState::Present(_)) => {
-            let unmade = input.memory.container(name).and_then(|memory| memory.unmade.as_ref());
-            if addressed && input.memory.volumes == VolumeState::Ready && due(unmade, input, plan) {
-                plan.act(PodAction::Start { container: name.clone(), attempt });
+            let create_error = input.state.container(name).and_then(|state| state.create_error.as_ref());
+            if has_network && input.state.volumes == VolumeState::Ready && is_retry_due(create_error, input, plan) {
+                plan.push(PodAction::Start { container: name.clone(), attempt });
             }
         }
-        None | Some(ImageState::Failed(_)) => plan.act(PodAction::EnsureImage { container: name.clone() }),
+        None | Some(ImageState::Failed(_)) => plan.push(PodAction::EnsureImage { container: name.clone() }),
     }
 }
 
-pub(super) fn announce(plan: &mut Plan, container: Option<&str>, message: Message, number: u32) {
-    let once = (container.unwrap_or_default().to_owned(), message.reason.to_string(), number);
+pub(super) fn emit_event(plan: &mut Plan, container: Option<&str>, message: EventMessage, number: u32) {
+    let key = (container.unwrap_or_default().to_owned(), message.reason.to_string(), number);
     let event = PodEvent { container: container.map(str::to_owned), message };
-    plan.act(PodAction::Announce { event, once });
+    plan.push(PodAction::EmitEvent { event, key });
 }
 
-/// `name_namespace(uid)`, as messages name pods.
+/// `name_namespace(uid)`, the kubelet's format for pods in messages.
 pub(crate) fn full_name(pod: &k8s_openapi::api::core::v1::Pod) -> String {
     let metadata = &pod.metadata;
     let part = |part: &Option<String>| part.clone().unwrap_or_default();

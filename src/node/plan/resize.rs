@@ -1,136 +1,138 @@
-//! Limits of containers that run, brought to what their pod has been given since they began.
+//! In-place pod resize: brings the limits of running containers in line with the pod's allocation.
 
-use super::container::{Containers, Kind};
-use super::planner::announce;
-use super::{Input, Message, Pending, Plan, PodAction};
+use super::container::{ContainerKind, Containers};
+use super::planner::emit_event;
+use super::{EventMessage, PendingResize, Plan, PlanInput, PodAction};
 use crate::spec::resources;
 use k8s_openapi::api::core::v1::{Container, PodCondition, ResourceRequirements};
-use raftsman_runtime::border::{ContainerPhase, ContainerStatus, Limits, PodSize, Resize};
+use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, Limits, PodSize, Resize};
 use std::collections::BTreeMap;
 
-/// How a container gets what it has been given.
+/// How a container gets its allocated resources.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Change {
-    /// It has that.
-    Done,
-    /// By these limits, while it runs.
+enum ResizeAction {
+    Unchanged,
+    /// Apply these limits in place.
     Limits(Limits),
-    /// With its next run (`resizePolicy`).
+    /// Restart the container, as its `resizePolicy` requires.
     Restart,
 }
 
-/// The container's run that goes on.
-fn running<'a>(input: &Input<'a>, name: &str) -> Option<&'a ContainerStatus> {
+fn running_instance<'a>(input: &PlanInput<'a>, name: &str) -> Option<&'a ContainerStatus> {
     let all = input.observed?.containers.iter().filter(|run| run.name == name);
     all.filter(|run| matches!(run.phase, ContainerPhase::Running { .. })).max_by_key(|run| run.attempt)
 }
 
-fn change(input: &Input<'_>, kind: Kind, container: &Container) -> Change {
-    let Some(run) = running(input, &container.name).filter(|_| kind != Kind::Ephemeral) else {
-        return Change::Done;
+fn resize_action(input: &PlanInput<'_>, kind: ContainerKind, container: &Container) -> ResizeAction {
+    let Some(run) = running_instance(input, &container.name).filter(|_| kind != ContainerKind::Ephemeral) else {
+        return ResizeAction::Unchanged;
     };
-    let (now, asked) = (&run.limits, resources::limits(input.pod, container, 0));
-    // Every container has shares: without them nothing is known of its limits.
-    if now.cpu_shares.is_none() {
-        return Change::Done;
+    let (current, requested) = (&run.limits, resources::limits(input.pod, container, 0));
+    // Every container has CPU shares; if none are recorded, its limits are unknown.
+    if current.cpu_shares.is_none() {
+        return ResizeAction::Unchanged;
     }
-    let processor = (now.cpu_shares, now.cpu_quota) != (asked.cpu_shares, asked.cpu_quota);
-    let told = now.memory_request.is_some() && now.memory_request != asked.memory_request;
-    let memory = now.memory != asked.memory || told;
-    let restarts = |resource: &str| {
+    let cpu_changed = (current.cpu_shares, current.cpu_quota) != (requested.cpu_shares, requested.cpu_quota);
+    let request_changed = current.memory_request.is_some() && current.memory_request != requested.memory_request;
+    let memory_changed = current.memory != requested.memory || request_changed;
+    let needs_restart = |resource: &str| {
         let mut policies = container.resize_policy.iter().flatten();
         policies.any(|policy| policy.resource_name == resource && policy.restart_policy == "RestartContainer")
     };
     match () {
-        () if !processor && !memory => Change::Done,
-        // An init container that is stopped has failed.
-        () if kind != Kind::Init && (processor && restarts("cpu") || memory && restarts("memory")) => Change::Restart,
-        () => Change::Limits(Limits { oom_score_adj: now.oom_score_adj, pids: now.pids, ..asked }),
+        () if !cpu_changed && !memory_changed => ResizeAction::Unchanged,
+        // Stopping an init container would fail it.
+        () if kind != ContainerKind::Init
+            && (cpu_changed && needs_restart("cpu") || memory_changed && needs_restart("memory")) =>
+        {
+            ResizeAction::Restart
+        }
+        () => ResizeAction::Limits(Limits { oom_score_adj: current.oom_score_adj, pids: current.pids, ..requested }),
     }
 }
 
-/// The container gets what it has been given with its next run only.
-pub(super) fn restarts(input: &Input<'_>, kind: Kind, container: &Container) -> bool {
-    change(input, kind, container) == Change::Restart
+pub(super) fn requires_restart(input: &PlanInput<'_>, kind: ContainerKind, container: &Container) -> bool {
+    resize_action(input, kind, container) == ResizeAction::Restart
 }
 
-/// What is to change in place.
-fn due(input: &Input<'_>) -> Option<Resize> {
-    let (mut containers, mut restarts) = (BTreeMap::new(), false);
-    for (kind, container) in Containers::of(input.pod) {
-        match change(input, kind, container) {
-            Change::Done => {}
-            Change::Restart => restarts = true,
-            Change::Limits(limits) => drop(containers.insert(container.name.clone(), limits)),
+/// The limits to change in place, if any.
+fn pending_resize(input: &PlanInput<'_>) -> Option<Resize> {
+    let (mut containers, mut any_restart) = (BTreeMap::new(), false);
+    for (kind, container) in Containers::iter(input.pod) {
+        match resize_action(input, kind, container) {
+            ResizeAction::Unchanged => {}
+            ResizeAction::Restart => any_restart = true,
+            ResizeAction::Limits(limits) => drop(containers.insert(container.name.clone(), limits)),
         }
     }
-    let now = input.observed?.spec.size();
+    let current = input.observed?.spec.size();
     let (cpu_shares, cpu_quota, memory) = resources::pod_limits(input.pod);
-    let asked = PodSize { cpu_shares, cpu_quota, memory };
-    // What is still to end has as much as before.
-    let pod = if restarts { now.around(asked) } else { asked };
-    let known = now.cpu_shares.is_some();
-    (known && pod != now || !containers.is_empty()).then_some(Resize { pod, containers })
+    let requested = PodSize { cpu_shares, cpu_quota, memory };
+    // Containers that have yet to restart keep their old limits, so the pod must not shrink yet.
+    let pod = if any_restart { current.envelope(requested) } else { requested };
+    let known = current.cpu_shares.is_some();
+    (known && pod != current || !containers.is_empty()).then_some(Resize { pod, containers })
 }
 
-fn in_progress(input: &Input<'_>) -> bool {
-    due(input).is_some() || Containers::of(input.pod).any(|(kind, container)| restarts(input, kind, container))
+fn in_progress(input: &PlanInput<'_>) -> bool {
+    pending_resize(input).is_some()
+        || Containers::iter(input.pod).any(|(kind, container)| requires_restart(input, kind, container))
 }
 
-/// Gives the pod what it has been given, and tells of it.
-pub(super) fn plan(input: &Input<'_>, plan: &mut Plan) {
-    let resizing = &input.memory.resizing;
+/// Plans the resize and its Events.
+pub(super) fn plan(input: &PlanInput<'_>, plan: &mut Plan) {
+    let resizing = &input.state.resizing;
     let number = |generation: i64| u32::try_from(generation).unwrap_or(u32::MAX);
     let generation = input.pod.metadata.generation.unwrap_or(0);
-    let once = |plan: &mut Plan, message: Message, generation: i64| {
-        if !input.memory.was_announced("", &message.reason, number(generation)) {
-            announce(plan, None, message, number(generation));
+    let emit_once = |plan: &mut Plan, message: EventMessage, generation: i64| {
+        if !input.state.was_emitted("", &message.reason, number(generation)) {
+            emit_event(plan, None, message, number(generation));
         }
     };
-    if let Some(Pending { reason, asked, .. }) = &resizing.pending {
-        once(plan, Message::resize_pending(reason, asked), generation);
+    if let Some(PendingResize { reason, requested, .. }) = &resizing.pending {
+        emit_once(plan, EventMessage::resize_pending(reason, requested), generation);
     }
-    if let Some((generation, given)) = &resizing.given {
-        once(plan, Message::resize_started(given), *generation);
-        if !in_progress(input) && input.memory.resize.is_none() {
-            once(plan, Message::resize_completed(given), *generation);
+    if let Some((generation, allocated)) = &resizing.allocated {
+        emit_once(plan, EventMessage::resize_started(allocated), *generation);
+        if !in_progress(input) && input.state.resize_error.is_none() {
+            emit_once(plan, EventMessage::resize_completed(allocated), *generation);
         }
     }
-    match (due(input), &input.memory.resize) {
-        (Some(_), Some(retry)) if retry.at > input.now => plan.wake(retry.at),
-        (Some(resize), _) => plan.act(PodAction::Resize(resize)),
+    match (pending_resize(input), &input.state.resize_error) {
+        (Some(_), Some(retry)) if retry.at > input.now => plan.wake_by(retry.at),
+        (Some(resize), _) => plan.push(PodAction::Resize(resize)),
         (None, _) => {}
     }
 }
 
-/// `PodResizePending` and `PodResizeInProgress`, as far as they hold: type, reason and message.
-pub(super) fn conditions(input: &Input<'_>) -> Vec<(&'static str, Option<(&'static str, String)>)> {
-    let mut holding = Vec::new();
-    if let Some(Pending { reason, message, .. }) = &input.memory.resizing.pending {
-        holding.push(("PodResizePending", Some((*reason, message.clone()))));
+/// The `PodResizePending` and `PodResizeInProgress` conditions that are true: type, reason and message.
+pub(super) fn conditions(input: &PlanInput<'_>) -> Vec<(&'static str, Option<(&'static str, String)>)> {
+    let mut active = Vec::new();
+    if let Some(PendingResize { reason, message, .. }) = &input.state.resizing.pending {
+        active.push(("PodResizePending", Some((*reason, message.clone()))));
     }
     if in_progress(input) {
-        let error = input.memory.resize.as_ref().map(|retry| ("Error", retry.message.clone()));
-        holding.push(("PodResizeInProgress", error));
+        let error = input.state.resize_error.as_ref().map(|retry| ("Error", retry.message.clone()));
+        active.push(("PodResizeInProgress", error));
     }
-    holding
+    active
 }
 
-/// What the container has: what it was given, or, until its limits follow, what it had before.
-pub(super) fn resources_of(
-    input: &Input<'_>,
-    kind: Kind,
+/// The container's actual resources: the allocated ones once they are applied, until then the previous ones.
+pub(super) fn actual_resources(
+    input: &PlanInput<'_>,
+    kind: ContainerKind,
     container: &Container,
-    before: Option<&ResourceRequirements>,
+    previous: Option<&ResourceRequirements>,
 ) -> ResourceRequirements {
-    let given = container.resources.clone().unwrap_or_default();
-    match before {
-        Some(before) if change(input, kind, container) != Change::Done => before.clone(),
-        _ => given,
+    let allocated = container.resources.clone().unwrap_or_default();
+    match previous {
+        Some(previous) if resize_action(input, kind, container) != ResizeAction::Unchanged => previous.clone(),
+        _ => allocated,
     }
 }
 
-/// The conditions that are there only while they hold.
-pub fn comes_and_goes(condition: &PodCondition) -> bool {
+/// Whether this is a resize condition. These are present only while true.
+pub fn is_resize_condition(condition: &PodCondition) -> bool {
     raftsman_api::pod::RESIZE_CONDITIONS.contains(&condition.type_.as_str())
 }

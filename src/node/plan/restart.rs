@@ -1,94 +1,102 @@
-//! Whether a container that has ended runs again: by its rules, its own restart policy or its pod's, or because all of them do.
+//! Decides whether an exited container restarts: by its `restartPolicyRules`, its own or the pod's restart policy, or
+//! `RestartAllContainers`.
 
-use super::container::{Containers, Kind};
-use super::planner::terminal;
-use super::{Input, Run, RunState, is_final, runs};
+use super::container::{ContainerKind, Containers};
+use super::planner::has_terminal_phase;
+use super::{Instance, InstanceState, PlanInput, instances, is_terminal};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, ContainerRestartRule, Pod, PodStatus};
 
-/// The action of a rule by which the whole pod begins anew, in the root that it has.
+/// The rule action that restarts all containers in the existing sandbox.
 const RESTART_ALL: &str = "RestartAllContainers";
 
-/// The first of the container's rules that is about this exit code.
-fn rule(container: &Container, code: i32) -> Option<&ContainerRestartRule> {
+/// The container's first restart rule that matches this exit code.
+fn matching_rule(container: &Container, code: i32) -> Option<&ContainerRestartRule> {
     container.restart_policy_rules.iter().flatten().find(|rule| {
         rule.exit_codes.as_ref().is_some_and(|codes| {
-            let named = codes.values.iter().flatten().any(|value| *value == code);
-            codes.operator == if named { "In" } else { "NotIn" }
+            let listed = codes.values.iter().flatten().any(|value| *value == code);
+            codes.operator == if listed { "In" } else { "NotIn" }
         })
     })
 }
 
-/// Whether a container runs again after it ended with this code.
-pub(super) fn again(pod: &Pod, kind: Kind, container: &Container, code: i32) -> bool {
+/// Whether a container restarts after exiting with this code.
+pub(super) fn should_restart(pod: &Pod, kind: ContainerKind, container: &Container, code: i32) -> bool {
     let policy = container.restart_policy.as_deref().filter(|own| !own.is_empty());
     match (kind, policy.or_else(|| pod.spec.as_ref()?.restart_policy.as_deref())) {
-        (Kind::Ephemeral, _) => false,
-        (Kind::Init, _) if code == 0 => false,
-        _ if rule(container, code).is_some() => true,
+        (ContainerKind::Ephemeral, _) => false,
+        (ContainerKind::Init, _) if code == 0 => false,
+        _ if matching_rule(container, code).is_some() => true,
         (_, Some("Never")) => false,
         (_, Some("OnFailure")) => code != 0,
         _ => true,
     }
 }
 
-/// Some container has a rule by which all start again.
-pub(super) fn could_restart_all(pod: &Pod) -> bool {
-    let mut rules = Containers::of(pod).flat_map(|(_, container)| container.restart_policy_rules.iter().flatten());
+pub(super) fn has_restart_all_rule(pod: &Pod) -> bool {
+    let mut rules = Containers::iter(pod).flat_map(|(_, container)| container.restart_policy_rules.iter().flatten());
     rules.any(|rule| rule.action == RESTART_ALL)
 }
 
-/// When the run ended, if all containers start again for that.
-pub(super) fn restarts_all(container: &Container, run: &Run) -> Option<Timestamp> {
-    let RunState::Exited { code, finished, .. } = run.state else { return None };
-    rule(container, code).filter(|rule| rule.action == RESTART_ALL).map(|_| finished)
+/// The instance's exit time, if its exit triggers `RestartAllContainers`.
+pub(super) fn restart_all_time(container: &Container, run: &Instance) -> Option<Timestamp> {
+    let InstanceState::Exited { code, finished, .. } = run.state else { return None };
+    matching_rule(container, code).filter(|rule| rule.action == RESTART_ALL).map(|_| finished)
 }
 
-/// The pod's work is over. Its conditions say so while the final phase still waits for the sidecars.
+/// Whether the pod has finished. The conditions show this while the terminal phase still waits for the sidecars.
 fn has_finished(status: &PodStatus) -> bool {
     let mut reasons = status.conditions.iter().flatten().filter_map(|condition| condition.reason.as_deref());
-    is_final(status) || reasons.any(|reason| matches!(reason, "PodCompleted" | "PodFailed"))
+    is_terminal(status) || reasons.any(|reason| matches!(reason, "PodCompleted" | "PodFailed"))
 }
 
-/// The last time that all containers of a pod had to start again. It is read off their runs, so a new agent goes on where the last
-/// one was.
+/// A pod's latest `RestartAllContainers` restart. It is derived from the container instances, so a restarted agent
+/// resumes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Reset {
-    /// When the run ended that asked for it.
+pub(super) struct RestartAll {
+    /// When the triggering instance exited.
     pub at: Timestamp,
-    /// The first init container has not begun since: what has, slipped in before the agent knew.
-    early: bool,
+    /// The first init container has not restarted yet, so any newer instance started before the agent noticed the
+    /// trigger.
+    before_first_init: bool,
 }
 
-impl Reset {
-    /// None for a pod that ends: its containers are stopped, and how they take that means nothing.
-    pub(super) fn of(input: &Input<'_>) -> Option<Self> {
-        let over = input.memory.ended.is_some() || input.memory.status.as_ref().is_some_and(has_finished);
-        if over || input.ending() || terminal(input) || !could_restart_all(input.pod) {
+impl RestartAll {
+    /// `None` for a terminating pod: its containers are being stopped, so their exit codes trigger nothing.
+    pub(super) fn latest(input: &PlanInput<'_>) -> Option<Self> {
+        let finished = input.state.terminal.is_some() || input.state.status.as_ref().is_some_and(has_finished);
+        if finished || input.is_terminating() || has_terminal_phase(input) || !has_restart_all_rule(input.pod) {
             return None;
         }
-        let runs = |container: &Container| runs(input.observed, input.memory, &container.name);
-        let asked = Containers::of(input.pod).flat_map(|(_, container)| {
-            runs(container).into_iter().filter_map(move |run| restarts_all(container, &run))
+        let runs = |container: &Container| instances(input.observed, input.state, &container.name);
+        let triggers = Containers::iter(input.pod).flat_map(|(_, container)| {
+            runs(container).into_iter().filter_map(move |run| restart_all_time(container, &run))
         });
-        let reset = Self { at: asked.max()?, early: false };
-        let first = Containers::of(input.pod).next().filter(|(kind, _)| matches!(kind, Kind::Init | Kind::Sidecar));
-        let early = first.is_some_and(|(_, first)| runs(first).iter().all(|run| reset.undoes(run)));
-        Some(Self { early, ..reset })
+        let restart_all = Self { at: triggers.max()?, before_first_init: false };
+        let first = Containers::iter(input.pod)
+            .next()
+            .filter(|(kind, _)| matches!(kind, ContainerKind::Init | ContainerKind::Sidecar));
+        let before_first_init =
+            first.is_some_and(|(_, first)| runs(first).iter().all(|run| restart_all.supersedes(run)));
+        Some(Self { before_first_init, ..restart_all })
     }
 
-    /// The run counts for nothing any more: it is ended if it goes on, and another one follows.
-    pub(super) fn undoes(self, run: &Run) -> bool {
+    /// Whether the restart supersedes this instance: it is stopped if still running, and a new one follows.
+    pub(super) fn supersedes(self, run: &Instance) -> bool {
         match run.state {
-            RunState::Created => false,
-            RunState::Running { since } => self.early || since <= self.at,
-            RunState::Exited { started, finished, .. } => self.early || started.unwrap_or(finished) <= self.at,
+            InstanceState::Created => false,
+            InstanceState::Running { since } => self.before_first_init || since <= self.at,
+            InstanceState::Exited { started, finished, .. } => {
+                self.before_first_init || started.unwrap_or(finished) <= self.at
+            }
         }
     }
 
-    /// Nothing has begun anew yet.
-    pub(super) fn is_under_way(self, input: &Input<'_>) -> bool {
-        let mut all = Containers::of(input.pod).filter(|(kind, _)| *kind != Kind::Ephemeral);
-        all.all(|(_, container)| runs(input.observed, input.memory, &container.name).iter().all(|run| self.undoes(run)))
+    /// Whether no container has restarted yet.
+    pub(super) fn is_in_progress(self, input: &PlanInput<'_>) -> bool {
+        let mut all = Containers::iter(input.pod).filter(|(kind, _)| *kind != ContainerKind::Ephemeral);
+        all.all(|(_, container)| {
+            instances(input.observed, input.state, &container.name).iter().all(|run| self.supersedes(run))
+        })
     }
 }

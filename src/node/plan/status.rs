@@ -1,42 +1,46 @@
-//! `status` of a pod, as the agent reports it.
+//! Computes the PodStatus that the agent reports, like the kubelet's `generateAPIPodStatus`.
 
 use super::conditions::conditions;
-use super::container::{Containers, Kind};
-use super::container_status::{Seen, container_status};
+use super::container::{ContainerKind, Containers};
+use super::container_status::{ContainerSummary, container_status};
 use super::phase::phase;
-use super::planner::terminal;
-use super::{Input, runs};
+use super::planner::has_terminal_phase;
+use super::{PlanInput, instances};
 use crate::spec::resources;
-use crate::time::seconds;
+use crate::time::to_meta_time;
 use k8s_openapi::api::core::v1::{HostIP, PodIP, PodStatus};
 
-/// What became of the pod.
-pub fn status(input: &Input<'_>) -> PodStatus {
-    // What the masters hold stands in for what this agent said before it was started again.
-    let before = input.memory.status.as_ref().or(input.pod.status.as_ref());
-    let stopped = !Containers::of(input.pod)
-        .any(|(_, container)| runs(input.observed, input.memory, &container.name).iter().any(super::Run::running));
-    let ended = input.memory.ended.is_some() || terminal(input);
-    let ending = input.ending() || ended;
-    let mut seen: Vec<Seen> = Vec::new();
-    for (kind, container) in Containers::of(input.pod) {
-        seen.push(container_status(input, kind, container, ending));
+pub fn status(input: &PlanInput<'_>) -> PodStatus {
+    // After an agent restart, the stored status stands in for the last computed one.
+    let previous = input.state.status.as_ref().or(input.pod.status.as_ref());
+    let stopped = !Containers::iter(input.pod).any(|(_, container)| {
+        instances(input.observed, input.state, &container.name).iter().any(super::Instance::is_running)
+    });
+    let finished = input.state.terminal.is_some() || has_terminal_phase(input);
+    let terminating = input.is_terminating() || finished;
+    let mut summary: Vec<ContainerSummary> = Vec::new();
+    for (kind, container) in Containers::iter(input.pod) {
+        summary.push(container_status(input, kind, container, terminating));
     }
-    // A pod without a trace here that has ended elsewhere in time keeps what is known of it.
-    let said = [input.memory.status.as_ref(), input.pod.status.as_ref()];
-    if ended
+    // A finished pod that the runtime no longer has keeps its last terminal status.
+    let reported = [input.state.status.as_ref(), input.pod.status.as_ref()];
+    if finished
         && input.observed.is_none()
-        && let Some(last) = said.into_iter().flatten().find(|said| said.container_statuses.is_some() && is_final(said))
+        && let Some(last) = reported
+            .into_iter()
+            .flatten()
+            .find(|reported| reported.container_statuses.is_some() && is_terminal(reported))
     {
         return last.clone();
     }
-    let phase = phase(input, &seen, stopped);
-    let conditions = conditions(input, &seen, phase, before);
+    let phase = phase(input, &summary, stopped);
+    let conditions = conditions(input, &summary, phase, previous);
     // A final phase lets controllers replace the pod and the scheduler reuse its resources, so it waits for the last container.
-    let phase = match !stopped && !terminal(input) && raftsman_api::pod::is_terminal_phase(phase) {
-        true => {
-            before.filter(|before| !is_final(before)).and_then(|before| before.phase.as_deref()).unwrap_or("Running")
-        }
+    let phase = match !stopped && !has_terminal_phase(input) && raftsman_api::pod::is_terminal_phase(phase) {
+        true => previous
+            .filter(|previous| !is_terminal(previous))
+            .and_then(|previous| previous.phase.as_deref())
+            .unwrap_or("Running"),
         false => phase,
     };
     let host_ips: Vec<String> = input.host_ips.iter().map(ToString::to_string).collect();
@@ -45,33 +49,39 @@ pub fn status(input: &Input<'_>) -> PodStatus {
         Some(pod) => pod.addresses.iter().map(|ip| PodIP { ip: ip.to_string() }).collect(),
         None => Vec::new(),
     };
-    if pod_ips.is_empty() && ending {
-        pod_ips = before.and_then(|before| before.pod_ips.clone()).unwrap_or_default();
+    if pod_ips.is_empty() && terminating {
+        pod_ips = previous.and_then(|previous| previous.pod_ips.clone()).unwrap_or_default();
     }
     let known_start = input.pod.status.as_ref().and_then(|status| status.start_time.clone());
-    let started = before.and_then(|before| before.start_time.clone()).or(known_start);
-    // One that waits for its first word has not begun: a leader may give it away.
-    let started = started.or_else(|| (!input.held()).then(|| seconds(input.memory.first_seen)));
-    let (reason, message) = match &input.memory.ended {
+    let started = previous.and_then(|previous| previous.start_time.clone()).or(known_start);
+    // A pod that awaits its first fencing grant has no start time, so the leader may still reassign it.
+    let started = started.or_else(|| (!input.is_frozen()).then(|| to_meta_time(input.state.first_seen)));
+    let (reason, message) = match &input.state.terminal {
         Some((reason, message)) => (Some(reason.clone()), Some(message.clone())),
-        None if ended => before.map_or((None, None), |before| (before.reason.clone(), before.message.clone())),
+        None if finished => {
+            previous.map_or((None, None), |previous| (previous.reason.clone(), previous.message.clone()))
+        }
         None => (None, None),
     };
-    // One that never ran has only its own reason, which people are shown in place of its containers'.
-    let tried = |seen: &Seen| {
-        seen.status.container_id.is_some() || seen.status.state.as_ref().is_some_and(|state| state.terminated.is_some())
+    // A pod that never ran reports no container statuses, so that users see the pod's own reason.
+    let was_attempted = |summary: &ContainerSummary| {
+        summary.status.container_id.is_some()
+            || summary.status.state.as_ref().is_some_and(|state| state.terminated.is_some())
     };
-    let shown = !ended || seen.iter().any(tried);
-    let (ephemeral, seen): (Vec<Seen>, Vec<Seen>) = seen.into_iter().partition(|seen| seen.kind == Kind::Ephemeral);
-    let (init, main): (Vec<Seen>, Vec<Seen>) = seen.into_iter().partition(|seen| seen.kind != Kind::Main);
-    let statuses = |seen: Vec<Seen>| seen.into_iter().map(|seen| seen.status).collect::<Vec<_>>();
+    let show_containers = !finished || summary.iter().any(was_attempted);
+    let (ephemeral, summary): (Vec<ContainerSummary>, Vec<ContainerSummary>) =
+        summary.into_iter().partition(|summary| summary.kind == ContainerKind::Ephemeral);
+    let (init, main): (Vec<ContainerSummary>, Vec<ContainerSummary>) =
+        summary.into_iter().partition(|summary| summary.kind != ContainerKind::Main);
+    let statuses =
+        |summary: Vec<ContainerSummary>| summary.into_iter().map(|summary| summary.status).collect::<Vec<_>>();
     PodStatus {
         conditions: Some(conditions),
-        container_statuses: shown.then(|| statuses(main)),
-        ephemeral_container_statuses: Some(statuses(ephemeral)).filter(|all| shown && !all.is_empty()),
+        container_statuses: show_containers.then(|| statuses(main)),
+        ephemeral_container_statuses: Some(statuses(ephemeral)).filter(|all| show_containers && !all.is_empty()),
         host_ip: host_ips.first().cloned(),
         host_ips: Some(host_ips.into_iter().map(|ip| HostIP { ip }).collect()),
-        init_container_statuses: Some(statuses(init)).filter(|all| shown && !all.is_empty()),
+        init_container_statuses: Some(statuses(init)).filter(|all| show_containers && !all.is_empty()),
         message,
         observed_generation: input.pod.metadata.generation,
         phase: Some(phase.to_owned()),
@@ -84,7 +94,7 @@ pub fn status(input: &Input<'_>) -> PodStatus {
     }
 }
 
-/// Nothing of it runs any more, nor will.
-pub(crate) fn is_final(status: &PodStatus) -> bool {
+/// Whether the phase is `Succeeded` or `Failed`.
+pub(crate) fn is_terminal(status: &PodStatus) -> bool {
     status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase)
 }

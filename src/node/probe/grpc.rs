@@ -1,6 +1,7 @@
-//! `grpc.health.v1.Health/Check`: one unary call. Its two messages have one field each, so they are written by hand.
+//! gRPC probe: a unary call to `grpc.health.v1.Health/Check`. Both messages have a single field, so they are encoded by
+//! hand.
 
-use super::Outcome;
+use super::ProbeResult;
 use bytes::{Buf, BufMut};
 use std::error::Error;
 use std::net::SocketAddr;
@@ -13,36 +14,37 @@ const METHOD: &str = "/grpc.health.v1.Health/Check";
 /// `HealthCheckResponse.ServingStatus`, by number.
 const STATUSES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 const SERVING: u64 = 1;
-/// Field 1, a string; field 1, a number.
-const SERVICE: u8 = (1 << 3) | 2;
-const STATUS: u64 = 1 << 3;
+/// Protobuf tags: request field 1 (string) and response field 1 (varint).
+const SERVICE_TAG: u8 = (1 << 3) | 2;
+const STATUS_TAG: u64 = 1 << 3;
 /// Protobuf's wire types.
 const VARINT: u64 = 0;
 const BYTES: u64 = 2;
 
-/// Asks the server at this address, without encryption, as the kubelet does.
-pub(super) async fn check(address: SocketAddr, service: &str) -> Outcome {
-    match ask(address, service).await {
-        Ok(SERVING) => Outcome::Success,
+/// Probes the server in plaintext, as the kubelet does.
+pub(super) async fn check(address: SocketAddr, service: &str) -> ProbeResult {
+    match call_health(address, service).await {
+        Ok(SERVING) => ProbeResult::Success,
         Ok(other) => {
             let name = usize::try_from(other).ok().and_then(|number| STATUSES.get(number)).copied();
             let name = name.map_or_else(|| other.to_string(), str::to_owned);
-            Outcome::Failure(format!("service unhealthy (responded with \"{name}\")"))
+            ProbeResult::Failure(format!("service unhealthy (responded with \"{name}\")"))
         }
-        Err(error) => Outcome::Failure(error),
+        Err(error) => ProbeResult::Failure(error),
     }
 }
 
-async fn ask(address: SocketAddr, service: &str) -> Result<u64, String> {
-    let unreached = |error: tonic::transport::Error| {
-        format!("error: failed to connect service at \"{address}\": {}", whole(&error))
+async fn call_health(address: SocketAddr, service: &str) -> Result<u64, String> {
+    let connect_error = |error: tonic::transport::Error| {
+        format!("error: failed to connect service at \"{address}\": {}", error_chain(&error))
     };
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(unreached)?;
-    let channel = endpoint.user_agent("kube-probe/1.36").map_err(unreached)?.connect().await.map_err(unreached)?;
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(connect_error)?;
+    let channel =
+        endpoint.user_agent("kube-probe/1.36").map_err(connect_error)?.connect().await.map_err(connect_error)?;
     let mut client = Grpc::new(channel);
-    client.ready().await.map_err(unreached)?;
+    client.ready().await.map_err(connect_error)?;
     let method = http::uri::PathAndQuery::from_static(METHOD);
-    match client.unary(Request::new(service.to_owned()), method, Health).await {
+    match client.unary(Request::new(service.to_owned()), method, HealthCodec).await {
         Ok(status) => Ok(status.into_inner()),
         Err(status) if status.code() == Code::Unimplemented => Err(format!(
             "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {}",
@@ -52,21 +54,21 @@ async fn ask(address: SocketAddr, service: &str) -> Result<u64, String> {
     }
 }
 
-/// An error with everything behind it.
-fn whole(error: &dyn Error) -> String {
+/// Formats an error with all its sources.
+fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
-    let mut behind = error.source();
-    while let Some(error) = behind {
+    let mut source = error.source();
+    while let Some(error) = source {
         text = format!("{text}: {error}");
-        behind = error.source();
+        source = error.source();
     }
     text
 }
 
-/// From a service's name to the number of its status.
-struct Health;
+/// Encodes a service name and decodes the serving status.
+struct HealthCodec;
 
-impl Codec for Health {
+impl Codec for HealthCodec {
     type Encode = String;
     type Decode = u64;
     type Encoder = Self;
@@ -81,14 +83,14 @@ impl Codec for Health {
     }
 }
 
-impl Encoder for Health {
+impl Encoder for HealthCodec {
     type Item = String;
     type Error = Status;
 
     fn encode(&mut self, service: String, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        // The default is not written.
+        // Protobuf omits default values.
         if !service.is_empty() {
-            to.put_u8(SERVICE);
+            to.put_u8(SERVICE_TAG);
             put_varint(service.len() as u64, to);
             to.put_slice(service.as_bytes());
         }
@@ -96,13 +98,13 @@ impl Encoder for Health {
     }
 }
 
-impl Decoder for Health {
+impl Decoder for HealthCodec {
     type Item = u64;
     type Error = Status;
 
     fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<u64>, Status> {
         let message = from.copy_to_bytes(from.remaining());
-        status(message).map(Some).ok_or_else(|| Status::internal("the answer is no HealthCheckResponse"))
+        decode_status(message).map(Some).ok_or_else(|| Status::internal("invalid HealthCheckResponse"))
     }
 }
 
@@ -114,7 +116,7 @@ fn put_varint(mut value: u64, to: &mut impl BufMut) {
     to.put_u8(value as u8);
 }
 
-fn varint(from: &mut impl Buf) -> Option<u64> {
+fn get_varint(from: &mut impl Buf) -> Option<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
         if !from.has_remaining() {
@@ -129,21 +131,21 @@ fn varint(from: &mut impl Buf) -> Option<u64> {
     None
 }
 
-/// The status of an answer; what else is in it is passed over.
-fn status(mut from: impl Buf) -> Option<u64> {
+/// Decodes the status of a response, skipping unknown fields.
+fn decode_status(mut from: impl Buf) -> Option<u64> {
     let mut status = 0;
     while from.has_remaining() {
-        let tag = varint(&mut from)?;
+        let tag = get_varint(&mut from)?;
         let skip = match tag & 7 {
             VARINT => {
-                let value = varint(&mut from)?;
-                if tag == STATUS {
+                let value = get_varint(&mut from)?;
+                if tag == STATUS_TAG {
                     status = value;
                 }
                 0
             }
             1 => 8,
-            BYTES => usize::try_from(varint(&mut from)?).ok()?,
+            BYTES => usize::try_from(get_varint(&mut from)?).ok()?,
             5 => 4,
             _ => return None,
         };

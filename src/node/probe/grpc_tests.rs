@@ -1,8 +1,8 @@
-//! A server that speaks the health protocol, and ones that do not.
+//! Tests for the gRPC probe, against servers with and without the health service.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::probe::Target;
+use crate::probe::ProbeTarget;
 use crate::probe::check::check as probe;
 use crate::testing::FakePods;
 use std::convert::Infallible;
@@ -12,12 +12,12 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Response;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
-use tonic::server::{Grpc as Answering, NamedService, UnaryService};
+use tonic::server::{Grpc as GrpcServer, NamedService, UnaryService};
 
-/// The same messages from the other side.
-struct Backwards;
+/// The server side of the codec.
+struct ServerCodec;
 
-impl Codec for Backwards {
+impl Codec for ServerCodec {
     type Encode = u64;
     type Decode = String;
     type Encoder = Self;
@@ -32,18 +32,18 @@ impl Codec for Backwards {
     }
 }
 
-impl Encoder for Backwards {
+impl Encoder for ServerCodec {
     type Item = u64;
     type Error = Status;
 
     fn encode(&mut self, status: u64, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        to.put_u8(STATUS as u8);
+        to.put_u8(STATUS_TAG as u8);
         put_varint(status, to);
         Ok(())
     }
 }
 
-impl Decoder for Backwards {
+impl Decoder for ServerCodec {
     type Item = String;
     type Error = Status;
 
@@ -51,14 +51,15 @@ impl Decoder for Backwards {
         if !from.has_remaining() {
             return Ok(Some(String::new()));
         }
-        assert_eq!(from.get_u8(), SERVICE);
-        let length = usize::try_from(varint(from).unwrap()).unwrap();
+        assert_eq!(from.get_u8(), SERVICE_TAG);
+        let length = usize::try_from(get_varint(from).unwrap()).unwrap();
         let name = from.copy_to_bytes(length);
         Ok(Some(String::from_utf8(name.to_vec()).unwrap()))
     }
 }
 
-/// Serves as a whole; `sick` does not, `odd` is of a later version, all others are not known.
+/// The empty service name is SERVING, `sick` is NOT_SERVING, `odd` returns an unknown status, and all others are not
+/// found.
 #[derive(Clone)]
 struct Server;
 
@@ -66,9 +67,9 @@ impl NamedService for Server {
     const NAME: &'static str = "grpc.health.v1.Health";
 }
 
-struct Method;
+struct CheckMethod;
 
-impl UnaryService<String> for Method {
+impl UnaryService<String> for CheckMethod {
     type Response = u64;
     type Future = Ready<Result<Response<u64>, Status>>;
 
@@ -95,7 +96,7 @@ impl Service<http::Request<Body>> for Server {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         assert_eq!(request.uri().path(), METHOD);
-        Box::pin(async { Ok(Answering::new(Backwards).unary(Method, request).await) })
+        Box::pin(async { Ok(GrpcServer::new(ServerCodec).unary(CheckMethod, request).await) })
     }
 }
 
@@ -105,24 +106,24 @@ async fn listen() -> (tokio::net::TcpListener, u16) {
     (listener, port)
 }
 
-async fn outcome(port: u16, service: &str) -> Outcome {
-    let target = Target::Grpc { port, service: service.to_owned() };
+async fn outcome(port: u16, service: &str) -> ProbeResult {
+    let target = ProbeTarget::Grpc { port, service: service.to_owned() };
     probe(&FakePods::new(), "u", "c", Some("127.0.0.1".parse().unwrap()), &target).await
 }
 
-fn failure(outcome: Outcome) -> String {
+fn failure(outcome: ProbeResult) -> String {
     match outcome {
-        Outcome::Failure(text) => text,
+        ProbeResult::Failure(text) => text,
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test]
-async fn a_server_is_asked_whether_it_serves() {
+async fn reports_serving_status() {
     let (listener, port) = listen().await;
     let serving = tonic::transport::Server::builder().add_service(Server);
     tokio::spawn(serving.serve_with_incoming(TcpListenerStream::new(listener)));
-    assert_eq!(outcome(port, "").await, Outcome::Success);
+    assert_eq!(outcome(port, "").await, ProbeResult::Success);
     assert_eq!(failure(outcome(port, "sick").await), "service unhealthy (responded with \"NOT_SERVING\")");
     assert_eq!(failure(outcome(port, "odd").await), "service unhealthy (responded with \"300\")");
     let absent = failure(outcome(port, &"x".repeat(200)).await);
@@ -130,13 +131,13 @@ async fn a_server_is_asked_whether_it_serves() {
 }
 
 #[derive(Clone)]
-struct Other(Server);
+struct OtherService(Server);
 
-impl NamedService for Other {
+impl NamedService for OtherService {
     const NAME: &'static str = "some.other.Service";
 }
 
-impl Service<http::Request<Body>> for Other {
+impl Service<http::Request<Body>> for OtherService {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<Self::Response, Infallible>;
@@ -151,9 +152,9 @@ impl Service<http::Request<Body>> for Other {
 }
 
 #[tokio::test]
-async fn what_does_not_speak_it_is_named() {
+async fn reports_missing_health_service_and_connection_failure() {
     let (listener, port) = listen().await;
-    let serving = tonic::transport::Server::builder().add_service(Other(Server));
+    let serving = tonic::transport::Server::builder().add_service(OtherService(Server));
     tokio::spawn(serving.serve_with_incoming(TcpListenerStream::new(listener)));
     let text = failure(outcome(port, "").await);
     assert!(text.contains("does not implement the grpc health protocol"), "{text}");
@@ -164,7 +165,7 @@ async fn what_does_not_speak_it_is_named() {
 }
 
 #[test]
-fn answers_are_read_with_whatever_else_is_in_them() {
+fn decoding_skips_unknown_fields() {
     for (bytes, expected) in [
         (&[][..], Some(0)),
         (&[8, 1], Some(1)),
@@ -175,6 +176,6 @@ fn answers_are_read_with_whatever_else_is_in_them() {
         (&[0x0b], None),
         (&[8, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff], None),
     ] {
-        assert_eq!(status(bytes), expected, "{bytes:?}");
+        assert_eq!(decode_status(bytes), expected, "{bytes:?}");
     }
 }

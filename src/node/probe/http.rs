@@ -1,6 +1,6 @@
-//! One HTTP GET to a pod.
+//! Minimal HTTP GET client for probes, lifecycle hooks and static pod manifests.
 
-use super::Outcome;
+use super::ProbeResult;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
@@ -14,135 +14,133 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
-/// Of an answer to a probe, and of a manifest.
-const MOST_BODY: usize = 10 * 1024;
-const MOST_TEXT: usize = 10 << 20;
+/// Body size limits for a probe response and for a manifest.
+const MAX_PROBE_BODY_BYTES: usize = 10 * 1024;
+const MAX_DOWNLOAD_BYTES: usize = 10 << 20;
 
-/// The kubelet gives up after so many redirects.
-const MOST_REDIRECTS: usize = 10;
+/// Same as the kubelet's.
+const MAX_REDIRECTS: usize = 10;
 
-/// What is asked.
 #[derive(Clone)]
-pub(super) struct Get {
+pub(super) struct GetRequest {
     pub address: SocketAddr,
-    /// Host and port as the URL has them.
+    /// Host and port as in the URL.
     pub host: String,
-    /// The `Host` header, if it is to be another one.
-    pub own: Option<String>,
+    /// Overrides the `Host` header.
+    pub host_header: Option<String>,
     pub path: String,
     pub https: bool,
     /// All other headers.
     pub headers: Vec<(String, String)>,
-    /// Whose certificates are taken.
-    pub trust: Trust,
+    pub verification: TlsVerification,
 }
 
-/// Whose certificates are taken.
+/// How the server's certificate is verified.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trust {
-    /// Anybody's: a probe asks whether it answers, not who it is (core/v1 `HTTPGetAction.scheme`).
-    Anybody,
-    /// Those that an authority of this machine has signed.
-    Authorities,
+pub(super) enum TlsVerification {
+    /// Accept any certificate: a probe checks health, not identity (core/v1 `HTTPGetAction.scheme`).
+    Skip,
+    /// Verify against the machine's root CAs.
+    SystemRoots,
 }
 
-/// What was answered.
-pub(super) struct Answer {
+pub(super) struct HttpResponse {
     status: u16,
     location: Option<String>,
     body: String,
-    /// There was more than is read of such a body.
-    cut: bool,
+    /// The body exceeded the size limit or could not be read completely.
+    truncated: bool,
 }
 
-impl Get {
+impl GetRequest {
     fn url(&self) -> String {
         format!("{}://{}{}", if self.https { "https" } else { "http" }, self.host, self.path)
     }
 
-    /// The request that an answer leads to, if that is at the same host.
-    fn redirected(&self, answer: &Answer) -> Result<Option<Self>, String> {
-        let Some(location) = answer.location.as_ref().filter(|_| matches!(answer.status, 301..=303 | 307 | 308)) else {
+    /// The request to follow a redirect, if the response redirects to the same host.
+    fn redirected(&self, response: &HttpResponse) -> Result<Option<Self>, String> {
+        let Some(location) = response.location.as_ref().filter(|_| matches!(response.status, 301..=303 | 307 | 308))
+        else {
             return Ok(None);
         };
-        let unread = |error: url::ParseError| format!("failed to parse Location header {location:?}: {error}");
-        let here = Url::parse(&self.url()).map_err(unread)?;
-        let next = here.join(location).map_err(unread)?;
+        let parse_error = |error: url::ParseError| format!("failed to parse Location header {location:?}: {error}");
+        let current = Url::parse(&self.url()).map_err(parse_error)?;
+        let next = current.join(location).map_err(parse_error)?;
         let port = next.port_or_known_default();
         let (Some(host), Some(port), "http" | "https") = (next.host_str(), port, next.scheme()) else {
             return Err(format!("unsupported protocol scheme {:?}", next.scheme()));
         };
-        if next.host_str() != here.host_str() {
+        if next.host_str() != current.host_str() {
             return Ok(None);
         }
         let relative = Url::parse(location).is_err();
         Ok(Some(Self {
             address: SocketAddr::new(self.address.ip(), port),
             host: next.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
-            own: self.own.clone().filter(|_| relative),
+            host_header: self.host_header.clone().filter(|_| relative),
             path: next[Position::BeforePath..Position::AfterQuery].to_owned(),
             https: next.scheme() == "https",
             headers: self.headers.clone(),
-            trust: self.trust,
+            verification: self.verification,
         }))
     }
 }
 
-/// The text at an address, for the agent itself.
+/// Downloads a text document for the agent's own use.
 ///
 /// # Errors
-/// Nobody answers, or not with a text of that address.
+/// The request fails, the status is not 200, or the body is too large.
 pub async fn download(url: &str) -> Result<String, String> {
     let parsed = Url::parse(url).map_err(|error| format!("{url}: {error}"))?;
     let (Some(host), Some(port), "http" | "https") =
         (parsed.host_str(), parsed.port_or_known_default(), parsed.scheme())
     else {
-        return Err(format!("{url}: it is no http or https address"));
+        return Err(format!("{url}: not an http or https URL"));
     };
     let mut found = tokio::net::lookup_host((host.trim_matches(['[', ']']), port))
         .await
         .map_err(|error| format!("lookup {host}: {error}"))?;
-    let get = Get {
+    let get = GetRequest {
         address: found.next().ok_or_else(|| format!("lookup {host}: no such host"))?,
         host: parsed.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
-        own: None,
+        host_header: None,
         path: parsed[Position::BeforePath..Position::AfterQuery].to_owned(),
         https: parsed.scheme() == "https",
         headers: Vec::new(),
-        trust: Trust::Authorities,
+        verification: TlsVerification::SystemRoots,
     };
     match fetch(get).await? {
-        Answer { status: 200, cut: false, body, .. } => Ok(body),
-        Answer { status: 200, .. } => Err(format!("{url}: longer than {MOST_TEXT} bytes")),
-        Answer { status, .. } => Err(format!("{url}: status {status}")),
+        HttpResponse { status: 200, truncated: false, body, .. } => Ok(body),
+        HttpResponse { status: 200, .. } => Err(format!("{url}: longer than {MAX_DOWNLOAD_BYTES} bytes")),
+        HttpResponse { status, .. } => Err(format!("{url}: status {status}")),
     }
 }
 
-pub(super) async fn get(get: Get) -> Outcome {
+pub(super) async fn probe(get: GetRequest) -> ProbeResult {
     match fetch(get).await {
-        Ok(Answer { status: 200..300, .. }) => Outcome::Success,
-        Ok(Answer { status: 300..400, body, .. }) => {
-            Outcome::Warning(format!("Probe terminated redirects, Response body: {body}"))
+        Ok(HttpResponse { status: 200..300, .. }) => ProbeResult::Success,
+        Ok(HttpResponse { status: 300..400, body, .. }) => {
+            ProbeResult::Warning(format!("Probe terminated redirects, Response body: {body}"))
         }
-        Ok(Answer { status, .. }) => Outcome::Failure(format!("HTTP probe failed with statuscode: {status}")),
-        Err(error) => Outcome::Failure(error),
+        Ok(HttpResponse { status, .. }) => ProbeResult::Failure(format!("HTTP probe failed with statuscode: {status}")),
+        Err(error) => ProbeResult::Failure(error),
     }
 }
 
-/// The last answer, after redirects to the same host.
-pub(super) async fn fetch(mut get: Get) -> Result<Answer, String> {
-    for _ in 0..MOST_REDIRECTS {
+/// Sends the request, following redirects to the same host.
+pub(super) async fn fetch(mut get: GetRequest) -> Result<HttpResponse, String> {
+    for _ in 0..MAX_REDIRECTS {
         let failed = |error: String| format!("Get \"{}\": {error}", get.url());
-        let answer = attempt(&get).await.map_err(failed)?;
-        match get.redirected(&answer).map_err(failed)? {
+        let response = send_once(&get).await.map_err(failed)?;
+        match get.redirected(&response).map_err(failed)? {
             Some(next) => get = next,
-            None => return Ok(answer),
+            None => return Ok(response),
         }
     }
-    Err(format!("Get \"{}\": stopped after {MOST_REDIRECTS} redirects", get.url()))
+    Err(format!("Get \"{}\": stopped after {MAX_REDIRECTS} redirects", get.url()))
 }
 
-async fn attempt(get: &Get) -> Result<Answer, String> {
+async fn send_once(get: &GetRequest) -> Result<HttpResponse, String> {
     let stream = TcpStream::connect(get.address).await;
     let stream = stream.map_err(|error| format!("dial tcp {}: connect: {error}", get.address))?;
     if !get.https {
@@ -151,38 +149,43 @@ async fn attempt(get: &Get) -> Result<Answer, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    let (config, name) = match get.trust {
-        Trust::Anybody => {
-            let verifier = Arc::new(AnyCertificate(provider));
+    let (config, name) = match get.verification {
+        TlsVerification::Skip => {
+            let verifier = Arc::new(NoVerifier(provider));
             let config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
             (config, ServerName::IpAddress(get.address.ip().into()))
         }
-        Trust::Authorities => {
-            let mut authorities = rustls::RootCertStore::empty();
-            authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        TlsVerification::SystemRoots => {
+            let mut roots = rustls::RootCertStore::empty();
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             let host =
                 Url::parse(&get.url()).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
             let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
-            (builder.with_root_certificates(authorities).with_no_client_auth(), name)
+            (builder.with_root_certificates(roots).with_no_client_auth(), name)
         }
     };
     let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     exchange(get, stream.map_err(|error| error.to_string())?).await
 }
 
-async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(get: &Get, stream: S) -> Result<Answer, String> {
+async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    get: &GetRequest,
+    stream: S,
+) -> Result<HttpResponse, String> {
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
     let connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
     let mut request = http::Request::get(&get.path);
-    let given = |name: &str| get.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
+    let has_header = |name: &str| get.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
     for (name, value) in &get.headers {
         request = request.header(name, value);
     }
-    for (name, value) in
-        [("host", get.own.as_ref().unwrap_or(&get.host).as_str()), ("user-agent", "kube-probe/1.36"), ("accept", "*/*")]
-    {
-        if !given(name) {
+    for (name, value) in [
+        ("host", get.host_header.as_ref().unwrap_or(&get.host).as_str()),
+        ("user-agent", "kube-probe/1.36"),
+        ("accept", "*/*"),
+    ] {
+        if !has_header(name) {
             request = request.header(name, value);
         }
     }
@@ -191,26 +194,26 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(get: &Get,
     let status = response.status().as_u16();
     let location = response.headers().get(http::header::LOCATION);
     let location = location.map(|location| String::from_utf8_lossy(location.as_bytes()).into_owned());
-    // Read what comes, so that the other side sees a whole exchange; too much of it is no failure.
-    let most = if get.trust == Trust::Anybody { MOST_BODY } else { MOST_TEXT };
-    let mut body = Limited::new(response.into_body(), most);
-    let (mut read, mut cut) = (Vec::new(), false);
+    // Read the body so that the server sees a complete exchange. An oversized body is not a failure.
+    let limit = if get.verification == TlsVerification::Skip { MAX_PROBE_BODY_BYTES } else { MAX_DOWNLOAD_BYTES };
+    let mut body = Limited::new(response.into_body(), limit);
+    let (mut read, mut truncated) = (Vec::new(), false);
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
-            cut = true;
+            truncated = true;
             break;
         };
         read.extend(frame.data_ref().into_iter().flatten());
     }
     drop(connection);
-    Ok(Answer { status, location, body: String::from_utf8_lossy(&read).into_owned(), cut })
+    Ok(HttpResponse { status, location, body: String::from_utf8_lossy(&read).into_owned(), truncated })
 }
 
-/// Takes every certificate.
+/// Accepts any server certificate.
 #[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+struct NoVerifier(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for AnyCertificate {
+impl ServerCertVerifier for NoVerifier {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

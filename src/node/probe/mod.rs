@@ -1,17 +1,17 @@
-//! Probes: one engine for readiness, liveness and startup.
+//! Readiness, liveness and startup probes.
 
 mod check;
 mod grpc;
 mod http;
-mod run;
 mod state;
 mod target;
+mod worker;
 
-pub use check::tell;
+pub use check::run_hook;
 pub use http::download;
-pub use run::{ProbeEvent, ProbeTasks, Prober};
-pub use state::{Outcome, Parameters, ProbeKind, Tally, Verdict};
-pub use target::{Target, target};
+pub use state::{Health, ProbeKind, ProbeResult, ProbeSettings, ResultCounter};
+pub use target::{ProbeTarget, resolve_target};
+pub use worker::{ProbeEvent, ProbeTasks, Prober};
 
 #[cfg(test)]
 mod probe_tests;

@@ -1,21 +1,20 @@
-//! What results in a row mean (core/v1 `Probe`). Pure.
+//! Probe results and the success and failure thresholds of a core/v1 `Probe`.
 
 use k8s_openapi::api::core::v1::Probe;
 use std::time::Duration;
 
-/// Which of the three.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProbeKind {
-    /// Holds the others back until it succeeds once.
+    /// Holds back the other probes until it succeeds once.
     Startup,
-    /// Fails: the container is restarted.
+    /// On failure, the container is restarted.
     Liveness,
-    /// Fails: the pod gets no traffic.
+    /// On failure, the pod stops receiving traffic.
     Readiness,
 }
 
 impl ProbeKind {
-    /// As Events write it.
+    /// The name used in Events.
     pub fn title(self) -> &'static str {
         match self {
             Self::Startup => "Startup",
@@ -25,81 +24,73 @@ impl ProbeKind {
     }
 }
 
-/// One result.
+/// The result of a single attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// Well.
+pub enum ProbeResult {
     Success,
-    /// As good as well; what people should know of it.
+    /// Counts as success, with a message for an Event.
     Warning(String),
-    /// Not well; what was seen.
+    /// Failure, with the probe's output.
     Failure(String),
     /// The node could not run the probe, which says nothing about the container.
     Error(String),
 }
 
-/// What the results up to now say.
+/// A container's health once a threshold is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
-    /// Enough successes in a row.
-    Good,
-    /// Enough failures in a row.
-    Bad,
+pub enum Health {
+    Healthy,
+    Unhealthy,
 }
 
-/// A probe's numbers, defaults filled in.
+/// A probe's timing and thresholds, with defaults applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Parameters {
-    /// Before the first one.
-    pub delay: Duration,
-    /// From one to the next.
+pub struct ProbeSettings {
+    pub initial_delay: Duration,
     pub period: Duration,
-    /// One of them at most.
+    /// Timeout of a single attempt.
     pub timeout: Duration,
-    /// So many in a row are good.
-    pub successes: u32,
-    /// So many in a row are bad.
-    pub failures: u32,
+    pub success_threshold: u32,
+    pub failure_threshold: u32,
 }
 
-impl Parameters {
-    /// Those of this probe.
-    pub fn of(probe: &Probe) -> Self {
-        let number = |value: Option<i32>, default: u32| {
+impl ProbeSettings {
+    pub fn from_probe(probe: &Probe) -> Self {
+        let positive_or = |value: Option<i32>, default: u32| {
             value.and_then(|value| u32::try_from(value).ok()).filter(|value| *value > 0).unwrap_or(default)
         };
-        let seconds = |value, default| Duration::from_secs(u64::from(number(value, default)));
+        let seconds = |value, default| Duration::from_secs(u64::from(positive_or(value, default)));
         Self {
-            delay: seconds(probe.initial_delay_seconds, 0),
+            initial_delay: seconds(probe.initial_delay_seconds, 0),
             period: seconds(probe.period_seconds, 10),
             timeout: seconds(probe.timeout_seconds, 1),
-            successes: number(probe.success_threshold, 1),
-            failures: number(probe.failure_threshold, 3),
+            success_threshold: positive_or(probe.success_threshold, 1),
+            failure_threshold: positive_or(probe.failure_threshold, 3),
         }
     }
 }
 
-/// Counts results in a row.
+/// Counts consecutive results.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Tally {
-    good: u32,
-    bad: u32,
+pub struct ResultCounter {
+    consecutive_successes: u32,
+    consecutive_failures: u32,
 }
 
-impl Tally {
-    /// One more result; a verdict once the threshold is reached, and at every result after.
-    pub fn add(&mut self, outcome: &Outcome, parameters: &Parameters) -> Option<Verdict> {
+impl ResultCounter {
+    /// Records a result. Returns the health once a threshold is reached, and for every further result of the same kind.
+    pub fn record(&mut self, outcome: &ProbeResult, parameters: &ProbeSettings) -> Option<Health> {
         match outcome {
-            Outcome::Error(_) => None,
-            Outcome::Success | Outcome::Warning(_) => {
-                self.bad = 0;
-                self.good = self.good.saturating_add(1);
-                (self.good >= parameters.successes).then_some(Verdict::Good)
+            ProbeResult::Error(_) => None,
+            ProbeResult::Success | ProbeResult::Warning(_) => {
+                self.consecutive_failures = 0;
+                self.consecutive_successes = self.consecutive_successes.saturating_add(1);
+                (self.consecutive_successes >= parameters.success_threshold).then_some(Health::Healthy)
             }
-            Outcome::Failure(_) => {
-                self.good = 0;
-                self.bad = self.bad.saturating_add(1);
-                (self.bad >= parameters.failures).then_some(Verdict::Bad)
+            ProbeResult::Failure(_) => {
+                self.consecutive_successes = 0;
+                self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+                (self.consecutive_failures >= parameters.failure_threshold).then_some(Health::Unhealthy)
             }
         }
     }

@@ -1,43 +1,39 @@
-//! What a probe asks, with names resolved to numbers. Pure.
+//! Resolves a probe's handler to a target with a numeric port.
 
 use k8s_openapi::api::core::v1::{Container, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// What a probe asks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Target {
-    /// A command in the container that must end with 0.
+pub enum ProbeTarget {
+    /// A command in the container, which must exit with 0.
     Exec(Vec<String>),
     /// A connection must be accepted.
     Tcp {
-        /// The pod's address when absent.
+        /// Defaults to the pod's IP.
         host: Option<String>,
-        /// Port.
         port: u16,
     },
-    /// The answer must be 200 to 399.
+    /// The response status must be 200 to 399.
     Http {
-        /// The pod's address when absent.
+        /// Defaults to the pod's IP.
         host: Option<String>,
-        /// Port.
         port: u16,
         /// Path and query.
         path: String,
-        /// Without checking the certificate.
+        /// The certificate is not verified.
         https: bool,
-        /// More headers.
+        /// Additional request headers.
         headers: Vec<(String, String)>,
     },
-    /// `grpc.health.v1.Health/Check` must answer that it serves; always at the pod's address.
+    /// `grpc.health.v1.Health/Check` at the pod's IP must return SERVING.
     Grpc {
-        /// Port.
         port: u16,
-        /// Which service; empty: the server as a whole.
+        /// Service name; empty for the whole server.
         service: String,
     },
 }
 
-fn port(container: &Container, port: &IntOrString) -> Result<u16, String> {
+fn resolve_port(container: &Container, port: &IntOrString) -> Result<u16, String> {
     match port {
         IntOrString::Int(port) => u16::try_from(*port).map_err(|_| format!("invalid port number: {port}")),
         IntOrString::String(name) => {
@@ -49,24 +45,24 @@ fn port(container: &Container, port: &IntOrString) -> Result<u16, String> {
     }
 }
 
-/// What this probe of this container asks.
+/// Resolves the target of a container's probe.
 ///
 /// # Errors
-/// A port that is unknown, or no handler; the text is the probe's failure.
-pub fn target(container: &Container, probe: &Probe) -> Result<Target, String> {
+/// The port is unknown or the probe has no handler. The text is reported as the probe's result.
+pub fn resolve_target(container: &Container, probe: &Probe) -> Result<ProbeTarget, String> {
     if let Some(exec) = &probe.exec {
-        return Ok(Target::Exec(exec.command.clone().unwrap_or_default()));
+        return Ok(ProbeTarget::Exec(exec.command.clone().unwrap_or_default()));
     }
     let host = |host: &Option<String>| host.clone().filter(|host| !host.is_empty());
     if let Some(tcp) = &probe.tcp_socket {
-        return Ok(Target::Tcp { host: host(&tcp.host), port: port(container, &tcp.port)? });
+        return Ok(ProbeTarget::Tcp { host: host(&tcp.host), port: resolve_port(container, &tcp.port)? });
     }
     if let Some(get) = &probe.http_get {
         let path = get.path.clone().unwrap_or_default();
         let headers = get.http_headers.iter().flatten().map(|header| (header.name.clone(), header.value.clone()));
-        return Ok(Target::Http {
+        return Ok(ProbeTarget::Http {
             host: host(&get.host),
-            port: port(container, &get.port)?,
+            port: resolve_port(container, &get.port)?,
             path: if path.starts_with('/') { path } else { format!("/{path}") },
             https: get.scheme.as_deref() == Some("HTTPS"),
             headers: headers.collect(),
@@ -74,7 +70,7 @@ pub fn target(container: &Container, probe: &Probe) -> Result<Target, String> {
     }
     if let Some(grpc) = &probe.grpc {
         let port = u16::try_from(grpc.port).map_err(|_| format!("invalid port number: {}", grpc.port))?;
-        return Ok(Target::Grpc { port, service: grpc.service.clone().unwrap_or_default() });
+        return Ok(ProbeTarget::Grpc { port, service: grpc.service.clone().unwrap_or_default() });
     }
     Err("the probe has no handler: use exec, httpGet, tcpSocket or grpc".to_owned())
 }

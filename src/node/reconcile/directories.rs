@@ -1,7 +1,7 @@
-//! Carries out orders to delete local-path directories, and reports orphaned directories and pods.
+//! Deletes local-path directories when instructed, and reports orphaned directories and pods.
 
 use super::shared::Shared;
-use crate::contain::blocking;
+use crate::panic_guard::run_blocking;
 use crate::volumes::Deletion;
 use raftsman_proto::v1::VolumeReport;
 use std::sync::Arc;
@@ -11,37 +11,37 @@ use std::time::Duration;
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Runs for the life of the agent.
-pub async fn tend_directories(shared: Arc<Shared>) {
+pub async fn reconcile_directories(shared: Arc<Shared>) {
     loop {
         let worker = Arc::clone(&shared);
-        let pass = blocking(move || {
+        let pass = run_blocking(move || {
             let finished = delete_ordered(&worker);
             report_orphans(&worker);
             finished
         });
-        let finished = pass.await.map_err(|panic| panic.log("", "tending local-path directories")).unwrap_or(false);
+        let finished = pass.await.map_err(|panic| panic.log("", "reconciling local-path directories")).unwrap_or(false);
         tokio::select! {
-            () = shared.volumes.directories.woken() => {}
+            () = shared.volumes.directories.notified() => {}
             () = tokio::time::sleep(RETRY_DELAY), if !finished => {}
         }
     }
 }
 
-/// Returns whether every order is finished. Blocks.
+/// Returns whether every requested deletion is finished. Blocks.
 fn delete_ordered(shared: &Shared) -> bool {
     let mut finished = true;
-    for (volume, outcome) in shared.volumes.delete_ordered(&shared.world, &shared.config.name) {
+    for (volume, outcome) in shared.volumes.delete_ordered(&shared.cache, &shared.config.name) {
         let name = volume.metadata.name.clone().unwrap_or_default();
         let error = match outcome {
             Ok(Deletion::Deleted) => String::new(),
             Ok(Deletion::SharedWith(other)) => {
                 let message = format!("the directory of released volume {name} is kept: volume {other} uses it too");
-                shared.warn_of_node("DirectoryKept", message);
+                shared.emit_node_warning("DirectoryKept", message);
                 String::new()
             }
             Ok(Deletion::Void) => {
                 let message = format!("the directory of released volume {name} is kept: the masters were rolled back");
-                shared.warn_of_node("DirectoryKept", message);
+                shared.emit_node_warning("DirectoryKept", message);
                 String::new()
             }
             Err(error) => {
@@ -58,15 +58,15 @@ fn delete_ordered(shared: &Shared) -> bool {
 
 /// Blocks.
 fn report_orphans(shared: &Shared) {
-    let Some(orphans) = shared.volumes.find_orphans(&shared.world) else { return };
+    let Some(orphans) = shared.volumes.find_orphans(&shared.cache) else { return };
     let before = shared.volumes.directories.orphans.lock().replace(orphans.clone());
     if before.as_ref() == Some(&orphans) {
         return;
     }
-    shared.own_node.notify_one();
+    shared.node_changed.notify_one();
     let before = before.unwrap_or_default();
     if orphans.pods.len() > before.pods.len() || orphans.directories.len() > before.directories.len() {
         let message = format!("Keeping {} that the API does not know; see `raftsman orphans list`", orphans.summary());
-        shared.warn_of_node("OrphansKept", message);
+        shared.emit_node_warning("OrphansKept", message);
     }
 }

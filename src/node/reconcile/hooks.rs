@@ -1,24 +1,22 @@
-//! `lifecycle.preStop` and `postStart`.
+//! Container lifecycle hooks: `preStop` and `postStart`.
 
 use crate::plan::Containers;
-use crate::probe::{Target, target, tell};
-use crate::time::given;
+use crate::probe::{ProbeTarget, resolve_target, run_hook};
+use crate::time::duration_from_secs;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod, Probe};
-use raftsman_runtime::border::Pods;
+use raftsman_runtime::interface::Pods;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// What a hook does.
 pub(super) enum Hook {
-    /// Asks something of the container.
-    Ask(Result<Target, String>),
-    /// Waits.
+    /// An exec, HTTP or TCP action, or the error from resolving it.
+    Action(Result<ProbeTarget, String>),
     Sleep(Duration),
 }
 
-fn hook(container: &Container, handler: &LifecycleHandler) -> Hook {
+fn from_handler(container: &Container, handler: &LifecycleHandler) -> Hook {
     if let Some(sleep) = &handler.sleep {
-        return Hook::Sleep(given(sleep.seconds));
+        return Hook::Sleep(duration_from_secs(sleep.seconds));
     }
     let probe = Probe {
         exec: handler.exec.clone(),
@@ -26,21 +24,21 @@ fn hook(container: &Container, handler: &LifecycleHandler) -> Hook {
         tcp_socket: handler.tcp_socket.clone(),
         ..Probe::default()
     };
-    Hook::Ask(target(container, &probe))
+    Hook::Action(resolve_target(container, &probe))
 }
 
 /// The hook to run before the container is stopped.
 pub(super) fn pre_stop(pod: &Pod, name: &str) -> Option<Hook> {
     let (_, container) = Containers::find(pod, name)?;
-    Some(hook(container, container.lifecycle.as_ref()?.pre_stop.as_ref()?))
+    Some(from_handler(container, container.lifecycle.as_ref()?.pre_stop.as_ref()?))
 }
 
 /// The hook to run after the container was started.
 pub(super) fn post_start(container: &Container) -> Option<Hook> {
-    Some(hook(container, container.lifecycle.as_ref()?.post_start.as_ref()?))
+    Some(from_handler(container, container.lifecycle.as_ref()?.post_start.as_ref()?))
 }
 
-/// Runs it, at most for `limit`.
+/// Runs the hook for at most `limit`.
 pub(super) async fn run(
     pods: &dyn Pods,
     uid: &str,
@@ -50,14 +48,15 @@ pub(super) async fn run(
     limit: Duration,
 ) -> Result<(), String> {
     match hook {
-        Hook::Sleep(time) => {
-            tokio::time::sleep((*time).min(limit)).await;
+        Hook::Sleep(duration) => {
+            tokio::time::sleep((*duration).min(limit)).await;
             Ok(())
         }
-        Hook::Ask(Err(error)) => Err(error.clone()),
-        Hook::Ask(Ok(target)) => match tokio::time::timeout(limit, tell(pods, uid, name, address, target)).await {
-            Ok(told) => told,
-            Err(_) => Err(format!("no end within {limit:?}")),
+        Hook::Action(Err(error)) => Err(error.clone()),
+        Hook::Action(Ok(target)) => match tokio::time::timeout(limit, run_hook(pods, uid, name, address, target)).await
+        {
+            Ok(result) => result,
+            Err(_) => Err(format!("timed out after {limit:?}")),
         },
     }
 }

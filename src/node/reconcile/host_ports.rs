@@ -1,19 +1,19 @@
-//! Ports of the machine that lead to this node's pods (`hostPort`), as the network room wants them.
+//! Computes the `hostPort` mappings of this node's pods for the network crate.
 
-use super::worker::{Wanted, Worker};
-use crate::plan::{Containers, Kind, Message};
-use crate::world::World;
+use super::worker::{DesiredPod, Worker};
+use crate::object_cache::ObjectCache;
+use crate::plan::{ContainerKind, Containers, EventMessage};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_network::border::{HostPort, Protocol};
-use raftsman_runtime::border::{ContainerPhase, ContainerStatus, PodStatus as Observed, Pods};
+use raftsman_network::interface::{HostPort, Protocol};
+use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, PodStatus as ObservedPod, Pods};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
 
-/// By the pods' uids.
+/// Host ports by pod UID.
 pub type HostPorts = BTreeMap<String, Vec<HostPort>>;
 
-fn final_phase(phase: Option<&String>) -> bool {
+fn is_terminal_phase(phase: Option<&String>) -> bool {
     phase.is_some_and(|phase| raftsman_api::pod::is_terminal_phase(phase))
 }
 
@@ -25,23 +25,23 @@ fn protocol(name: Option<&str>) -> Protocol {
     }
 }
 
-/// The ports that a pod with these addresses has, each to the address of its family; with the host's network its containers listen
-/// on the host themselves.
+/// The host ports of a pod with these IPs, each mapped to the IP of its family. Empty for a `hostNetwork` pod, whose
+/// containers listen on the host directly.
 pub fn host_ports(pod: &Pod, ips: &[IpAddr]) -> Vec<HostPort> {
     if pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false) {
         return Vec::new();
     }
     let uid = pod.metadata.uid.clone().unwrap_or_default();
     let number = |port: i32| u16::try_from(port).ok().filter(|port| *port != 0);
-    let containers = Containers::of(pod).filter(|(kind, _)| *kind != Kind::Init);
+    let containers = Containers::iter(pod).filter(|(kind, _)| *kind != ContainerKind::Init);
     let ports = containers.flat_map(|(_, container)| container.ports.iter().flatten());
     let host = ports.filter_map(|port| {
         let address = port.host_ip.as_deref().and_then(|ip| ip.parse::<IpAddr>().ok());
         let (from, to) = (number(port.host_port?)?, number(port.container_port)?);
-        let alike: Vec<IpAddr> =
+        let same_family_ips: Vec<IpAddr> =
             ips.iter().copied().filter(|ip| address.is_none_or(|address| same_family(address, *ip))).collect();
-        // One that leads nowhere is kept, so that people are told.
-        let ips = if alike.is_empty() { ips.first().copied().into_iter().collect() } else { alike };
+        // Keep a port that has no matching IP, so that a warning is emitted for it.
+        let ips = if same_family_ips.is_empty() { ips.first().copied().into_iter().collect() } else { same_family_ips };
         let all = ips.into_iter().map(|ip| HostPort {
             uid: uid.clone(),
             protocol: protocol(port.protocol.as_deref()),
@@ -58,57 +58,57 @@ fn same_family(a: IpAddr, b: IpAddr) -> bool {
     a.is_ipv4() == b.is_ipv4()
 }
 
-/// Of a port that this node cannot serve, what people should know.
-fn unserved(port: &HostPort) -> Option<String> {
+/// The warning for a host port that this node cannot serve.
+fn unserved_reason(port: &HostPort) -> Option<String> {
     let address = port.address?;
-    let why = if address.is_loopback() {
+    let reason = if address.is_loopback() {
         "a host port is not served on loopback"
     } else if !same_family(address, port.to.ip()) {
         "the pod has no address of that family"
     } else {
         return None;
     };
-    Some(format!("hostPort {} at hostIP {address} does not lead to the pod: {why}", port.port))
+    Some(format!("hostPort {} on hostIP {address} is not forwarded to the pod: {reason}", port.port))
 }
 
-/// What an earlier agent's pods have: a new one must not take their ports away until their workers have looked at them.
-pub async fn kept(pods: &dyn Pods, world: &parking_lot::RwLock<World>) -> HostPorts {
+/// The host ports of pods left by an earlier agent. They must stay mapped until their workers have synced.
+pub async fn existing_host_ports(pods: &dyn Pods, cache: &parking_lot::RwLock<ObjectCache>) -> HostPorts {
     let observed = match pods.pods().await {
         Ok(observed) => observed,
         Err(error) => {
-            tracing::warn!(%error, "cannot list the pods of this machine: their host ports follow one by one");
+            tracing::warn!(%error, "failed to list pods; host ports will be restored as each pod syncs");
             return HostPorts::new();
         }
     };
-    let world = world.read();
-    let of = |observed: &Observed| {
+    let cache = cache.read();
+    let entry = |observed: &ObservedPod| {
         let spec = &observed.spec;
-        let pod = world.pod(&(spec.namespace.clone(), spec.name.clone()))?;
+        let pod = cache.pod(&(spec.namespace.clone(), spec.name.clone()))?;
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_ref());
-        let same = pod.metadata.uid.as_ref() == Some(&spec.uid) && !final_phase(phase);
+        let same = pod.metadata.uid.as_ref() == Some(&spec.uid) && !is_terminal_phase(phase);
         let ports = host_ports(pod, &observed.addresses);
         (same && !ports.is_empty()).then(|| (spec.uid.clone(), ports))
     };
-    observed.iter().filter_map(of).collect()
+    observed.iter().filter_map(entry).collect()
 }
 
 impl Worker {
-    /// Has the pod's ports lead to it as long as it has an address and has not ended.
-    pub(super) fn tend_host_ports(&mut self, wanted: &Wanted, observed: Option<&Observed>) {
-        let said = self.memory.status.as_ref().and_then(|status| status.phase.as_ref());
-        let held = wanted.pod.status.as_ref().and_then(|status| status.phase.as_ref());
-        let ended = final_phase(said) || final_phase(held);
+    /// Maps the pod's host ports while it has an IP and has not finished.
+    pub(super) fn reconcile_host_ports(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>) {
+        let computed_phase = self.state.status.as_ref().and_then(|status| status.phase.as_ref());
+        let stored_phase = desired.pod.status.as_ref().and_then(|status| status.phase.as_ref());
+        let is_terminal = is_terminal_phase(computed_phase) || is_terminal_phase(stored_phase);
         let running = |run: &ContainerStatus| matches!(run.phase, ContainerPhase::Running { .. });
-        let runs = observed.is_some_and(|observed| observed.containers.iter().any(running));
-        self.over.store(ended && !runs, Ordering::SeqCst);
-        let over = self.memory.ended.is_some() || ended;
-        let addresses = observed.filter(|_| !over).map(|observed| observed.addresses.as_slice());
-        let ports = addresses.map(|ips| host_ports(&wanted.pod, ips)).unwrap_or_default();
+        let any_running = observed.is_some_and(|observed| observed.containers.iter().any(running));
+        self.finished.store(is_terminal && !any_running, Ordering::SeqCst);
+        let is_finished = self.state.terminal.is_some() || is_terminal;
+        let addresses = observed.filter(|_| !is_finished).map(|observed| observed.addresses.as_slice());
+        let ports = addresses.map(|ips| host_ports(&desired.pod, ips)).unwrap_or_default();
         for port in &ports {
-            if let Some(problem) = unserved(port) {
-                let once = (String::new(), "HostPortNotServed".to_owned(), u32::from(port.port));
-                if self.memory.announced.insert(once) {
-                    self.tell_event(&wanted.pod, None, Message::host_port_not_served(problem));
+            if let Some(problem) = unserved_reason(port) {
+                let key = (String::new(), "HostPortNotServed".to_owned(), u32::from(port.port));
+                if self.state.emitted_events.insert(key) {
+                    self.emit_event(&desired.pod, None, EventMessage::host_port_not_served(problem));
                 }
             }
         }
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn words(spec: Value) -> Vec<String> {
+    fn describe(spec: Value) -> Vec<String> {
         let pod: Pod = serde_json::from_value(json!({"metadata": {"uid": "u"}, "spec": spec})).unwrap();
         let ports = host_ports(&pod, &["10.244.1.7".parse().unwrap()]);
         let at = |port: &HostPort| port.address.map_or("*".to_owned(), |ip| ip.to_string());
@@ -151,16 +151,16 @@ mod tests {
             ]}],
         });
         assert_eq!(
-            words(spec.clone()),
+            describe(spec.clone()),
             ["10.0.0.9 Tcp 9001 -> 10.244.1.7:9000", "* Tcp 8080 -> 10.244.1.7:80", "* Udp 53 -> 10.244.1.7:53",]
         );
         let mut host = spec;
         host["hostNetwork"] = json!(true);
-        assert_eq!(words(host), Vec::<String>::new(), "they are the host's already");
+        assert_eq!(describe(host), Vec::<String>::new(), "hostNetwork pods need no mapping");
     }
 
     #[test]
-    fn a_port_leads_to_the_address_of_its_family() {
+    fn port_maps_to_ip_of_same_family() {
         let ports =
             json!([{"containerPort": 80, "hostPort": 1}, {"containerPort": 80, "hostPort": 2, "hostIP": "fd00::9"}]);
         let pod = json!({"metadata": {"uid": "u"}, "spec": {"containers": [{"name": "c", "ports": ports}]}});
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_served_is_said() {
+    fn explains_unserved_ports() {
         let port = |address: Option<&str>| HostPort {
             uid: String::new(),
             protocol: Protocol::Tcp,
@@ -183,8 +183,8 @@ mod tests {
             address: address.map(|address| address.parse().unwrap()),
             to: "10.244.1.7:80".parse().unwrap(),
         };
-        assert!(unserved(&port(Some("127.0.0.1"))).unwrap().contains("loopback"));
-        assert!(unserved(&port(Some("fd00::1"))).unwrap().contains("no address of that family"));
-        assert_eq!((unserved(&port(None)), unserved(&port(Some("10.0.0.9")))), (None, None));
+        assert!(unserved_reason(&port(Some("127.0.0.1"))).unwrap().contains("loopback"));
+        assert!(unserved_reason(&port(Some("fd00::1"))).unwrap().contains("no address of that family"));
+        assert_eq!((unserved_reason(&port(None)), unserved_reason(&port(Some("10.0.0.9")))), (None, None));
     }
 }

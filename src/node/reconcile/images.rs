@@ -1,14 +1,14 @@
-//! The images of a pod's next runs.
+//! Resolves and pulls the images for a pod's containers and image volumes.
 
-use super::worker::{Pulled, Wake, Worker};
-use crate::contain::caught;
+use super::worker::{PulledImage, Worker, WorkerEvent};
 use crate::images::{PullSecrets, pull_secrets};
-use crate::plan::{Containers, ImageState, Message, Retry, full_name, pull_delay};
-use crate::spec::{image_reference, with_tag};
+use crate::panic_guard::catch_panic;
+use crate::plan::{Containers, EventMessage, ImageState, Retry, full_name, pull_delay};
+use crate::spec::{image_reference, with_default_tag};
 use crate::volumes::{self, VolumeError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_runtime::border::{Images, PullSecret, RuntimeError};
+use raftsman_runtime::interface::{Images, PullSecret, RuntimeError};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,124 +18,136 @@ impl Worker {
         let Some((_, container)) = Containers::find(pod, &name) else {
             return;
         };
-        if self.working(&name) {
+        if self.is_image_in_progress(&name) {
             return;
         }
         let reference = image_reference(container);
-        let shown = container.image.clone().unwrap_or_default();
+        let image_name = container.image.clone().unwrap_or_default();
         let policy = container.image_pull_policy.clone().unwrap_or_else(|| default_policy(&reference).to_owned());
-        // The failures of before are counted on.
-        let before = match self.memory.images.insert(name.clone(), ImageState::Working) {
+        // Keep earlier failures, so that the backoff continues.
+        let last_failure = match self.state.images.insert(name.clone(), ImageState::InProgress) {
             Some(ImageState::Failed(retry)) => Some(retry),
             _ => None,
         };
-        if let Some(before) = before {
-            self.memory.container_mut(&name).unmade = None;
-            self.memory.pulls.insert(name.clone(), before);
+        if let Some(last_failure) = last_failure {
+            self.state.container_mut(&name).create_error = None;
+            self.state.pull_errors.insert(name.clone(), last_failure);
         }
-        self.memory.container_mut(&name).image.clone_from(&shown);
-        let secrets = pull_secrets(pod, &self.shared.world.read());
-        let (images, waker, outbox_pod) = (Arc::clone(&self.shared.images), self.waker.clone(), Arc::clone(pod));
-        let teller = self.teller();
+        self.state.container_mut(&name).image.clone_from(&image_name);
+        let secrets = pull_secrets(pod, &self.shared.cache.read());
+        let (images, waker, event_pod) = (Arc::clone(&self.shared.images), self.event_sender.clone(), Arc::clone(pod));
+        let emit = self.event_emitter();
         tokio::spawn(async move {
             let on_pull = || {
                 if !secrets.missing.is_empty() {
-                    teller(&outbox_pod, None, Message::no_pull_secrets(&secrets.missing));
+                    emit(&event_pod, None, EventMessage::no_pull_secrets(&secrets.missing));
                 }
-                teller(&outbox_pod, Some(&name), Message::pulling(&shown));
+                emit(&event_pod, Some(&name), EventMessage::pulling(&image_name));
             };
-            let found = caught(find_image(images.as_ref(), &reference, &secrets.found, &policy, on_pull)).await;
+            let found =
+                catch_panic(resolve_or_pull(images.as_ref(), &reference, &secrets.found, &policy, on_pull)).await;
             let result = found.unwrap_or_else(|panic| {
-                let panic = panic.log(&full_name(&outbox_pod), &format!("looking for the image {reference}"));
+                let panic = panic.log(&full_name(&event_pod), &format!("pulling image {reference}"));
                 Err((RuntimeError::Transient(panic.to_string()), false))
             });
-            // The worker ends before its tasks only with its pod.
-            let _ = waker.send(Wake::Image { container: name, image: shown, result: Box::new(result) }).await;
+            // The send fails only if the worker has ended with its pod.
+            let _ =
+                waker.send(WorkerEvent::Image { container: name, image: image_name, result: Box::new(result) }).await;
         });
     }
 
-    /// What was found or is being looked for of an image that is no longer asked for counts for nothing.
-    pub(super) fn forget_images(&mut self, pod: &Pod) {
-        for (_, container) in Containers::of(pod) {
+    /// Discards the state of images that the spec no longer names.
+    pub(super) fn discard_stale_images(&mut self, pod: &Pod) {
+        for (_, container) in Containers::iter(pod) {
             let name = &container.name;
-            let asked = container.image.as_deref().unwrap_or_default();
-            let other = self.memory.container(name).is_some_and(|memory| memory.image != asked);
-            if other && self.memory.images.remove(name).is_some() {
-                self.memory.pulls.remove(name);
-                self.memory.container_mut(name).unmade = None;
+            let requested = container.image.as_deref().unwrap_or_default();
+            let is_stale = self.state.container(name).is_some_and(|state| state.image != requested);
+            if is_stale && self.state.images.remove(name).is_some() {
+                self.state.pull_errors.remove(name);
+                self.state.container_mut(name).create_error = None;
             }
         }
     }
 
-    /// Has the images that are volumes of this pod on the machine and mounted.
+    /// Pulls and mounts the pod's image volumes.
     pub(super) async fn mount_images(
         images: &dyn Images,
         pod: &Pod,
         secrets: &PullSecrets,
         dir: &Path,
-        tell: impl Fn(Message) + Send + Sync,
+        emit: impl Fn(EventMessage) + Send + Sync,
     ) -> Result<(), VolumeError> {
         for (volume, source) in volumes::images(pod) {
-            let shown = source.reference.clone().unwrap_or_default();
-            let reference = with_tag(&shown);
+            let image_name = source.reference.clone().unwrap_or_default();
+            let reference = with_default_tag(&image_name);
             let policy = source.pull_policy.clone().unwrap_or_else(|| default_policy(&reference).to_owned());
             let failed = |error: RuntimeError| {
                 VolumeError(format!("MountVolume.SetUp failed for volume \"{volume}\" : {error}"))
             };
             let on_pull = || {
                 if !secrets.missing.is_empty() {
-                    tell(Message::no_pull_secrets(&secrets.missing));
+                    emit(EventMessage::no_pull_secrets(&secrets.missing));
                 }
-                tell(Message::pulling(&shown));
+                emit(EventMessage::pulling(&image_name));
             };
-            let found = find_image(images, &reference, &secrets.found, &policy, on_pull).await;
-            let Pulled { image, took } = found.map_err(|(error, _)| failed(error))?;
-            if let Some(took) = took {
-                tell(Message::pulled(&shown, took));
+            let found = resolve_or_pull(images, &reference, &secrets.found, &policy, on_pull).await;
+            let PulledImage { image, pull_duration: elapsed } = found.map_err(|(error, _)| failed(error))?;
+            if let Some(elapsed) = elapsed {
+                emit(EventMessage::pulled(&image_name, elapsed));
             }
-            images.mount(&image.id, &volumes::place(dir, volume)).await.map_err(failed)?;
+            images.mount(&image.id, &volumes::pod_volume_dir(dir, volume)).await.map_err(failed)?;
         }
         Ok(())
     }
 
-    pub(super) fn image_found(&mut self, name: String, image: &str, result: Result<Pulled, (RuntimeError, bool)>) {
-        if !self.working(&name) || self.memory.container(&name).is_none_or(|memory| memory.image != image) {
+    pub(super) fn on_image_result(
+        &mut self,
+        name: String,
+        image: &str,
+        result: Result<PulledImage, (RuntimeError, bool)>,
+    ) {
+        if !self.is_image_in_progress(&name)
+            || self.state.container(&name).is_none_or(|container_state| container_state.image != image)
+        {
             return;
         }
-        let pod = Arc::clone(&self.wanted.borrow().pod);
+        let pod = Arc::clone(&self.desired.borrow().pod);
         let Some((_, container)) = Containers::find(&pod, &name) else {
             return;
         };
-        let shown = container.image.clone().unwrap_or_default();
+        let image_name = container.image.clone().unwrap_or_default();
         let state = match result {
-            Ok(Pulled { image, took }) => {
-                let message = took.map_or_else(|| Message::present(&shown), |took| Message::pulled(&shown, took));
-                self.tell_event(&pod, Some(&name), message);
-                self.memory.pulls.remove(&name);
+            Ok(PulledImage { image, pull_duration: elapsed }) => {
+                let message = elapsed.map_or_else(
+                    || EventMessage::already_present(&image_name),
+                    |elapsed| EventMessage::pulled(&image_name, elapsed),
+                );
+                self.emit_event(&pod, Some(&name), message);
+                self.state.pull_errors.remove(&name);
                 ImageState::Present(image)
             }
             Err((error, _)) => {
                 let text = error.to_string();
                 let reason = match &error {
                     RuntimeError::InvalidImageName(_) => {
-                        self.tell_event(&pod, Some(&name), Message::bad_name(&shown, &text));
+                        self.emit_event(&pod, Some(&name), EventMessage::invalid_image_name(&image_name, &text));
                         "InvalidImageName"
                     }
                     RuntimeError::ImageNeverPull(_) => {
-                        self.tell_event(&pod, Some(&name), Message::never_pull(&shown));
+                        self.emit_event(&pod, Some(&name), EventMessage::never_pull(&image_name));
                         "ErrImageNeverPull"
                     }
                     _ => {
-                        self.tell_event(&pod, Some(&name), Message::pull_failed(&shown, &text));
+                        self.emit_event(&pod, Some(&name), EventMessage::pull_failed(&image_name, &text));
                         "ErrImagePull"
                     }
                 };
-                self.tell_event(&pod, Some(&name), Message::failed(reason));
-                let last = self.memory.pulls.remove(&name);
-                ImageState::Failed(Retry::with(last.as_ref(), Timestamp::now(), reason, text, pull_delay))
+                self.emit_event(&pod, Some(&name), EventMessage::failed(reason));
+                let last = self.state.pull_errors.remove(&name);
+                ImageState::Failed(Retry::next_with_delay(last.as_ref(), Timestamp::now(), reason, text, pull_delay))
             }
         };
-        self.memory.images.insert(name, state);
+        self.state.images.insert(name, state);
     }
 }
 
@@ -143,17 +155,17 @@ fn default_policy(reference: &str) -> &'static str {
     if reference.ends_with(":latest") { "Always" } else { "IfNotPresent" }
 }
 
-/// The image by its pull policy. The flag says whether a pull was tried.
-async fn find_image(
+/// Gets the image according to its pull policy. The flag in the error says whether a pull was attempted.
+async fn resolve_or_pull(
     images: &dyn Images,
     reference: &str,
     secrets: &[PullSecret],
     policy: &str,
     on_pull: impl FnOnce(),
-) -> Result<Pulled, (RuntimeError, bool)> {
+) -> Result<PulledImage, (RuntimeError, bool)> {
     if policy != "Always" {
         match images.resolve(reference, secrets).await {
-            Ok(Some(image)) => return Ok(Pulled { image, took: None }),
+            Ok(Some(image)) => return Ok(PulledImage { image, pull_duration: None }),
             Ok(None) if policy == "Never" => {
                 let text = format!("Container image \"{reference}\" is not present with pull policy of Never");
                 return Err((RuntimeError::ImageNeverPull(text), false));
@@ -163,9 +175,9 @@ async fn find_image(
         }
     }
     on_pull();
-    let begun = Instant::now();
+    let start = Instant::now();
     match images.pull(reference, secrets).await {
-        Ok(image) => Ok(Pulled { image, took: Some(begun.elapsed()) }),
+        Ok(image) => Ok(PulledImage { image, pull_duration: Some(start.elapsed()) }),
         Err(error) => Err((error, true)),
     }
 }

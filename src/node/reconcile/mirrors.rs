@@ -1,36 +1,36 @@
-//! Static pods in the main loop, and the mirrors that the masters keep of them.
+//! Static pods and their mirror pods in the main loop.
 
 use super::main_loop::MainLoop;
-use crate::plan::is_final;
-use crate::world::Name;
+use crate::object_cache::Name;
+use crate::plan::is_terminal;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_proto::v1::{PodGone, PodMirror, PodReport};
 use serde_json::json;
 
 impl MainLoop {
-    /// The sources of static pods have spoken: these are all.
-    pub(super) fn statics(&mut self, pods: Vec<Pod>) {
-        let changes = self.shared.world.write().set_statics(pods);
+    /// Replaces the full set of static pods.
+    pub(super) fn set_static_pods(&mut self, pods: Vec<Pod>) {
+        let changes = self.shared.cache.write().set_static_pods(pods);
         for change in &changes {
-            self.changed(change);
+            self.on_change(change);
         }
     }
 
-    /// All mirrors, once the masters have told everything.
-    pub(super) fn tend_mirrors(&self) {
-        let names: Vec<Name> = self.shared.world.read().mirrored().cloned().collect();
-        names.iter().for_each(|name| self.tend_mirror(name));
+    /// Reconciles all mirror pods after a full sync.
+    pub(super) fn reconcile_mirrors(&self) {
+        let names: Vec<Name> = self.shared.cache.read().mirror_names().cloned().collect();
+        names.iter().for_each(|name| self.reconcile_mirror(name));
     }
 
     /// Fails the API pod that has the name of a static pod, and completes its deletion, once it has no containers.
     fn reject_displaced(&self, key: &Name) {
-        let Some(pod) = self.shared.world.read().displaced_pod(key).cloned() else { return };
+        let Some(pod) = self.shared.cache.read().displaced_pod(key).cloned() else { return };
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         if !self.adopted_all || self.has_worker(&uid) {
             return;
         }
         let (namespace, name) = key.clone();
-        if !pod.status.as_ref().is_some_and(is_final) {
+        if !pod.status.as_ref().is_some_and(is_terminal) {
             let node = &self.shared.config.name;
             let message = format!("Pod was rejected: node {node} has a static pod of this name; use another name");
             let conditions = ["Ready", "ContainersReady"].map(|kind| json!({"type": kind, "status": "False"}));
@@ -48,12 +48,12 @@ impl MainLoop {
         }
     }
 
-    /// Asks the masters to show the static pod of this name as it is. One that has gone is shown until its containers have
-    /// ended.
-    pub(super) fn tend_mirror(&self, name: &Name) {
+    /// Asks the masters to create, update or delete the mirror pod of this name. A removed static pod keeps its mirror
+    /// until its containers have exited.
+    pub(super) fn reconcile_mirror(&self, name: &Name) {
         self.reject_displaced(name);
-        let Some(due) = self.shared.world.read().mirror_due(name) else { return };
-        if due.is_none() && self.works_on(name) {
+        let Some(due) = self.shared.cache.read().pending_mirror_update(name) else { return };
+        if due.is_none() && self.has_worker_named(name) {
             return;
         }
         match due.as_ref().map_or(Ok(Vec::new()), serde_json::to_vec) {
@@ -61,7 +61,7 @@ impl MainLoop {
                 let (namespace, name) = name.clone();
                 self.shared.outbox.mirror(PodMirror { namespace, name, json: json.into(), sequence: 0 });
             }
-            Err(error) => tracing::error!(?name, %error, "a static pod cannot be written for the masters"),
+            Err(error) => tracing::error!(?name, %error, "failed to serialize mirror pod"),
         }
     }
 }

@@ -1,40 +1,41 @@
-//! The agent's loop: a worker for each pod, services and peers for the network, woken by what they are told.
+//! The agent's reconciliation: one worker per pod, plus Services and peers for the node's network, all driven by
+//! events.
 
 mod adopt;
-mod carrying;
+mod csi;
 mod devices;
 mod directories;
-mod drivers;
-mod ending;
+mod dns;
 mod env_files;
 mod execute;
-mod health;
+mod grant;
+mod health_check;
 mod hooks;
 mod host_ports;
 mod images;
-mod isolation;
-mod limits;
+mod load_balancer;
 mod main_loop;
 mod mirrors;
-mod mounting;
 mod network;
-mod outside;
+mod network_policy;
 mod probes;
 mod report;
 mod services;
 mod shared;
+mod storage_limits;
+mod termination;
 mod tokens;
-mod words;
+mod volume_setup;
 mod worker;
 
-pub use carrying::Carrying;
-pub use directories::tend_directories;
+pub use directories::reconcile_directories;
+pub use host_ports::existing_host_ports;
 #[cfg(test)]
 pub use host_ports::host_ports;
-pub use host_ports::kept as kept_host_ports;
-pub use isolation::Handed;
+pub use load_balancer::LoadBalancerAnnouncer;
 pub use main_loop::MainLoop;
 pub use network::{pod_cidr, pod_cidrs};
+pub use network_policy::AppliedPolicies;
 pub use shared::Shared;
 
 #[cfg(test)]

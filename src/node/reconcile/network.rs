@@ -1,17 +1,19 @@
-//! The node's own network, its peers and its services, brought to what the masters say.
+//! Reconciles the node's network: its own configuration, routes to peers, host ports, network policies and Services.
 
-use super::health::{Check, Checks};
+use super::dns::{self, UpstreamDns};
+use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
-use super::outside::{self, Outside};
-use super::services::{entry, zone};
+use super::services::{service_entry, zone};
 use super::shared::Shared;
-use crate::spec::servers;
-use crate::world::{Change, Name, World};
+use crate::object_cache::{Change, Name, ObjectCache};
+use crate::spec::nameservers;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, ObjectReference};
-use raftsman_api::backend::{Backend, REACH_ANNOTATION, Reach};
+use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
 use raftsman_api::config::HostConfig;
-use raftsman_network::border::{FamilyNetwork, HostPort, NetworkError, NodeNetwork, PeerNode, ServiceEntry, Services};
+use raftsman_network::interface::{
+    FamilyNetwork, HostPort, NetworkError, NodeNetwork, PeerNode, ServiceEntry, ServiceUpdate,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -19,20 +21,22 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-const GATHER: Duration = Duration::from_millis(10);
-const AGAIN: Duration = Duration::from_secs(2);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Resync for what sends no netlink notification: sysctls, iptables-legacy, the host's resolv.conf.
-const VERIFY: Duration = Duration::from_secs(30);
-/// Least time between two repairs, so that a program which changes rules all the time costs little.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
+/// Minimum time between repairs, so that a process which keeps changing rules costs little.
 const REPAIR_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The addresses that other nodes reach it by.
-fn addresses(node: &Node) -> Vec<IpAddr> {
+fn internal_ips(node: &Node) -> Vec<IpAddr> {
     let all = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
-    all.iter().filter(|address| address.type_ == "InternalIP").filter_map(|it| it.address.parse().ok()).collect()
+    all.iter()
+        .filter(|address| address.type_ == "InternalIP")
+        .filter_map(|address| address.address.parse().ok())
+        .collect()
 }
 
-/// The node's ranges for pods.
+/// The node's pod CIDRs.
 pub fn pod_cidrs(node: &Node) -> Vec<IpNet> {
     let Some(spec) = &node.spec else { return Vec::new() };
     let mut texts: Vec<&String> = spec.pod_cidrs.iter().flatten().collect();
@@ -42,11 +46,12 @@ pub fn pod_cidrs(node: &Node) -> Vec<IpNet> {
     texts.into_iter().filter_map(|text| text.parse().ok()).collect()
 }
 
-/// The node's place in each family of which it has a range for pods and an address. The cluster's first family is needed.
+/// The node's network in each IP family for which it has a pod CIDR and an address. The cluster's primary family is
+/// required.
 fn families(config: &HostConfig, own: &Node) -> Vec<FamilyNetwork> {
     let own = pod_cidrs(own);
     let (addresses, network) = (config.addresses(), &config.network);
-    // What does not fit together in the first family is for the network to refuse, with the reason.
+    // A mismatch in the primary family is left for the network to reject, with a reason.
     let first = own.first().map(|range| FamilyNetwork {
         node_ip: addresses.iter().copied().find(|ip| ip.is_ipv4() == range.addr().is_ipv4()).unwrap_or(config.address),
         pod_cidr: *range,
@@ -65,223 +70,224 @@ fn families(config: &HostConfig, own: &Node) -> Vec<FamilyNetwork> {
     first.into_iter().chain(second).collect()
 }
 
-/// The node's first range for pods, if it has one yet.
+/// The node's primary pod CIDR, if it has one yet.
 pub fn pod_cidr(node: &Node) -> Option<IpNet> {
     pod_cidrs(node).first().copied()
 }
 
 /// How another node's pods are reached.
-fn reach(node: &Node) -> Reach {
-    let said = node.metadata.annotations.as_ref().and_then(|all| all.get(REACH_ANNOTATION));
-    let mut reach = said.map_or_else(Reach::by_host_gw, |said| Reach::from(said.as_str()));
+fn reachability(node: &Node) -> Reachability {
+    let value = node.metadata.annotations.as_ref().and_then(|all| all.get(REACHABILITY_ANNOTATION));
+    let mut reach = value.map_or_else(Reachability::host_gw_only, |value| Reachability::from(value.as_str()));
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    if !conditions.into_iter().any(|one| one.type_ == "Ready" && one.status == "True") {
-        // Nobody keeps an old way open for a node that is away.
+    if !conditions.into_iter().any(|item| item.type_ == "Ready" && item.status == "True") {
+        // A node that is not Ready must not keep an old backend in use.
         reach.sends.clear();
     }
     reach
 }
 
-/// The other nodes and what is behind them.
-pub fn peers(world: &World, own: &str) -> Vec<PeerNode> {
-    let others = world.nodes().filter(|(name, _)| *name != own);
+/// The other nodes and their pod CIDRs.
+pub fn peers(cache: &ObjectCache, own: &str) -> Vec<PeerNode> {
+    let others = cache.nodes().filter(|(name, _)| *name != own);
     let peers = others.map(|(name, node)| PeerNode {
         name: name.clone(),
-        ips: addresses(node),
+        ips: internal_ips(node),
         pod_cidrs: pod_cidrs(node),
-        reach: reach(node),
+        reach: reachability(node),
     });
     peers.filter(|peer| !peer.ips.is_empty() && !peer.pod_cidrs.is_empty()).collect()
 }
 
 /// Resolvers of the host's own `/etc/resolv.conf`.
 pub fn host_resolvers(text: &str) -> Vec<SocketAddr> {
-    servers(text).filter_map(|server| Some(SocketAddr::new(server.parse().ok()?, 53))).collect()
+    nameservers(text).filter_map(|server| Some(SocketAddr::new(server.parse().ok()?, 53))).collect()
 }
 
-/// Brings the network to what the masters say.
-pub struct Networking {
+/// Reconciles the node's network with the cluster state.
+pub struct NetworkReconciler {
     shared: Arc<Shared>,
     configured: Option<NodeNetwork>,
     backend: Option<Backend>,
     peers: Option<Vec<PeerNode>>,
-    wanted_ports: watch::Receiver<HostPorts>,
+    desired_ports: watch::Receiver<HostPorts>,
     host_ports: Option<Vec<HostPort>>,
-    outside: Outside,
-    /// A node or what is said of names outside changed, or it is time to look at the host again.
-    look: bool,
+    dns: UpstreamDns,
+    /// A Node or the DNS configuration changed, or the host is due to be checked again.
+    config_dirty: bool,
     entries: BTreeMap<Name, Arc<ServiceEntry>>,
-    touched: BTreeSet<Name>,
-    /// Nothing was handed over yet, or the last time failed.
-    all: bool,
-    /// Where others' load balancers ask whether Services have endpoints here.
-    checks: Checks,
-    /// This node's zone: which endpoints are near depends on it.
+    dirty_services: BTreeSet<Name>,
+    /// All Services must be sent: none were yet, or the last update failed.
+    needs_full_sync: bool,
+    /// The `healthCheckNodePort` servers.
+    health_checks: HealthCheckServers,
+    /// This node's zone, for topology-aware routing.
     zone: Option<String>,
 }
 
-impl Networking {
-    /// From the kept state on.
+impl NetworkReconciler {
     pub fn new(shared: Arc<Shared>) -> Self {
-        let touched = shared.world.read().service_names().cloned().collect();
+        let dirty_services = shared.cache.read().service_names().cloned().collect();
         Self {
-            wanted_ports: shared.host_ports.subscribe(),
+            desired_ports: shared.host_ports.subscribe(),
             shared,
             configured: None,
             backend: None,
             peers: None,
             host_ports: None,
-            outside: Outside::default(),
-            look: true,
+            dns: UpstreamDns::default(),
+            config_dirty: true,
             entries: BTreeMap::new(),
-            touched,
-            all: true,
-            checks: Checks::default(),
+            dirty_services,
+            needs_full_sync: true,
+            health_checks: HealthCheckServers::default(),
             zone: None,
         }
     }
 
-    /// Works until nobody can tell it anything any more.
+    /// Runs until the channel closes.
     pub async fn run(mut self, changes: &mut mpsc::UnboundedReceiver<Vec<Change>>) {
-        let mut verify = tokio::time::interval(VERIFY);
+        let mut verify = tokio::time::interval(VERIFY_INTERVAL);
         verify.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (network, mut next_repair) = (Arc::clone(&self.shared.network), Instant::now());
         loop {
-            let done = self.bring().await;
+            let succeeded = self.reconcile().await;
             let repair_after = tokio::time::sleep_until(next_repair);
             let changed_externally = async {
                 repair_after.await;
                 network.changed_externally().await;
             };
             tokio::select! {
-                news = changes.recv() => match news {
-                    Some(news) => self.note(news),
+                batch = changes.recv() => match batch {
+                    Some(batch) => self.mark_dirty(batch),
                     None => return,
                 },
-                Ok(()) = self.wanted_ports.changed() => {}
+                Ok(()) = self.desired_ports.changed() => {}
                 _ = verify.tick() => {
                     self.verify().await;
-                    self.look = true;
+                    self.config_dirty = true;
                 }
                 () = changed_externally => {
                     self.verify().await;
                     next_repair = Instant::now() + REPAIR_INTERVAL;
                 }
-                // The kernel refused: again after a while, or when told.
-                () = tokio::time::sleep(AGAIN), if !done => {}
+                // After a failure, retry following a delay or on the next change.
+                () = tokio::time::sleep(RETRY_DELAY), if !succeeded => {}
             }
-            // A rollout comes as many messages: one transaction for those of the same moment.
-            tokio::time::sleep(GATHER).await;
-            while let Ok(news) = changes.try_recv() {
-                self.note(news);
+            // A rollout arrives as many messages; batch them into one transaction.
+            tokio::time::sleep(BATCH_DELAY).await;
+            while let Ok(batch) = changes.try_recv() {
+                self.mark_dirty(batch);
             }
         }
     }
 
-    fn note(&mut self, changes: Vec<Change>) {
+    fn mark_dirty(&mut self, changes: Vec<Change>) {
         for change in changes {
             match change {
                 Change::Service(name) => {
-                    self.touched.insert(name);
+                    self.dirty_services.insert(name);
                 }
-                Change::Node(_) | Change::Backend => self.look = true,
-                change if outside::concerns(&change) => self.look = true,
-                Change::Silence => self.touched.extend(self.shared.world.read().service_names().cloned()),
+                Change::Node(_) | Change::Backend => self.config_dirty = true,
+                change if dns::is_dns_config(&change) => self.config_dirty = true,
+                Change::UnresponsiveNodes => {
+                    self.dirty_services.extend(self.shared.cache.read().service_names().cloned())
+                }
                 _ => {}
             }
         }
     }
 
-    /// Has what somebody else took away put back.
+    /// Restores whatever another process has removed.
     async fn verify(&self) {
         if self.configured.is_none() {
             return;
         }
         if let Err(error) = self.shared.network.verify().await {
-            tracing::error!(%error, "cannot make the node's network whole again");
+            tracing::error!(%error, "failed to repair the node network");
         }
-        self.try_forwarding().await;
+        self.check_forwarding().await;
     }
 
-    /// Learns whether others' rules let pods' packets through this host. Where they do not, the node says so.
-    async fn try_forwarding(&self) {
-        let blocked = match self.shared.network.forwards().await {
+    /// Checks whether other firewall rules let pod traffic through this host. If not, the Node reports it.
+    async fn check_forwarding(&self) {
+        let blocked = match self.shared.network.ensure_forwarding().await {
             Ok(()) => None,
-            Err(NetworkError::Blocked(by)) => Some(by),
+            Err(NetworkError::Blocked(blocker)) => Some(blocker),
             Err(error) => {
-                tracing::warn!(%error, "cannot find out whether this host forwards packets of pods");
+                tracing::warn!(%error, "failed to check whether this host forwards pod traffic");
                 return;
             }
         };
-        self.shared.network_blocked.send_if_modified(|known| {
-            let news = *known != blocked;
+        self.shared.network_blocked.send_if_modified(|current| {
+            let changed = *current != blocked;
             match &blocked {
-                Some(by) if news => tracing::error!("pods have no network: {by}"),
-                None if news => tracing::info!("packets of pods pass this host again"),
+                Some(blocker) if changed => tracing::error!("pods have no network: {blocker}"),
+                None if changed => tracing::info!("this host forwards pod traffic again"),
                 _ => {}
             }
-            *known = blocked;
-            news
+            *current = blocked;
+            changed
         });
     }
 
-    async fn bring(&mut self) -> bool {
-        let mut well = true;
-        if self.look {
-            // Before there are pods that it is for.
-            well = self.tell_backend().await;
+    async fn reconcile(&mut self) -> bool {
+        let mut succeeded = true;
+        if self.config_dirty {
+            // Set the backend before any pod uses it.
+            succeeded = self.sync_backend().await;
             if !self.configure().await {
                 return false;
             }
-            well &= self.tell_peers().await;
-            self.look = !well;
-            self.say_reach().await;
+            succeeded &= self.sync_peers().await;
+            self.config_dirty = !succeeded;
+            self.publish_reachability().await;
         }
-        well &= self.policies().await;
-        well &= self.ports().await;
-        self.services().await && well
+        succeeded &= self.sync_policies().await;
+        succeeded &= self.sync_host_ports().await;
+        self.sync_services().await && succeeded
     }
 
-    async fn policies(&self) -> bool {
+    async fn sync_policies(&self) -> bool {
         if self.configured.is_none() {
             return true;
         }
-        let isolated = self.shared.isolate().await;
-        if let Err(error) = &isolated {
-            tracing::error!(%error, "cannot carry out network policies: those of before stay in force");
+        let applied = self.shared.apply_network_policies().await;
+        if let Err(error) = &applied {
+            tracing::error!(%error, "failed to apply network policies; the previous ones stay in force");
         }
-        isolated.is_ok()
+        applied.is_ok()
     }
 
-    async fn tell_backend(&mut self) -> bool {
-        let wanted = self.shared.world.read().backend().clone();
-        if self.backend.as_ref() == Some(&wanted) {
+    async fn sync_backend(&mut self) -> bool {
+        let desired = self.shared.cache.read().backend().clone();
+        if self.backend.as_ref() == Some(&desired) {
             return true;
         }
-        match self.shared.network.set_backend(&wanted).await {
+        match self.shared.network.set_backend(&desired).await {
             Ok(()) => {
-                self.backend = Some(wanted);
+                self.backend = Some(desired);
                 true
             }
             Err(error) => {
-                tracing::error!(%error, backend = %wanted.name, "cannot reach other nodes' pods as the masters want it");
+                tracing::error!(%error, backend = %desired.name, "failed to set the pod network backend");
                 false
             }
         }
     }
 
-    /// Tells the other nodes how this one's pods are reached from here on.
-    async fn say_reach(&self) {
+    /// Publishes how other nodes reach this node's pods.
+    async fn publish_reachability(&self) {
         let reach = self.shared.network.reach().await;
-        self.shared.reach.send_if_modified(|said| {
-            let news = *said != reach;
-            *said = reach;
-            news
+        self.shared.reachability.send_if_modified(|current| {
+            let changed = *current != reach;
+            *current = reach;
+            changed
         });
     }
 
-    async fn tell_peers(&mut self) -> bool {
-        let peers = peers(&self.shared.world.read(), &self.shared.config.name);
+    async fn sync_peers(&mut self) -> bool {
+        let peers = peers(&self.shared.cache.read(), &self.shared.config.name);
         if self.configured.is_none() || self.peers.as_ref() == Some(&peers) {
             return true;
         }
@@ -297,14 +303,14 @@ impl Networking {
         }
     }
 
-    async fn ports(&mut self) -> bool {
-        let wanted: Vec<HostPort> = self.wanted_ports.borrow_and_update().values().flatten().cloned().collect();
-        if self.configured.is_none() || self.host_ports.as_ref() == Some(&wanted) {
+    async fn sync_host_ports(&mut self) -> bool {
+        let desired: Vec<HostPort> = self.desired_ports.borrow_and_update().values().flatten().cloned().collect();
+        if self.configured.is_none() || self.host_ports.as_ref() == Some(&desired) {
             return true;
         }
-        match self.shared.network.set_host_ports(&wanted).await {
+        match self.shared.network.set_host_ports(&desired).await {
             Ok(()) => {
-                self.host_ports = Some(wanted);
+                self.host_ports = Some(desired);
                 true
             }
             Err(error) => {
@@ -317,13 +323,14 @@ impl Networking {
 
     async fn configure(&mut self) -> bool {
         let config = &self.shared.config;
-        let families = self.shared.world.read().node(&config.name).map(|node| families(config, node));
-        let (Some(families), Some(dns_ip)) = (families.filter(|all| !all.is_empty()), config.network.resolver()) else {
+        let families = self.shared.cache.read().node(&config.name).map(|node| families(config, node));
+        let (Some(families), Some(dns_ip)) = (families.filter(|all| !all.is_empty()), config.network.cluster_dns_ip())
+        else {
             return true;
         };
-        let looked = self.outside.look(&self.shared.world.read());
-        if let Err((map, problem)) = looked {
-            tracing::error!(problem, "cannot read what the cluster says of names outside it");
+        let updated = self.dns.update(&self.shared.cache.read());
+        if let Err((map, problem)) = updated {
+            tracing::error!(problem, "invalid cluster DNS configuration");
             let regarding = ObjectReference {
                 api_version: Some("v1".to_owned()),
                 kind: Some("ConfigMap".to_owned()),
@@ -332,89 +339,95 @@ impl Networking {
                 uid: map.metadata.uid.clone(),
                 ..ObjectReference::default()
             };
-            self.shared.warn_of(&regarding, "InvalidDNSConfig", problem);
+            self.shared.emit_warning(&regarding, "InvalidDNSConfig", problem);
         }
-        let outside = self.outside.names(&config.network);
-        let wanted = NodeNetwork { families, dns_ip, cluster_domain: config.network.domain.clone(), outside };
-        if self.configured.as_ref() == Some(&wanted) {
+        let external_dns = self.dns.resolver_config(&config.network);
+        let desired = NodeNetwork { families, dns_ip, cluster_domain: config.network.domain.clone(), external_dns };
+        if self.configured.as_ref() == Some(&desired) {
             return true;
         }
-        let configured = match self.shared.network.configure(&wanted).await {
+        let configured = match self.shared.network.configure(&desired).await {
             // Before any pod is attached.
-            Ok(()) => self.shared.isolate().await,
+            Ok(()) => self.shared.apply_network_policies().await,
             failed => failed,
         };
         match configured {
             Ok(()) => {
-                let ranges: Vec<String> = wanted.families.iter().map(|one| one.pod_cidr.to_string()).collect();
+                let ranges: Vec<String> = desired.families.iter().map(|item| item.pod_cidr.to_string()).collect();
                 tracing::info!(podCIDRs = ranges.join(","), "network is configured");
-                self.configured = Some(wanted);
-                self.all = true;
+                self.configured = Some(desired);
+                self.needs_full_sync = true;
                 self.shared.network_problem.send_replace(None);
-                // Before the node is ready, so that no pod comes to it in vain.
-                self.try_forwarding().await;
-                self.say_reach().await;
+                // Check before the node becomes Ready, so that no pod is scheduled to a blocked node.
+                self.check_forwarding().await;
+                self.publish_reachability().await;
                 self.shared.network_ready.send_replace(true);
                 true
             }
             Err(error) => {
                 tracing::error!(%error, "cannot configure the node's network");
                 let problem = Some(error.to_string());
-                self.shared.network_problem.send_if_modified(|known| {
-                    let news = *known != problem;
-                    *known = problem;
-                    news
+                self.shared.network_problem.send_if_modified(|current| {
+                    let changed = *current != problem;
+                    *current = problem;
+                    changed
                 });
                 false
             }
         }
     }
 
-    async fn services(&mut self) -> bool {
+    async fn sync_services(&mut self) -> bool {
         if self.configured.is_none() {
             return true;
         }
-        let changed = self.changed();
-        let news = match self.all {
-            true => Services::All(self.entries.values().cloned().collect()),
+        let changed = self.changed_services();
+        let update = match self.needs_full_sync {
+            true => ServiceUpdate::All(self.entries.values().cloned().collect()),
             false if changed.is_empty() => return true,
-            false => Services::Changed(changed),
+            false => ServiceUpdate::Changed(changed),
         };
-        match self.shared.network.set_services(news).await {
+        match self.shared.network.set_services(update).await {
             Ok(()) => {
-                self.all = false;
+                self.needs_full_sync = false;
                 true
             }
             Err(error) => {
-                tracing::error!(%error, "cannot set the services' rules");
-                self.all = true;
+                tracing::error!(%error, "failed to program Service rules");
+                self.needs_full_sync = true;
                 false
             }
         }
     }
 
-    /// The touched services of which the network does not know yet how they are.
-    fn changed(&mut self) -> Vec<(Name, Option<Arc<ServiceEntry>>)> {
-        let (world, own) = (self.shared.world.read(), &self.shared.config.name);
+    /// The dirty Services whose entries differ from what was last sent to the network.
+    fn changed_services(&mut self) -> Vec<(Name, Option<Arc<ServiceEntry>>)> {
+        let (cache, own) = (self.shared.cache.read(), &self.shared.config.name);
         let mut changed = Vec::new();
-        let zone = zone(&world, own).map(str::to_owned);
+        let zone = zone(&cache, own).map(str::to_owned);
         if std::mem::replace(&mut self.zone, zone.clone()) != zone {
-            self.touched.extend(world.service_names().cloned());
+            self.dirty_services.extend(cache.service_names().cloned());
         }
-        for name in std::mem::take(&mut self.touched) {
-            let mut new = entry(&world, &name, own);
+        for name in std::mem::take(&mut self.dirty_services) {
+            let mut new = service_entry(&cache, &name, own);
             if let Some(new) = &mut new {
                 let service_cidr = &self.shared.config.network.service_cidr;
                 new.grown = new.cluster_ips.iter().any(|ip| !service_cidr.contains(ip));
-                // Whoever may create a Service could otherwise intercept the ClusterIP of another, such as `kubernetes`.
+                // Anyone who may create a Service could otherwise intercept the ClusterIP of another, such as
+                // `kubernetes`.
                 for ip in new.external_ips.extract_if(.., |ip| service_cidr.contains(ip)) {
                     let (namespace, service) = (&name.0, &name.1);
                     tracing::warn!(namespace, service, %ip, "ignoring an external IP inside the Service CIDR");
                 }
             }
             let new = new.map(Arc::new);
-            self.checks
-                .set(&name, world.service(&name).zip(new.as_ref()).and_then(|(service, new)| Check::of(service, new)));
+            self.health_checks.set(
+                &name,
+                cache
+                    .service(&name)
+                    .zip(new.as_ref())
+                    .and_then(|(service, new)| HealthCheck::from_service(service, new)),
+            );
             if self.entries.get(&name) == new.as_ref() {
                 continue;
             }

@@ -1,14 +1,14 @@
-//! What a worker tells the masters.
+//! Reports pod status and Events from a pod worker to the masters.
 
-use super::worker::{Wanted, Worker};
-use crate::plan::{Containers, Kind, Message, PodEvent, comes_and_goes, is_final};
+use super::worker::{DesiredPod, Worker};
+use crate::plan::{ContainerKind, Containers, EventMessage, PodEvent, is_resize_condition, is_terminal};
 use crate::stream::Outbox;
 use k8s_openapi::api::core::v1::{ContainerStatus, ObjectReference, Pod, PodStatus};
 use raftsman_proto::v1::{EventReport, PodGone, PodMirror, PodReport};
 use std::sync::Arc;
 
-fn text(part: &Option<String>) -> String {
-    part.clone().unwrap_or_default()
+fn or_empty(field: &Option<String>) -> String {
+    field.clone().unwrap_or_default()
 }
 
 /// Container statuses as the API serves them: `state` and `lastState` are `{}` when they are unset.
@@ -20,108 +20,110 @@ fn as_served(statuses: &Option<Vec<ContainerStatus>>) -> impl Iterator<Item = Co
     })
 }
 
-/// Whether the masters' picture of the pod lacks what this status says.
-fn differs(held: Option<&PodStatus>, new: &PodStatus) -> bool {
-    let Some(held) = held else { return true };
+/// Whether the stored status differs from the new one in anything that the agent owns.
+fn differs(stored: Option<&PodStatus>, new: &PodStatus) -> bool {
+    let Some(stored) = stored else { return true };
     let condition = |new: &k8s_openapi::api::core::v1::PodCondition| {
-        let all = held.conditions.as_deref().unwrap_or_default();
+        let all = stored.conditions.as_deref().unwrap_or_default();
         all.iter().any(|old| old.type_ == new.type_ && old.status == new.status && old.reason == new.reason)
     };
     let reports = |kind: &str| new.conditions.iter().flatten().any(|new| new.type_ == kind);
-    held.phase != new.phase
-        || held.observed_generation != new.observed_generation
-        || held.pod_ip != new.pod_ip
-        || held.pod_ips != new.pod_ips
-        || held.reason != new.reason
-        || !as_served(&held.container_statuses).eq(as_served(&new.container_statuses))
-        || !as_served(&held.init_container_statuses).eq(as_served(&new.init_container_statuses))
-        || !as_served(&held.ephemeral_container_statuses).eq(as_served(&new.ephemeral_container_statuses))
+    stored.phase != new.phase
+        || stored.observed_generation != new.observed_generation
+        || stored.pod_ip != new.pod_ip
+        || stored.pod_ips != new.pod_ips
+        || stored.reason != new.reason
+        || !as_served(&stored.container_statuses).eq(as_served(&new.container_statuses))
+        || !as_served(&stored.init_container_statuses).eq(as_served(&new.init_container_statuses))
+        || !as_served(&stored.ephemeral_container_statuses).eq(as_served(&new.ephemeral_container_statuses))
         || !new.conditions.as_deref().unwrap_or_default().iter().all(condition)
-        || held.conditions.iter().flatten().any(|old| comes_and_goes(old) && !reports(&old.type_))
+        || stored.conditions.iter().flatten().any(|old| is_resize_condition(old) && !reports(&old.type_))
 }
 
 impl Worker {
-    /// Reports this status if it is news: to us, or to the masters.
-    pub(super) fn tell_status(&mut self, wanted: &Wanted, status: PodStatus) {
-        let metadata = &wanted.pod.metadata;
-        let (namespace, name) = (text(&metadata.namespace), text(&metadata.name));
+    /// Reports the status if it differs from the last one computed or from the stored one.
+    pub(super) fn report_status(&mut self, desired: &DesiredPod, status: PodStatus) {
+        let metadata = &desired.pod.metadata;
+        let (namespace, name) = (or_empty(&metadata.namespace), or_empty(&metadata.name));
         let key = (namespace.clone(), name.clone());
-        let known = {
-            let world = self.shared.world.read();
-            if world.has_ended_mirror(&key) && !is_final(&status) {
+        let api_uid = {
+            let cache = self.shared.cache.read();
+            if cache.has_terminated_mirror(&key) && !is_terminal(&status) {
                 // A final phase is permanent, so the mirror is deleted and the main loop creates another. The lock is held so
                 // that this request cannot replace that one.
                 let (namespace, name) = key;
                 self.shared.outbox.mirror(PodMirror { namespace, name, ..PodMirror::default() });
                 None
             } else {
-                world.known_as(&key, &self.uid)
+                cache.api_uid(&key, &self.uid)
             }
         };
-        let Some(uid) = known else {
+        let Some(uid) = api_uid else {
             // A static pod is reported on once the masters have its mirror.
-            self.memory.status = Some(status);
+            self.state.status = Some(status);
             return;
         };
-        let fresh = self.memory.status.as_ref() != Some(&status);
-        let differs = differs(wanted.pod.status.as_ref(), &status);
-        let due = match fresh {
+        let changed = self.state.status.as_ref() != Some(&status);
+        let differs = differs(desired.pod.status.as_ref(), &status);
+        let due = match changed {
             true => differs || self.shared.outbox.is_pending(&uid),
-            // A node that was cut off finds its pods marked: what it says is said again.
-            false => differs && self.told_at(&uid, &wanted.pod),
+            // The masters mark the pods of a partitioned node, so an unchanged status may have to be resent.
+            false => differs && self.should_resend(&uid, &desired.pod),
         };
         if !due {
-            self.memory.status = Some(status);
+            self.state.status = Some(status);
             return;
         }
         match serde_json::to_vec(&status) {
             Ok(json) => {
                 self.shared.outbox.report(PodReport { namespace, name, uid, status: json.into(), sequence: 0 });
-                self.memory.status = Some(status);
+                self.state.status = Some(status);
             }
             Err(error) => {
-                tracing::error!(namespace, name, %error, "a pod's status cannot be written")
+                tracing::error!(namespace, name, %error, "failed to serialize pod status")
             }
         }
     }
 
-    /// The masters' object is newer than our last word about it.
-    fn told_at(&mut self, uid: &str, pod: &Pod) -> bool {
+    /// Whether the stored pod has a new revision since the last resend, and no report is pending.
+    fn should_resend(&mut self, uid: &str, pod: &Pod) -> bool {
         if self.shared.outbox.is_pending(uid) {
             return false;
         }
         let revision = pod.metadata.resource_version.clone().unwrap_or_default();
-        std::mem::replace(&mut self.memory.told, revision.clone()) != revision
+        std::mem::replace(&mut self.state.resent_revision, revision.clone()) != revision
     }
 
-    /// Nothing of the pod is left.
-    pub(super) fn tell_gone(&self, pod: &Pod) {
+    /// Reports that the pod is fully removed.
+    pub(super) fn report_removed(&self, pod: &Pod) {
         let metadata = &pod.metadata;
-        let (namespace, name, uid) = (text(&metadata.namespace), text(&metadata.name), text(&metadata.uid));
+        let (namespace, name, uid) = (or_empty(&metadata.namespace), or_empty(&metadata.name), or_empty(&metadata.uid));
         self.shared.outbox.gone(PodGone { namespace, name, uid, sequence: 0 });
     }
 
-    /// An Event about the pod or one of its containers.
-    pub(super) fn tell_event(&self, pod: &Pod, container: Option<&str>, message: Message) {
-        self.tell(pod, PodEvent { container: container.map(str::to_owned), message });
+    /// Emits an Event about the pod or one of its containers.
+    pub(super) fn emit_event(&self, pod: &Pod, container: Option<&str>, message: EventMessage) {
+        self.emit(pod, PodEvent { container: container.map(str::to_owned), message });
     }
 
-    pub(super) fn tell(&self, pod: &Pod, event: PodEvent) {
-        tell(&self.shared.outbox, pod, event);
+    pub(super) fn emit(&self, pod: &Pod, event: PodEvent) {
+        queue_event(&self.shared.outbox, pod, event);
     }
 
-    /// For tasks that outlive a step of the worker.
-    pub(super) fn teller(&self) -> impl Fn(&Pod, Option<&str>, Message) + Send + Sync + use<> {
+    /// An event emitter for background tasks.
+    pub(super) fn event_emitter(&self) -> impl Fn(&Pod, Option<&str>, EventMessage) + Send + Sync + use<> {
         let outbox = Arc::clone(&self.shared.outbox);
-        move |pod, container, message| tell(&outbox, pod, PodEvent { container: container.map(str::to_owned), message })
+        move |pod, container, message| {
+            queue_event(&outbox, pod, PodEvent { container: container.map(str::to_owned), message })
+        }
     }
 }
 
-fn tell(outbox: &Outbox, pod: &Pod, event: PodEvent) {
+fn queue_event(outbox: &Outbox, pod: &Pod, event: PodEvent) {
     let path = event.container.as_ref().map(|name| {
         let list = match Containers::find(pod, name) {
-            Some((Kind::Init | Kind::Sidecar, _)) => "initContainers",
-            Some((Kind::Ephemeral, _)) => "ephemeralContainers",
+            Some((ContainerKind::Init | ContainerKind::Sidecar, _)) => "initContainers",
+            Some((ContainerKind::Ephemeral, _)) => "ephemeralContainers",
             _ => "containers",
         };
         format!("spec.{list}{{{name}}}")
@@ -142,6 +144,6 @@ fn tell(outbox: &Outbox, pod: &Pod, event: PodEvent) {
             reason: event.message.reason.into_owned(),
             message: event.message.text,
         }),
-        Err(error) => tracing::error!(%error, "an Event cannot be written"),
+        Err(error) => tracing::error!(%error, "failed to serialize Event"),
     }
 }

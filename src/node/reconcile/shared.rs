@@ -1,106 +1,99 @@
-//! What all workers share.
+//! State shared by all pod workers.
 
 use super::host_ports::HostPorts;
-use super::isolation::Handed;
-use crate::facts::Machine;
-use crate::pressure::Pressure;
-use crate::promise::{Fencing, Standing};
-use crate::spec::{Facts, Resolver, choose};
+use super::network_policy::AppliedPolicies;
+use crate::eviction::PressureConditions;
+use crate::fencing::{LeaseEpoch, NodeFencing};
+use crate::node_status::MachineInfo;
+use crate::object_cache::ObjectCache;
+use crate::spec::{DnsSettings, DownwardInfo, choose_resolv_conf};
 use crate::stream::Outbox;
 use crate::tokens::TokenClient;
-use crate::volumes::{Host, KubeletDir};
-use crate::world::World;
+use crate::volumes::{KubeletDir, VolumeHost};
 use k8s_openapi::api::core::v1::ObjectReference;
 use parking_lot::RwLock;
-use raftsman_api::backend::Reach;
+use raftsman_api::backend::Reachability;
 use raftsman_api::config::HostConfig;
-use raftsman_network::border::Network;
+use raftsman_network::interface::Network;
 use raftsman_proto::v1::EventReport;
-use raftsman_runtime::border::{Images, Pods};
+use raftsman_runtime::interface::{Images, Pods};
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::{Notify, Semaphore, watch};
 
-/// Creates and starts under way at the same time, on all pods.
-const PARALLEL: usize = 8;
+/// Limit on concurrent create and start operations, across all pods.
+const MAX_CONCURRENT_RUNTIME_OPS: usize = 8;
 
-/// What programs on the host read.
-const HOST: &str = "/etc/resolv.conf";
-/// Where systemd-resolved says whom it asks itself.
-const BEHIND_STUB: &str = "/run/systemd/resolve/resolv.conf";
+const HOST_RESOLV_CONF: &str = "/etc/resolv.conf";
+/// Lists the upstream servers of systemd-resolved's stub resolver.
+const SYSTEMD_RESOLV_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
-/// The host's resolvers as they are now.
+/// Reads the host's current `resolv.conf`, bypassing a local stub resolver.
 pub fn host_resolv_conf() -> String {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    choose(read(HOST), || read(BEHIND_STUB))
+    choose_resolv_conf(read(HOST_RESOLV_CONF), || read(SYSTEMD_RESOLV_CONF))
 }
 
-/// Doors, desired state and facts.
+/// The agent's dependencies, desired state and node status.
 pub struct Shared {
-    /// Containers.
     pub pods: Arc<dyn Pods>,
-    /// Images.
     pub images: Arc<dyn Images>,
-    /// The machine's network.
     pub network: Arc<dyn Network>,
-    /// What the masters told.
-    pub world: Arc<RwLock<World>>,
-    /// What they are told.
+    /// Objects received from the masters.
+    pub cache: Arc<RwLock<ObjectCache>>,
+    /// Reports to send to the masters.
     pub outbox: Arc<Outbox>,
-    /// Who we are.
     pub config: HostConfig,
-    /// The machine.
-    pub machine: Machine,
-    /// The address of the cluster's resolver.
+    pub machine: MachineInfo,
+    /// The cluster DNS address.
     pub cluster_dns: IpAddr,
-    /// The node's network is configured.
+    /// Whether the node's network is configured.
     pub network_ready: watch::Sender<bool>,
-    /// Why it is not.
+    /// Why the network is not ready.
     pub network_problem: watch::Sender<Option<String>>,
-    /// Who drops what this host forwards for pods.
+    /// Describes what drops pod traffic forwarded by this host, if anything does.
     pub network_blocked: watch::Sender<Option<String>>,
-    /// What other nodes must know of this one's network.
-    pub reach: watch::Sender<Reach>,
-    /// The ports of this machine that lead to its pods.
+    /// How other nodes reach this node's pod network.
+    pub reachability: watch::Sender<Reachability>,
+    /// Host ports that are forwarded to local pods.
     pub host_ports: watch::Sender<HostPorts>,
-    /// What the network knows of network policies.
-    pub isolated: Handed,
-    /// The masters' object of this node has changed.
-    pub own_node: Notify,
-    /// Which pods are fenced.
-    pub rule: Fencing,
-    /// The row of renewals under which the node stands.
-    pub standing: watch::Receiver<Standing>,
-    /// The row of renewals since whose beginning the masters have told everything.
-    pub told: watch::Sender<u32>,
-    /// What the machine is short of.
-    pub pressure: watch::Sender<Pressure>,
-    /// The machine goes down.
-    pub leaving: watch::Sender<bool>,
-    /// Whether it does when the agent is told to end.
-    pub goes_down: fn() -> bool,
-    /// Bounds the work at the runtime's door.
-    pub slots: Semaphore,
-    /// What the machine has for volumes.
-    pub volumes: Arc<Host>,
-    /// Where pods' service accounts get their tokens.
+    /// The network policies that have been applied to the data plane.
+    pub applied_policies: AppliedPolicies,
+    /// Notified when this node's Node object changes.
+    pub node_changed: Notify,
+    /// Decides which pods are fenced.
+    pub fencing: NodeFencing,
+    /// The current epoch of the node's fencing lease.
+    pub lease_epoch: watch::Receiver<LeaseEpoch>,
+    /// The lease epoch since whose start the masters have sent a full sync.
+    pub synced_epoch: watch::Sender<u32>,
+    /// Node pressure conditions.
+    pub pressure: watch::Sender<PressureConditions>,
+    /// Whether the host is shutting down.
+    pub shutting_down: watch::Sender<bool>,
+    /// Checks, when the agent is asked to stop, whether the whole host is shutting down.
+    pub is_host_shutting_down: fn() -> bool,
+    /// Limits concurrent calls into the container runtime.
+    pub runtime_permits: Semaphore,
+    /// Host resources for volumes.
+    pub volumes: Arc<VolumeHost>,
+    /// Requests service account tokens for pods.
     pub tokens: Arc<TokenClient>,
 }
 
 impl Shared {
-    /// With the usual bound.
-    pub fn slots() -> Semaphore {
-        Semaphore::new(PARALLEL)
+    pub fn runtime_permits() -> Semaphore {
+        Semaphore::new(MAX_CONCURRENT_RUNTIME_OPS)
     }
 
-    /// What a machine with this configuration has for volumes.
-    pub fn volumes(config: &HostConfig) -> Arc<Host> {
+    /// Creates the host's volume resources from its configuration.
+    pub fn volumes(config: &HostConfig) -> Arc<VolumeHost> {
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());
-        Arc::new(Host::new(config.data_dir.join("node").join("local-path"), kubelet))
+        Arc::new(VolumeHost::new(config.data_dir.join("node").join("local-path"), kubelet))
     }
 
-    /// Tells people of something about this machine.
-    pub fn warn_of_node(&self, reason: &str, message: String) {
+    /// Emits a Warning Event about this node.
+    pub fn emit_node_warning(&self, reason: &str, message: String) {
         let name = &self.config.name;
         let regarding = ObjectReference {
             api_version: Some("v1".to_owned()),
@@ -109,11 +102,11 @@ impl Shared {
             uid: Some(name.clone()),
             ..ObjectReference::default()
         };
-        self.warn_of(&regarding, reason, message);
+        self.emit_warning(&regarding, reason, message);
     }
 
-    /// Tells people of something about an object.
-    pub fn warn_of(&self, regarding: &ObjectReference, reason: &str, message: String) {
+    /// Emits a Warning Event about an object.
+    pub fn emit_warning(&self, regarding: &ObjectReference, reason: &str, message: String) {
         self.outbox.event(EventReport {
             regarding: serde_json::to_vec(regarding).unwrap_or_default().into(),
             r#type: "Warning".to_owned(),
@@ -122,19 +115,19 @@ impl Shared {
         });
     }
 
-    /// What resolvers there are now.
-    pub fn resolver(&self) -> Resolver {
+    /// Returns the current cluster and host DNS settings.
+    pub fn resolver(&self) -> DnsSettings {
         let domain = self.config.network.domain.clone();
-        Resolver { cluster: self.cluster_dns, domain, host: host_resolv_conf() }
+        DnsSettings { cluster: self.cluster_dns, domain, host: host_resolv_conf() }
     }
 
-    /// What a pod with these addresses may ask of the machine.
-    pub fn facts(&self, pod_ips: &[IpAddr]) -> Facts {
-        Facts {
+    /// Returns the downward API values for a pod with these IPs.
+    pub fn downward_info(&self, pod_ips: &[IpAddr]) -> DownwardInfo {
+        DownwardInfo {
             host_ips: self.config.addresses(),
             pod_ips: pod_ips.to_vec(),
             memory: self.machine.memory,
-            allocatable: crate::facts::allocatable(&self.machine, &self.config.kubelet),
+            allocatable: crate::node_status::allocatable(&self.machine, &self.config.kubelet),
         }
     }
 }

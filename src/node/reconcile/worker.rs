@@ -1,12 +1,12 @@
-//! One pod's worker: looks, plans, acts, reports, and waits to be woken.
+//! The pod worker: observes the pod, plans, executes, reports its status, and waits for the next event.
 
-use super::limits::Finding;
-use super::mounting::{Binding, Places};
 use super::shared::Shared;
-use crate::contain::{Again, caught};
+use super::storage_limits::StorageFinding;
+use super::volume_setup::{SubPathTask, VolumePaths};
+use crate::panic_guard::{Backoff, catch_panic};
 use crate::plan::{
-    Allocation, Ending, Fence, ImageState, Input, Memory, Message, Plan, Rejection, Resizing, full_name, plan, removed,
-    status, untold_until,
+    Allocation, EventMessage, FenceState, ImageState, Plan, PlanInput, PodWorkerState, Rejection, ResizeState,
+    Termination, full_name, plan, sandbox_removed_key, status, status_deferred_until,
 };
 use crate::probe::{ProbeEvent, ProbeTasks};
 use crate::time::until;
@@ -15,7 +15,7 @@ use crate::volumes::VolumeError;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::fencing::Mobility;
-use raftsman_runtime::border::{PodStatus as Observed, ResolvedImage, RuntimeError};
+use raftsman_runtime::interface::{PodStatus as ObservedPod, ResolvedImage, RuntimeError};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,300 +24,288 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 
-/// What a pod should be, as its worker is told.
+/// The desired state of a pod, as sent to its worker.
 #[derive(Debug, Clone)]
-pub struct Wanted {
-    /// The pod.
+pub struct DesiredPod {
     pub pod: Arc<Pod>,
-    /// The masters no longer have it.
+    /// The pod no longer exists on the masters.
     pub orphan: bool,
-    /// How it stands to what it asks for since it runs.
-    pub resizing: Resizing,
+    /// The state of an in-place resize.
+    pub resizing: ResizeState,
 }
 
-/// What wakes a worker besides what it is told by its watch.
+/// Events that wake a worker, in addition to changes of its desired state.
 #[derive(Debug)]
-pub enum Wake {
-    /// The runtime has news.
+pub enum WorkerEvent {
+    /// The runtime reported a change.
     Runtime,
-    /// A leader's word was given, in answer to these words.
-    Word(String),
-    /// A ConfigMap or Secret of its namespace changed.
-    Content,
-    /// A search or pull of a container's image has ended.
-    Image {
-        /// The container.
+    /// The leader granted the request with this text.
+    Grant(String),
+    /// A ConfigMap or Secret in the pod's namespace changed.
+    ContentChanged,
+    /// An image lookup or pull has finished.
+    Image { container: String, image: String, result: Box<Result<PulledImage, (RuntimeError, bool)>> },
+    /// Volume setup has finished or failed.
+    Volumes(Result<VolumePaths, VolumeError>),
+    /// A disk usage measurement has finished.
+    StorageMeasured(StorageFinding),
+    /// The node terminates the pod.
+    Terminate(Termination),
+    /// A `postStart` hook has finished.
+    PostStartFinished {
         container: String,
-        /// The image.
-        image: String,
-        /// The result.
-        result: Box<Result<Pulled, (RuntimeError, bool)>>,
-    },
-    /// The pod's volumes are ready, or one cannot be.
-    Volumes(Result<Places, VolumeError>),
-    /// Something on the disk was measured.
-    Measured(Finding),
-    /// The node ends the pod.
-    End(Ending),
-    /// A `postStart` hook has ended.
-    Hooked {
-        /// The container.
-        container: String,
-        /// The run.
         attempt: u32,
-        /// Whether it went well: if not, the run must end.
-        well: bool,
+        /// If false, this attempt must be killed.
+        succeeded: bool,
     },
-    /// A stop has ended.
-    Stopped {
-        /// The container.
-        container: String,
-        /// The run.
-        attempt: u32,
-        /// What went wrong.
-        error: Option<String>,
-    },
+    /// A container stop has finished.
+    Stopped { container: String, attempt: u32, error: Option<String> },
 }
 
-/// An image that is here now.
+/// An image that is now present on the node.
 #[derive(Debug)]
-pub struct Pulled {
-    /// The image.
+pub struct PulledImage {
     pub image: ResolvedImage,
-    /// How long it took, if it was pulled.
-    pub took: Option<Duration>,
+    /// `None` if no pull was needed.
+    pub pull_duration: Option<Duration>,
 }
 
-const AFTER_ERROR: Duration = Duration::from_secs(1);
-/// So many steps without a pause are plenty.
-const MOST_ROUNDS: u32 = 32;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// After this many consecutive rounds with actions, the worker sleeps between rounds.
+const MAX_ROUNDS: u32 = 32;
 
-/// One pod.
 pub struct Worker {
     pub(super) shared: Arc<Shared>,
     pub(super) uid: String,
-    pub(super) wanted: watch::Receiver<Wanted>,
-    pub(super) wakes: mpsc::Receiver<Wake>,
-    pub(super) waker: mpsc::Sender<Wake>,
-    pub(super) memory: Memory,
-    pub(super) places: Places,
-    pub(super) binding: Option<Binding>,
-    /// Nothing of the pod is left on this machine, nor may be.
+    pub(super) desired: watch::Receiver<DesiredPod>,
+    pub(super) events: mpsc::Receiver<WorkerEvent>,
+    pub(super) event_sender: mpsc::Sender<WorkerEvent>,
+    pub(super) state: PodWorkerState,
+    pub(super) volume_paths: VolumePaths,
+    pub(super) sub_path_task: Option<SubPathTask>,
+    /// Set once nothing of the pod remains on this node, and nothing may be created for it.
     pub(super) removed: Arc<AtomicBool>,
-    /// It has a final phase, and nothing of it runs.
-    pub(super) over: Arc<AtomicBool>,
+    /// Set once the pod is in a terminal phase and nothing of it runs.
+    pub(super) finished: Arc<AtomicBool>,
     pub(super) probes: ProbeTasks,
     pub(super) probe_events: (mpsc::Sender<ProbeEvent>, mpsc::Receiver<ProbeEvent>),
-    pub(super) limits: Option<AbortOnDropHandle<()>>,
+    pub(super) storage_limit_task: Option<AbortOnDropHandle<()>>,
     pub(super) tokens: Arc<PodTokens>,
-    /// Has the tokens renewed while the pod runs.
-    pub(super) renewals: Option<AbortOnDropHandle<()>>,
-    /// Has drivers look after the pod's volumes while it runs.
-    pub(super) attended: Option<AbortOnDropHandle<()>>,
-    /// Something that the pod names has changed.
-    pub(super) touched: Arc<Notify>,
+    /// Refreshes the tokens while the pod runs.
+    pub(super) token_task: Option<AbortOnDropHandle<()>>,
+    /// Has CSI drivers maintain the pod's volumes while it runs.
+    pub(super) csi_task: Option<AbortOnDropHandle<()>>,
+    /// Notified when an object that the pod references changes.
+    pub(super) content_notify: Arc<Notify>,
     pub(super) content_stale: bool,
-    /// What the pod's mounted files say of it.
-    pub(super) shown: Shown,
+    /// The pod fields that were last written to its downward API files.
+    pub(super) downward_snapshot: DownwardSnapshot,
     pub(super) addresses: Vec<std::net::IpAddr>,
-    /// What it is doing, for the log.
-    doing: Cow<'static, str>,
+    /// The current activity, for log messages.
+    activity: Cow<'static, str>,
 }
 
-/// What files of the downward API say of their pod, and what may change of that.
+/// The mutable pod fields that downward API files expose.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Shown {
+pub(super) struct DownwardSnapshot {
     labels: Option<BTreeMap<String, String>>,
     annotations: Option<BTreeMap<String, String>>,
     resources: Allocation,
 }
 
-impl Shown {
-    pub(super) fn of(pod: &Pod) -> Self {
+impl DownwardSnapshot {
+    pub(super) fn from_pod(pod: &Pod) -> Self {
         let (labels, annotations) = (pod.metadata.labels.clone(), pod.metadata.annotations.clone());
-        Self { labels, annotations, resources: Allocation::of(pod) }
+        Self { labels, annotations, resources: Allocation::from_spec(pod) }
     }
 }
 
 impl Worker {
-    /// Of this pod; `rejected`: why the node does not take it, if it does not.
+    /// `rejected` is the reason why the node did not admit the pod, if any.
     pub fn new(
         shared: Arc<Shared>,
         uid: String,
-        wanted: watch::Receiver<Wanted>,
+        desired: watch::Receiver<DesiredPod>,
         rejected: Option<Rejection>,
-        (waker, wakes): (mpsc::Sender<Wake>, mpsc::Receiver<Wake>),
+        (event_sender, events): (mpsc::Sender<WorkerEvent>, mpsc::Receiver<WorkerEvent>),
     ) -> Self {
         Self {
             tokens: Arc::new(PodTokens::new(Arc::clone(&shared.tokens))),
-            renewals: None,
-            attended: None,
-            touched: Arc::default(),
+            token_task: None,
+            csi_task: None,
+            content_notify: Arc::default(),
             shared,
             uid,
-            wanted,
-            wakes,
-            waker,
-            memory: Memory { rejected, ..Memory::new(Timestamp::now()) },
-            places: Places::new(),
-            binding: None,
+            desired,
+            events,
+            event_sender,
+            state: PodWorkerState { rejected, ..PodWorkerState::new(Timestamp::now()) },
+            volume_paths: VolumePaths::new(),
+            sub_path_task: None,
             removed: Arc::default(),
-            over: Arc::default(),
+            finished: Arc::default(),
             probes: ProbeTasks::default(),
             probe_events: mpsc::channel(16),
-            limits: None,
+            storage_limit_task: None,
             content_stale: false,
-            shown: Shown::default(),
+            downward_snapshot: DownwardSnapshot::default(),
             addresses: Vec::new(),
-            doing: Cow::Borrowed("looking at it"),
+            activity: Cow::Borrowed("reading its state"),
         }
     }
 
-    /// Works until nothing of the pod is left. A panic ends the step in which it happened: after a while the worker looks at
-    /// everything anew, as one of a new agent would.
+    /// Runs until the pod is fully removed. A panic aborts only the current step: after a backoff, the worker starts
+    /// over as it would after an agent restart.
     pub async fn run(mut self) {
-        let mut again = Again::new();
-        while let Err(panic) = caught(self.live()).await {
-            let pod = Arc::clone(&self.wanted.borrow().pod);
-            let panic = panic.log(&full_name(&pod), &self.doing);
-            self.tell_event(&pod, None, Message::internal(&self.doing, &panic.to_string()));
-            again.pause().await;
-            self.begin_anew();
+        let mut backoff = Backoff::new();
+        while let Err(panic) = catch_panic(self.sync_loop()).await {
+            let pod = Arc::clone(&self.desired.borrow().pod);
+            let panic = panic.log(&full_name(&pod), &self.activity);
+            self.emit_event(&pod, None, EventMessage::internal_error(&self.activity, &panic.to_string()));
+            backoff.wait().await;
+            self.reset();
         }
     }
 
-    /// Forgets what can be found out again.
-    fn begin_anew(&mut self) {
-        let Memory { first_seen, announced, rejected, ended, ending, .. } = std::mem::take(&mut self.memory);
-        self.memory = Memory { first_seen, announced, rejected, ended, ending, ..Memory::default() };
-        (self.probes, self.limits, self.renewals, self.attended) = Default::default();
-        self.places.clear();
+    /// Discards all state that can be rediscovered.
+    fn reset(&mut self) {
+        let PodWorkerState { first_seen, emitted_events, rejected, terminal, termination, .. } =
+            std::mem::take(&mut self.state);
+        self.state =
+            PodWorkerState { first_seen, emitted_events, rejected, terminal, termination, ..PodWorkerState::default() };
+        (self.probes, self.storage_limit_task, self.token_task, self.csi_task) = Default::default();
+        self.volume_paths.clear();
     }
 
-    async fn live(&mut self) {
+    async fn sync_loop(&mut self) {
         let mut network = self.shared.network_ready.subscribe();
-        let mut told = self.shared.told.subscribe();
+        let mut synced_epoch = self.shared.synced_epoch.subscribe();
         let mut adopted = false;
         let mut rounds = 0_u32;
         loop {
-            self.doing = Cow::Borrowed("looking at it");
-            let wanted = self.wanted.borrow_and_update().clone();
+            self.activity = Cow::Borrowed("reading its state");
+            let desired = self.desired.borrow_and_update().clone();
             let network_ready = *network.borrow_and_update();
-            told.mark_unchanged();
-            self.memory.resizing.clone_from(&wanted.resizing);
+            synced_epoch.mark_unchanged();
+            self.state.resizing.clone_from(&desired.resizing);
             let observed = match self.shared.pods.pod(&self.uid).await {
                 Ok(observed) => Some(observed),
                 Err(RuntimeError::NotFound(_)) => None,
                 Err(error) => {
-                    tracing::warn!(uid = self.uid, %error, "cannot look at pod");
-                    tokio::time::sleep(AFTER_ERROR).await;
+                    tracing::warn!(uid = self.uid, %error, "failed to get pod status from the runtime");
+                    tokio::time::sleep(RETRY_DELAY).await;
                     continue;
                 }
             };
             if !std::mem::replace(&mut adopted, true) {
-                self.adopt(&wanted.pod, observed.as_ref());
+                self.adopt(&desired.pod, observed.as_ref());
             }
-            let host = wanted.pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false);
+            let host_network = desired.pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false);
             self.addresses = match &observed {
-                _ if host => self.shared.config.addresses().iter().copied().collect(),
+                _ if host_network => self.shared.config.addresses().iter().copied().collect(),
                 Some(observed) => observed.addresses.clone(),
                 None => Vec::new(),
             };
-            self.forget_images(&wanted.pod);
-            self.want_volumes(&wanted.pod);
-            self.tend_host_ports(&wanted, observed.as_ref());
-            self.end_devices(&wanted, observed.as_ref(), network_ready).await;
-            let plan = self.plan(&wanted, observed.as_ref(), network_ready);
+            self.discard_stale_images(&desired.pod);
+            self.check_for_new_volumes(&desired.pod);
+            self.reconcile_host_ports(&desired, observed.as_ref());
+            self.release_devices_if_finished(&desired, observed.as_ref(), network_ready).await;
+            let plan = self.plan(&desired, observed.as_ref(), network_ready);
             if !plan.actions.is_empty() {
-                // A step that is said to be done and is not must not take the whole processor.
+                // Avoid a busy loop if an action reports success but has no effect.
                 rounds += 1;
-                if rounds > MOST_ROUNDS {
-                    tokio::time::sleep(AFTER_ERROR).await;
+                if rounds > MAX_ROUNDS {
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                // What is shown before the work is what was before it: people see ContainerCreating.
-                self.report(&wanted, observed.as_ref(), network_ready);
+                // Report before acting, so that users see ContainerCreating.
+                self.report(&desired, observed.as_ref(), network_ready);
                 for action in plan.actions {
-                    self.doing = Cow::Owned(action.doing());
-                    self.execute(&wanted, observed.as_ref(), action).await;
+                    self.activity = Cow::Owned(action.describe());
+                    self.execute(&desired, observed.as_ref(), action).await;
                 }
-                if self.memory.gone {
+                if self.state.removal_reported {
                     return;
                 }
                 self.drain();
                 continue;
             }
             rounds = 0;
-            self.doing = Cow::Borrowed("tending its probes and volumes");
-            self.tend_probes(&wanted, observed.as_ref());
-            self.tend_limits(&wanted, observed.as_ref());
-            self.tend_tokens(&wanted, observed.as_ref());
-            self.tend_drivers(&wanted, observed.as_ref());
-            self.tend_content(&wanted, observed.as_ref()).await;
-            let due = self.report(&wanted, observed.as_ref(), network_ready);
-            // The phase may be a final one now.
-            self.tend_host_ports(&wanted, observed.as_ref());
-            self.wait(plan.wake_at.into_iter().chain(due).min(), &mut network, &mut told).await;
+            self.activity = Cow::Borrowed("reconciling its probes and volumes");
+            self.reconcile_probes(&desired, observed.as_ref());
+            self.reconcile_storage_limits(&desired, observed.as_ref());
+            self.reconcile_tokens(&desired, observed.as_ref());
+            self.reconcile_csi_volumes(&desired, observed.as_ref());
+            self.refresh_mounted_files(&desired, observed.as_ref()).await;
+            let due = self.report(&desired, observed.as_ref(), network_ready);
+            // The phase may have become terminal.
+            self.reconcile_host_ports(&desired, observed.as_ref());
+            self.wait(plan.wake_at.into_iter().chain(due).min(), &mut network, &mut synced_epoch).await;
         }
     }
 
-    fn plan(&self, wanted: &Wanted, observed: Option<&Observed>, network_ready: bool) -> Plan {
-        plan(&self.input(wanted, observed, network_ready))
+    fn plan(&self, desired: &DesiredPod, observed: Option<&ObservedPod>, network_ready: bool) -> Plan {
+        plan(&self.input(desired, observed, network_ready))
     }
 
     pub(super) fn input<'a>(
         &'a self,
-        wanted: &'a Wanted,
-        observed: Option<&'a Observed>,
+        desired: &'a DesiredPod,
+        observed: Option<&'a ObservedPod>,
         network_ready: bool,
-    ) -> Input<'a> {
-        Input {
-            pod: &wanted.pod,
-            orphan: wanted.orphan,
+    ) -> PlanInput<'a> {
+        PlanInput {
+            pod: &desired.pod,
+            orphan: desired.orphan,
             observed,
-            memory: &self.memory,
+            state: &self.state,
             network_ready,
-            fence: self.fence(wanted, observed),
+            fence: self.fence_state(desired, observed),
             host_ips: self.shared.config.addresses(),
             now: Timestamp::now(),
         }
     }
 
-    fn fence(&self, wanted: &Wanted, observed: Option<&Observed>) -> Fence {
-        let fenced = observed.map_or_else(|| self.shared.rule.fences(&wanted.pod), |pod| pod.spec.fenced);
+    fn fence_state(&self, desired: &DesiredPod, observed: Option<&ObservedPod>) -> FenceState {
+        let fenced = observed.map_or_else(|| self.shared.fencing.fences(&desired.pod), |pod| pod.spec.fenced);
         if !fenced {
-            return Fence::default();
+            return FenceState::default();
         }
-        if observed.is_none() && self.shared.rule.mobility(&wanted.pod) == Mobility::Unknown {
-            // No word is requested until its volumes show whether it needs one.
-            return Fence { fenced, ..Fence::default() };
+        if observed.is_none() && self.shared.fencing.mobility(&desired.pod) == Mobility::Unknown {
+            // No grant is requested until the pod's volumes show whether it needs one.
+            return FenceState { fenced, ..FenceState::default() };
         }
-        let promise = self.shared.pods.promise();
-        let holds = promise.admits(promise.epoch, raftsman_runtime::boottime()).then_some(promise.epoch);
-        Fence { fenced, holds, told: *self.shared.told.borrow() }
+        let lease = self.shared.pods.lease();
+        let lease_epoch = lease.admits(lease.epoch, raftsman_runtime::boottime()).then_some(lease.epoch);
+        FenceState { fenced, lease_epoch, synced_epoch: *self.shared.synced_epoch.borrow() }
     }
 
-    /// Gives the time at which a status that is held back is due.
-    fn report(&mut self, wanted: &Wanted, observed: Option<&Observed>, network_ready: bool) -> Option<Timestamp> {
-        // A pod whose remains are gone has said its last word.
-        if wanted.orphan || (observed.is_none() && self.memory.announced.contains(&removed())) {
+    /// Reports the pod's status. If the report is deferred, returns when it is due.
+    fn report(
+        &mut self,
+        desired: &DesiredPod,
+        observed: Option<&ObservedPod>,
+        network_ready: bool,
+    ) -> Option<Timestamp> {
+        // Once the sandbox is removed, the last reported status is final.
+        if desired.orphan || (observed.is_none() && self.state.emitted_events.contains(&sandbox_removed_key())) {
             return None;
         }
-        let input = self.input(wanted, observed, network_ready);
-        let due = untold_until(&input);
+        let input = self.input(desired, observed, network_ready);
+        let due = status_deferred_until(&input);
         if due.is_none() {
             let status = status(&input);
-            self.tell_status(wanted, status);
+            self.report_status(desired, status);
         }
         due
     }
 
-    /// Takes in what has come meanwhile, without waiting.
+    /// Handles pending events without blocking.
     fn drain(&mut self) {
-        while let Ok(wake) = self.wakes.try_recv() {
-            self.woken(wake);
+        while let Ok(event) = self.events.try_recv() {
+            self.handle_event(event);
         }
         while let Ok(event) = self.probe_events.1.try_recv() {
-            self.probed(event);
+            self.on_probe_event(event);
         }
     }
 
@@ -325,80 +313,80 @@ impl Worker {
         &mut self,
         wake_at: Option<Timestamp>,
         network: &mut watch::Receiver<bool>,
-        told: &mut watch::Receiver<u32>,
+        synced_epoch: &mut watch::Receiver<u32>,
     ) {
-        let pause = wake_at.map(|at| until(at, Timestamp::now()));
+        let delay = wake_at.map(|at| until(at, Timestamp::now()));
         let timer = async {
-            match pause {
-                Some(pause) => tokio::time::sleep(pause).await,
+            match delay {
+                Some(delay) => tokio::time::sleep(delay).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             () = timer => {}
             Ok(()) = network.changed() => {}
-            Ok(()) = told.changed() => {}
-            Ok(()) = self.wanted.changed() => {}
-            Some(wake) = self.wakes.recv() => self.woken(wake),
-            Some(event) = self.probe_events.1.recv() => self.probed(event),
+            Ok(()) = synced_epoch.changed() => {}
+            Ok(()) = self.desired.changed() => {}
+            Some(event) = self.events.recv() => self.handle_event(event),
+            Some(event) = self.probe_events.1.recv() => self.on_probe_event(event),
         }
         self.drain();
     }
 
-    fn woken(&mut self, wake: Wake) {
-        match wake {
-            Wake::Runtime => {}
-            Wake::Word(promise) => self.word_given(&promise),
-            Wake::Content => self.content_changed(),
-            Wake::Volumes(done) => self.volumes_ready(done),
-            Wake::Measured(finding) => self.measured(finding),
-            Wake::End(ending) => self.end(ending),
-            Wake::Image { container, image, result } => self.image_found(container, &image, *result),
-            Wake::Hooked { container, attempt, well } => {
-                let memory = self.memory.container_mut(&container);
-                if well {
-                    memory.hook = memory.hook.filter(|run| *run != attempt);
+    fn handle_event(&mut self, event: WorkerEvent) {
+        match event {
+            WorkerEvent::Runtime => {}
+            WorkerEvent::Grant(request) => self.on_grant(&request),
+            WorkerEvent::ContentChanged => self.on_content_changed(),
+            WorkerEvent::Volumes(result) => self.on_volumes_result(result),
+            WorkerEvent::StorageMeasured(finding) => self.on_storage_finding(finding),
+            WorkerEvent::Terminate(termination) => self.terminate(termination),
+            WorkerEvent::Image { container, image, result } => self.on_image_result(container, &image, *result),
+            WorkerEvent::PostStartFinished { container, attempt, succeeded } => {
+                let state = self.state.container_mut(&container);
+                if succeeded {
+                    state.pending_post_start = state.pending_post_start.filter(|pending| *pending != attempt);
                 } else {
-                    memory.condemned = Some((attempt, "FailedPostStartHook".to_owned(), None));
+                    state.unhealthy = Some((attempt, "FailedPostStartHook".to_owned(), None));
                 }
             }
-            Wake::Stopped { container, attempt, error } => {
-                let memory = self.memory.container_mut(&container);
-                memory.stop = memory.stop.take().filter(|stop| stop.attempt != attempt);
+            WorkerEvent::Stopped { container, attempt, error } => {
+                let state = self.state.container_mut(&container);
+                state.stop = state.stop.take().filter(|stop| stop.attempt != attempt);
                 if let Some(error) = error {
-                    tracing::warn!(uid = self.uid, container, error, "cannot stop container");
+                    tracing::warn!(uid = self.uid, container, error, "failed to stop container");
                 }
             }
         }
     }
 
-    /// What waits for configuration need not wait any longer.
-    fn content_changed(&mut self) {
+    /// Retries at once everything that may have been waiting for a referenced object.
+    fn on_content_changed(&mut self) {
         self.content_stale = true;
-        self.touched.notify_one();
+        self.content_notify.notify_one();
         let now = Timestamp::now();
-        for container in self.memory.containers.values_mut() {
-            if let Some(unmade) = &mut container.unmade {
-                unmade.at = now;
+        for container in self.state.containers.values_mut() {
+            if let Some(create_error) = &mut container.create_error {
+                create_error.at = now;
             }
         }
-        for image in self.memory.images.values_mut() {
-            // The secret for it may have come.
+        for image in self.state.images.values_mut() {
+            // The pull secret may have been created.
             if let ImageState::Failed(retry) = image {
                 retry.at = now;
             }
         }
-        if let crate::plan::VolumeState::Failed(retry) = &mut self.memory.volumes {
+        if let crate::plan::VolumeState::Failed(retry) = &mut self.state.volumes {
             retry.at = now;
         }
-        // A driver may have come back that has to take its volumes.
-        for retry in [&mut self.memory.release, &mut self.memory.removal].into_iter().flatten() {
+        // A CSI driver that must unmount the volumes may be available again.
+        for retry in [&mut self.state.release_error, &mut self.state.removal_error].into_iter().flatten() {
             retry.at = now;
         }
     }
 
-    /// Whether an image is being looked for.
-    pub(super) fn working(&self, container: &str) -> bool {
-        matches!(self.memory.images.get(container), Some(ImageState::Working))
+    /// Whether the container's image is being looked up or pulled.
+    pub(super) fn is_image_in_progress(&self, container: &str) -> bool {
+        matches!(self.state.images.get(container), Some(ImageState::InProgress))
     }
 }

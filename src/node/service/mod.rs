@@ -1,17 +1,17 @@
-//! The node's own gRPC services: logs, exec, attach, port-forward and usage, for masters only; images, also for
-//! administrators; and layers and a witness for other nodes.
+//! The node's gRPC services: logs, exec, attach, port-forward and stats for masters only; image management also for
+//! administrators; layer sharing and the witness service for other nodes.
 
 mod agent;
-mod forward;
-mod guard;
+mod image_store;
 mod layers;
-mod past;
+mod port_forward;
+mod server;
 mod stats;
-mod store;
 mod streams;
+mod usage_history;
 
 pub use agent::AgentService;
-pub use guard::{Services, serve};
+pub use image_store::ImageStoreService;
 pub use layers::LayersService;
-pub use past::Past;
-pub use store::StoreService;
+pub use server::{Services, serve};
+pub use usage_history::UsageHistory;

@@ -1,7 +1,7 @@
-//! Usage in gRPC's terms.
+//! Converts resource usage to gRPC messages.
 
 use raftsman_proto::v1::{ContainerUsage, PastUsage, PodRef, PodUsage, StatsResponse, Usage};
-use raftsman_runtime::border::{self, MachineUsage};
+use raftsman_runtime::interface::{self, MachineUsage};
 use std::time::{Duration, UNIX_EPOCH};
 
 pub(super) fn response(measured: MachineUsage, past: Vec<PastUsage>) -> StatsResponse {
@@ -15,8 +15,11 @@ pub(super) fn response(measured: MachineUsage, past: Vec<PastUsage>) -> StatsRes
     }
 }
 
-fn pod(pod: border::PodUsage) -> PodUsage {
-    let containers = pod.containers.into_iter().map(|one| ContainerUsage { name: one.name, usage: usage(one.usage) });
+fn pod(pod: interface::PodUsage) -> PodUsage {
+    let containers = pod
+        .containers
+        .into_iter()
+        .map(|container| ContainerUsage { name: container.name, usage: usage(container.usage) });
     PodUsage {
         pod: Some(PodRef { namespace: pod.namespace, name: pod.name, uid: pod.uid }),
         usage: usage(pod.usage),
@@ -24,7 +27,7 @@ fn pod(pod: border::PodUsage) -> PodUsage {
     }
 }
 
-fn usage(usage: border::Usage) -> Option<Usage> {
+fn usage(usage: interface::Usage) -> Option<Usage> {
     Some(Usage { cpu_total: usage.cpu_total, cpu_rate: usage.cpu_rate, memory: usage.memory })
 }
 
@@ -37,21 +40,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn usage_goes_out_as_it_was_measured() {
-        let used = |memory: u64| border::Usage { cpu_total: 5, cpu_rate: 3, memory };
-        let container = border::ContainerUsage { name: "c".to_owned(), usage: used(1) };
+    fn converts_usage_unchanged() {
+        let used = |memory: u64| interface::Usage { cpu_total: 5, cpu_rate: 3, memory };
+        let container = interface::ContainerUsage { name: "c".to_owned(), usage: used(1) };
         let (uid, namespace, name) = ("u".to_owned(), "n".to_owned(), "p".to_owned());
-        let pod = border::PodUsage { uid, namespace, name, usage: used(2), processes: 1, containers: vec![container] };
+        let pod =
+            interface::PodUsage { uid, namespace, name, usage: used(2), processes: 1, containers: vec![container] };
         let time = UNIX_EPOCH + Duration::from_micros(1_500_400);
         let measured = MachineUsage { time, window: Duration::from_secs(15), machine: used(3), pods: vec![pod] };
-        let said = |memory: u64| Some(Usage { cpu_total: 5, cpu_rate: 3, memory });
+        let proto_usage = |memory: u64| Some(Usage { cpu_total: 5, cpu_rate: 3, memory });
         let expected = PodUsage {
             pod: Some(PodRef { namespace: "n".to_owned(), name: "p".to_owned(), uid: "u".to_owned() }),
-            usage: said(2),
-            containers: vec![ContainerUsage { name: "c".to_owned(), usage: said(1) }],
+            usage: proto_usage(2),
+            containers: vec![ContainerUsage { name: "c".to_owned(), usage: proto_usage(1) }],
         };
         let response = response(measured, Vec::new());
         assert_eq!((response.time_ms, response.window_ms), (1_500, 15_000));
-        assert_eq!((response.node, response.pods), (said(3), vec![expected]));
+        assert_eq!((response.node, response.pods), (proto_usage(3), vec![expected]));
     }
 }

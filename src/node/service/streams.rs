@@ -1,13 +1,13 @@
-//! Standard streams between a gRPC stream and the runtime.
+//! Bridges the stdio of exec and attach between a gRPC stream and the runtime.
 
-use super::agent::{failed, status};
-use crate::contain::caught;
+use super::agent::{panic_status, to_status};
+use crate::panic_guard::catch_panic;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output;
 use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
-use raftsman_runtime::border::{AttachIo, RuntimeError, TerminalSize};
+use raftsman_runtime::interface::{AttachIo, RuntimeError, TerminalSize};
 use std::pin::Pin;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -17,30 +17,32 @@ use tonic::{Status, Streaming};
 
 pub(super) type Outputs = Pin<Box<dyn Stream<Item = Result<StreamOutput, Status>> + Send>>;
 
-const QUEUE: usize = 32;
+const QUEUE_CAPACITY: usize = 32;
 
-/// Our ends of the streams.
-pub(super) struct Wires {
+/// The agent's ends of the stdio channels.
+pub(super) struct Pipes {
     stdin: Option<mpsc::Sender<Bytes>>,
     stdout: Option<mpsc::Receiver<Bytes>>,
     stderr: Option<mpsc::Receiver<Bytes>>,
     resize: Option<mpsc::Sender<TerminalSize>>,
 }
 
-/// The first message.
-pub(super) async fn start(mut inputs: Streaming<StreamInput>) -> Result<(StreamStart, Streaming<StreamInput>), Status> {
+/// Reads the first message, which must be a `Start`.
+pub(super) async fn read_start(
+    mut inputs: Streaming<StreamInput>,
+) -> Result<(StreamStart, Streaming<StreamInput>), Status> {
     match inputs.message().await?.and_then(|message| message.input) {
         Some(Input::Start(start)) => Ok((start, inputs)),
-        _ => Err(Status::invalid_argument("the first message must say what to start")),
+        _ => Err(Status::invalid_argument("the first message must be a start message")),
     }
 }
 
-/// Both ends of the streams that are asked for.
-pub(super) fn wires(start: &StreamStart) -> (AttachIo, Wires) {
-    fn pair<T>(wanted: bool) -> (Option<mpsc::Sender<T>>, Option<mpsc::Receiver<T>>) {
-        match wanted {
+/// Creates both ends of the requested streams.
+pub(super) fn create_pipes(start: &StreamStart) -> (AttachIo, Pipes) {
+    fn pair<T>(enabled: bool) -> (Option<mpsc::Sender<T>>, Option<mpsc::Receiver<T>>) {
+        match enabled {
             true => {
-                let (sender, receiver) = mpsc::channel(QUEUE);
+                let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
                 (Some(sender), Some(receiver))
             }
             false => (None, None),
@@ -51,10 +53,10 @@ pub(super) fn wires(start: &StreamStart) -> (AttachIo, Wires) {
     let (stderr_end, stderr) = pair(start.stderr && !start.tty);
     let (resize, resize_end) = pair(start.tty);
     let io = AttachIo { stdin: stdin_end, stdout: stdout_end, stderr: stderr_end, resize: resize_end };
-    (io, Wires { stdin, stdout, stderr, resize })
+    (io, Pipes { stdin, stdout, stderr, resize })
 }
 
-async fn feed(
+async fn forward_input(
     mut inputs: impl Stream<Item = Result<StreamInput, Status>> + Unpin,
     mut stdin: Option<mpsc::Sender<Bytes>>,
     resize: Option<mpsc::Sender<TerminalSize>>,
@@ -71,10 +73,10 @@ async fn feed(
             }
             Some(Input::StdinClosed(true)) => stdin = None,
             Some(Input::Resize(size)) => {
-                let part = |part: u32| u16::try_from(part).unwrap_or(u16::MAX);
+                let clamp = |clamp: u32| u16::try_from(clamp).unwrap_or(u16::MAX);
                 if let Some(resize) = &resize {
-                    // A size that comes too fast is replaced by the next one.
-                    let _ = resize.try_send(TerminalSize { width: part(size.width), height: part(size.height) });
+                    // If the queue is full, drop the size: the next one supersedes it.
+                    let _ = resize.try_send(TerminalSize { width: clamp(size.width), height: clamp(size.height) });
                 }
             }
             Some(Input::Detach(true)) => return detached.cancel(),
@@ -83,7 +85,7 @@ async fn feed(
     }
 }
 
-async fn pump(
+async fn forward_output(
     source: Option<mpsc::Receiver<Bytes>>,
     wrap: fn(Bytes) -> Output,
     sink: &mpsc::Sender<Result<StreamOutput, Status>>,
@@ -96,31 +98,31 @@ async fn pump(
     }
 }
 
-/// Runs `work` between the two; its exit code, if it has one, is the last message. When the caller goes away, `work` still gets
-/// all input that has arrived, then its end, and runs on.
+/// Runs `work`, relaying its stdio; its exit code, if any, is the last message. If the client disconnects, `work` still
+/// receives all input that has arrived, then EOF, and keeps running.
 pub(super) fn run(
     inputs: impl Stream<Item = Result<StreamInput, Status>> + Unpin + Send + 'static,
-    wires: Wires,
+    pipes: Pipes,
     work: impl Future<Output = Result<Option<i32>, RuntimeError>> + Send + 'static,
 ) -> Outputs {
-    let Wires { stdin, stdout, stderr, resize } = wires;
-    let (sink, outputs) = mpsc::channel(QUEUE);
+    let Pipes { stdin, stdout, stderr, resize } = pipes;
+    let (sink, outputs) = mpsc::channel(QUEUE_CAPACITY);
     let (finished, last) = oneshot::channel();
     let detached = CancellationToken::new();
-    let feeder = AbortOnDropHandle::new(tokio::spawn(feed(inputs, stdin, resize, detached.clone())));
+    let feeder = AbortOnDropHandle::new(tokio::spawn(forward_input(inputs, stdin, resize, detached.clone())));
     tokio::spawn(async move {
-        let last = match caught(work).await {
+        let last = match catch_panic(work).await {
             Ok(Ok(Some(code))) => Some(Ok(StreamOutput { output: Some(Output::ExitCode(code)) })),
             Ok(Ok(None)) => None,
-            Ok(Err(error)) => Some(Err(status(&error))),
-            Err(panic) => Some(Err(failed(panic.log("", "running a command or attaching to a container")))),
+            Ok(Err(error)) => Some(Err(to_status(&error))),
+            Err(panic) => Some(Err(panic_status(panic.log("", "running a command or attaching to a container")))),
         };
         drop(feeder);
         let _ = finished.send(last);
     });
     tokio::spawn(async move {
         let respond = async {
-            tokio::join!(pump(stdout, Output::Stdout, &sink), pump(stderr, Output::Stderr, &sink));
+            tokio::join!(forward_output(stdout, Output::Stdout, &sink), forward_output(stderr, Output::Stderr, &sink));
             if let Ok(Some(last)) = last.await {
                 let _ = sink.send(last).await;
             }
@@ -141,10 +143,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_outlives_its_client_and_gets_all_input() {
-        // A master says that the client has left, or the call is cancelled.
+        // Either a master reports that the client has detached, or the call is cancelled.
         for detaches in [true, false] {
-            let (io, wires) = wires(&StreamStart { stdin: true, stdout: true, ..StreamStart::default() });
-            let chunks = std::iter::repeat_n(Input::Stdin(Bytes::from_static(b"x")), QUEUE);
+            let (io, pipes) = create_pipes(&StreamStart { stdin: true, stdout: true, ..StreamStart::default() });
+            let chunks = std::iter::repeat_n(Input::Stdin(Bytes::from_static(b"x")), QUEUE_CAPACITY);
             let inputs = chunks.chain(detaches.then_some(Input::Detach(true)));
             let inputs = futures::stream::iter(inputs.map(|input| Ok(StreamInput { input: Some(input) })));
             let (report, received) = oneshot::channel();
@@ -154,12 +156,12 @@ mod tests {
                 report.send(ReceiverStream::new(stdin.unwrap()).count().await).unwrap();
                 Ok(Some(0))
             };
-            let mut outputs = run(inputs, wires, work);
+            let mut outputs = run(inputs, pipes, work);
             if detaches {
                 assert!(outputs.next().await.is_none(), "the response ends while the command runs");
             }
             drop(outputs);
-            assert_eq!(received.await.unwrap(), QUEUE);
+            assert_eq!(received.await.unwrap(), QUEUE_CAPACITY);
         }
     }
 }

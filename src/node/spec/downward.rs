@@ -8,9 +8,9 @@ use raftsman_api::quantity::Quantity;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// What a pod may ask of the machine and of its own start.
+/// Node and runtime values that the downward API exposes but the Pod object does not contain.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Facts {
+pub struct DownwardInfo {
     /// The node's addresses.
     pub host_ips: PerFamily<IpAddr>,
     /// The pod's addresses, the preferred one first.
@@ -25,7 +25,7 @@ pub struct Facts {
 ///
 /// # Errors
 /// An unsupported field path.
-pub fn field(pod: &Pod, path: &str, facts: &Facts) -> Result<String, SpecError> {
+pub fn field(pod: &Pod, path: &str, info: &DownwardInfo) -> Result<String, SpecError> {
     let metadata = &pod.metadata;
     let spec = pod.spec.as_ref();
     if let Some((map, key)) = subscript(path) {
@@ -40,14 +40,14 @@ pub fn field(pod: &Pod, path: &str, facts: &Facts) -> Result<String, SpecError> 
         "metadata.name" => metadata.name.clone().unwrap_or_default(),
         "metadata.namespace" => metadata.namespace.clone().unwrap_or_default(),
         "metadata.uid" => metadata.uid.clone().unwrap_or_default(),
-        "metadata.labels" => lines(metadata.labels.as_ref()),
-        "metadata.annotations" => lines(metadata.annotations.as_ref()),
+        "metadata.labels" => format_map(metadata.labels.as_ref()),
+        "metadata.annotations" => format_map(metadata.annotations.as_ref()),
         "spec.nodeName" => spec.and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
         "spec.serviceAccountName" => spec.and_then(|spec| spec.service_account_name.clone()).unwrap_or_default(),
-        "status.hostIP" => facts.host_ips.first.to_string(),
-        "status.hostIPs" => facts.host_ips.to_string(),
-        "status.podIP" => facts.pod_ips.first().map(IpAddr::to_string).unwrap_or_default(),
-        "status.podIPs" => facts.pod_ips.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(","),
+        "status.hostIP" => info.host_ips.first.to_string(),
+        "status.hostIPs" => info.host_ips.to_string(),
+        "status.podIP" => info.pod_ips.first().map(IpAddr::to_string).unwrap_or_default(),
+        "status.podIPs" => info.pod_ips.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(","),
         _ => return Err(unsupported(path)),
     })
 }
@@ -62,8 +62,8 @@ fn subscript(path: &str) -> Option<(&str, &str)> {
     Some((map, key.trim_matches(|c| c == '\'' || c == '"')))
 }
 
-/// `key="value"`, one a line, in order (as files of the downward API have it).
-fn lines(map: Option<&BTreeMap<String, String>>) -> String {
+/// Formats sorted `key="value"` lines, as in downward API files.
+fn format_map(map: Option<&BTreeMap<String, String>>) -> String {
     let lines = map.into_iter().flatten().map(|(key, value)| format!("{key}={value:?}"));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -74,16 +74,16 @@ fn lines(map: Option<&BTreeMap<String, String>>) -> String {
 /// An unknown container or resource, a malformed divisor.
 pub fn resource_field(
     pod: &Pod,
-    own: Option<&Container>,
+    default_container: Option<&Container>,
     selector: &ResourceFieldSelector,
-    facts: &Facts,
+    info: &DownwardInfo,
 ) -> Result<String, SpecError> {
     let spec = pod.spec.as_ref();
     let init = spec.and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
     let main = spec.map(|spec| spec.containers.as_slice()).unwrap_or_default();
     let container = match &selector.container_name {
         Some(name) if !name.is_empty() => init.iter().chain(main).find(|container| container.name == *name),
-        _ => own,
+        _ => default_container,
     };
     let container = container.ok_or_else(|| {
         let name = selector.container_name.as_deref().unwrap_or_default();
@@ -93,25 +93,25 @@ pub fn resource_field(
         Some(divisor) if divisor.0 != "0" && !divisor.0.is_empty() => divisor
             .0
             .parse()
-            .map_err(|_| SpecError(format!("resourceFieldRef: divisor {:?} is no quantity", divisor.0)))?,
-        _ => Quantity::units(1),
+            .map_err(|_| SpecError(format!("resourceFieldRef: divisor {:?} is not a valid quantity", divisor.0)))?,
+        _ => Quantity::from_units(1),
     };
-    let wants = resources::wants(pod, container);
-    let disk = |which: &str| -> Option<i64> {
+    let amounts = resources::container_amounts(pod, container);
+    let disk = |kind: &str| -> Option<i64> {
         let resources = container.resources.as_ref()?;
-        let list = if which == "limits" { resources.limits.as_ref() } else { resources.requests.as_ref() };
+        let list = if kind == "limits" { resources.limits.as_ref() } else { resources.requests.as_ref() };
         list?.get("ephemeral-storage")?.0.parse().ok().map(Quantity::value)
     };
     let allocatable = |name: &str| -> Quantity {
-        facts.allocatable.get(name).and_then(|amount| amount.0.parse().ok()).unwrap_or_default()
+        info.allocatable.get(name).and_then(|amount| amount.0.parse().ok()).unwrap_or_default()
     };
     let milli = match selector.resource.as_str() {
         "limits.cpu" => {
-            return Ok(cpu(wants.cpu_limit.unwrap_or(allocatable("cpu").milli_value()), divisor));
+            return Ok(cpu(amounts.cpu_limit.unwrap_or(allocatable("cpu").milli_value()), divisor));
         }
-        "requests.cpu" => return Ok(cpu(wants.cpu_request.unwrap_or(0), divisor)),
-        "limits.memory" => wants.memory_limit.unwrap_or(allocatable("memory").value()),
-        "requests.memory" => wants.memory_request.unwrap_or(0),
+        "requests.cpu" => return Ok(cpu(amounts.cpu_request.unwrap_or(0), divisor)),
+        "limits.memory" => amounts.memory_limit.unwrap_or(allocatable("memory").value()),
+        "requests.memory" => amounts.memory_request.unwrap_or(0),
         "limits.ephemeral-storage" => disk("limits").unwrap_or(allocatable("ephemeral-storage").value()),
         "requests.ephemeral-storage" => disk("requests").unwrap_or(0),
         other => {

@@ -1,26 +1,26 @@
-//! `fileKeyRef`: variables that an earlier container has left in a file of an emptyDir, as `NAME='value'`.
+//! `fileKeyRef`: variables that an earlier container wrote to a file in an emptyDir, as `NAME='value'`.
 
 use super::SpecError;
 use k8s_openapi::api::core::v1::{Container, FileKeySelector};
 use std::collections::BTreeMap;
 
-/// The files that a container's variables name, as far as they exist.
+/// The existing files that a container's `fileKeyRef`s refer to.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EnvFiles {
-    /// Their texts, by volume and path.
+    /// File contents, keyed by volume and path.
     pub texts: BTreeMap<(String, String), String>,
 }
 
 impl EnvFiles {
-    /// What this container asks for.
-    pub fn named(container: &Container) -> impl Iterator<Item = &FileKeySelector> {
+    /// Returns the container's `fileKeyRef` selectors.
+    pub fn selectors(container: &Container) -> impl Iterator<Item = &FileKeySelector> {
         container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()?.file_key_ref.as_ref())
     }
 
-    /// `None`: optional and absent. The kubelet takes an empty value for absent.
+    /// Returns `None` if the key is optional and missing. As in the kubelet, an empty value counts as missing.
     pub(super) fn value(&self, selector: &FileKeySelector) -> Result<Option<String>, SpecError> {
         let FileKeySelector { volume_name, path, key, optional } = selector;
-        let failed = |why: String| SpecError(format!("file {path:?} of volume {volume_name:?}: {why}"));
+        let failed = |reason: String| SpecError(format!("file {path:?} of volume {volume_name:?}: {reason}"));
         let text = self.texts.get(&(volume_name.clone(), path.clone()));
         let found = text.map(|text| find(text, key)).transpose().map_err(failed)?.flatten();
         match found.filter(|value| !value.is_empty()) {
@@ -32,33 +32,33 @@ impl EnvFiles {
     }
 }
 
-/// The first value of this name. An error names the line and never shows it: it may hold a password.
+/// Finds the first value of `key`. Errors give the line number but never its content, which may be a password.
 fn find(text: &str, key: &str) -> Result<Option<String>, String> {
     let mut lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines().zip(1_usize..);
     while let Some((line, number)) = lines.next() {
-        let wrong = |why: &str| format!("line {number}: {why}; write NAME='value'");
+        let invalid = |reason: &str| format!("line {number}: {reason}; write NAME='value'");
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let (name, rest) = line.split_once('=').ok_or_else(|| wrong("it has no ="))?;
+        let (name, rest) = line.split_once('=').ok_or_else(|| invalid("missing ="))?;
         if name.is_empty() || name.ends_with([' ', '\t']) {
-            return Err(wrong("no name stands right before ="));
+            return Err(invalid("expected a name directly before ="));
         }
         let mut value = Vec::new();
         // As in a shell, a space after `=` makes the value empty.
         if !rest.starts_with([' ', '\t']) {
-            let mut rest = rest.strip_prefix('\'').ok_or_else(|| wrong("the value is not in single quotes"))?;
+            let mut rest = rest.strip_prefix('\'').ok_or_else(|| invalid("the value is not in single quotes"))?;
             let (last, after) = loop {
                 if let Some(end) = rest.split_once('\'') {
                     break end;
                 }
                 value.push(rest);
-                (rest, _) = lines.next().ok_or_else(|| wrong("the quote is not closed"))?;
+                (rest, _) = lines.next().ok_or_else(|| invalid("the quote is not closed"))?;
             };
             value.push(last);
             if after.trim_start().chars().next().is_some_and(|next| next != '#') {
-                return Err(wrong("something follows the closing quote"));
+                return Err(invalid("unexpected text after the closing quote"));
             }
         }
         if name == key {
@@ -89,20 +89,20 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_line_is_named_and_not_shown() {
-        for (line, why) in [
-            ("hush", "it has no ="),
-            ("A ='hush'", "no name stands right before ="),
+    fn errors_give_line_number_without_content() {
+        for (line, reason) in [
+            ("hush", "missing ="),
+            ("A ='hush'", "expected a name directly before ="),
             ("A=\"hush\"", "the value is not in single quotes"),
             ("A='hush\n", "the quote is not closed"),
-            ("A='x'hush", "something follows the closing quote"),
+            ("A='x'hush", "unexpected text after the closing quote"),
         ] {
-            assert_eq!(find(&format!("B='1'\n{line}"), "A"), Err(format!("line 2: {why}; write NAME='value'")));
+            assert_eq!(find(&format!("B='1'\n{line}"), "A"), Err(format!("line 2: {reason}; write NAME='value'")));
         }
     }
 
     #[test]
-    fn what_is_written_in_quotes_is_read_back() {
+    fn quoted_values_round_trip() {
         let (mut random, letters) = (StdRng::seed_from_u64(1), ['A', '=', '#', ' ', '\t', '\n', '"', '\\', 'é']);
         for _ in 0..1000 {
             let [before, value]: [String; 2] = std::array::from_fn(|_| {

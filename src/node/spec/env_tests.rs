@@ -1,14 +1,14 @@
-//! Environment, service variables, downward API.
+//! Tests for container environments, service links and the downward API.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use super::{EnvFiles, Environment, Facts, SpecError, environment, field, resource_field};
-use crate::world::World;
+use super::{DownwardInfo, EnvFiles, Environment, SpecError, environment, field, resource_field};
+use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 
-fn facts() -> Facts {
-    Facts {
+fn downward_info() -> DownwardInfo {
+    DownwardInfo {
         host_ips: IpAddr::V4(Ipv4Addr::new(10, 89, 0, 11)).into(),
         pod_ips: vec![IpAddr::V4(Ipv4Addr::new(10, 244, 1, 2)), "fd00::2".parse().unwrap()],
         memory: 9 << 30,
@@ -17,11 +17,11 @@ fn facts() -> Facts {
     }
 }
 
-fn world() -> World {
-    let mut world = World::default();
+fn object_cache() -> ObjectCache {
+    let mut cache = ObjectCache::default();
     let mut put = |resource: &str, namespace: &str, name: &str, mut json: Value| {
         json["metadata"] = json!({"name": name, "namespace": namespace});
-        world.put(resource, &(namespace.to_owned(), name.to_owned()), &serde_json::to_vec(&json).unwrap()).unwrap();
+        cache.put(resource, &(namespace.to_owned(), name.to_owned()), &serde_json::to_vec(&json).unwrap()).unwrap();
     };
     put("configmaps", "ns", "map", json!({"data": {"A": "1", "B": "2", "no=name": "x"}}));
     put("secrets", "ns", "safe", json!({"data": {"PASS": "aHVzaA=="}}));
@@ -40,7 +40,7 @@ fn world() -> World {
         "kubernetes",
         json!({"spec": {"clusterIP": "10.96.0.1", "ports": [{"name": "https", "port": 443}]}}),
     );
-    world
+    cache
 }
 
 fn pod(container: Value, more: Value) -> Pod {
@@ -51,15 +51,15 @@ fn pod(container: Value, more: Value) -> Pod {
     serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
 }
 
-fn make(container: Value, more: Value) -> Result<Environment, SpecError> {
+fn build_env(container: Value, more: Value) -> Result<Environment, SpecError> {
     let pod = pod(container, more);
     let files = EnvFiles { texts: [(("work".to_owned(), "env".to_owned()), "A='1'\nEMPTY=''".to_owned())].into() };
-    environment(&pod, &pod.spec.as_ref().unwrap().containers[0], &world(), &files, &facts())
+    environment(&pod, &pod.spec.as_ref().unwrap().containers[0], &object_cache(), &files, &downward_info())
 }
 
 #[test]
 fn sources_come_first_and_variables_override() {
-    let env = make(
+    let env = build_env(
         json!({"name": "c",
             "envFrom": [{"configMapRef": {"name": "map"}, "prefix": "P_"}, {"secretRef": {"name": "safe"}}, {"configMapRef": {"name": "none", "optional": true}}],
             "env": [
@@ -96,7 +96,7 @@ fn services_of_the_namespace_are_linked() {
     let container = json!({"name": "c", "env": [
         {"name": "URL", "value": "jdbc://$(MY_SQL_SERVICE_HOST):$(MY_SQL_SERVICE_PORT)"},
         {"name": "MY_SQL_PORT", "value": "mine"}]});
-    let env = make(container, json!({"enableServiceLinks": true})).unwrap();
+    let env = build_env(container, json!({"enableServiceLinks": true})).unwrap();
     for (name, value) in [
         ("URL", "jdbc://10.96.0.7:3306"),
         ("MY_SQL_SERVICE_HOST", "10.96.0.7"),
@@ -117,7 +117,7 @@ fn services_of_the_namespace_are_linked() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_the_missing_source() {
     for (source, expected) in [
         (
             json!({"env": [{"name": "X", "valueFrom": {"configMapKeyRef": {"name": "none", "key": "A"}}}]}),
@@ -139,12 +139,12 @@ fn what_is_missing_is_named() {
     ] {
         let mut container = source;
         container["name"] = json!("c");
-        assert_eq!(make(container, json!({})).unwrap_err().0, expected);
+        assert_eq!(build_env(container, json!({})).unwrap_err().0, expected);
     }
 }
 
 #[test]
-fn fields_and_resources_are_text() {
+fn formats_downward_fields_and_resources() {
     let container =
         json!({"name": "c", "resources": {"limits": {"cpu": "1500m", "memory": "100Mi"}, "requests": {"cpu": "250m"}}});
     let pod = pod(container, json!({}));
@@ -161,7 +161,7 @@ fn fields_and_resources_are_text() {
         ("status.podIP", "10.244.1.2"),
         ("status.podIPs", "10.244.1.2,fd00::2"),
     ] {
-        assert_eq!(field(&pod, path, &facts()).unwrap(), expected, "{path}");
+        assert_eq!(field(&pod, path, &downward_info()).unwrap(), expected, "{path}");
     }
     for (resource, divisor, expected) in [
         ("limits.cpu", "0", "2"),
@@ -173,11 +173,15 @@ fn fields_and_resources_are_text() {
     ] {
         let selector =
             serde_json::from_value(json!({"containerName": "c", "resource": resource, "divisor": divisor})).unwrap();
-        assert_eq!(resource_field(&pod, None, &selector, &facts()).unwrap(), expected, "{resource} {divisor}");
+        assert_eq!(resource_field(&pod, None, &selector, &downward_info()).unwrap(), expected, "{resource} {divisor}");
     }
     let unlimited = serde_json::from_value(json!({"name": "free"})).unwrap();
     let selector = serde_json::from_value(json!({"resource": "limits.memory", "divisor": "1Gi"})).unwrap();
-    assert_eq!(resource_field(&pod, Some(&unlimited), &selector, &facts()).unwrap(), "8", "allocatable, not capacity");
+    assert_eq!(
+        resource_field(&pod, Some(&unlimited), &selector, &downward_info()).unwrap(),
+        "8",
+        "allocatable, not capacity"
+    );
 }
 
 #[test]
@@ -185,15 +189,15 @@ fn variables_come_from_files_unless_optional_and_absent() {
     let value = |path: &str, key: &str, optional: bool| {
         let selector = json!({"volumeName": "work", "path": path, "key": key, "optional": optional});
         let env = json!([{"name": "X", "valueFrom": {"fileKeyRef": selector}}, {"name": "Y", "value": "<$(X)>"}]);
-        make(json!({"name": "c", "env": env}), json!({})).map(|env| env.get("Y").unwrap().to_owned())
+        build_env(json!({"name": "c", "env": env}), json!({})).map(|env| env.get("Y").unwrap().to_owned())
     };
     assert_eq!(value("env", "A", false).unwrap(), "<1>");
-    for (path, key, why) in [
+    for (path, key, reason) in [
         ("other", "A", "not found"),
         ("env", "B", "environment variable key \"B\" not found"),
         ("env", "EMPTY", "environment variable key \"EMPTY\" not found"),
     ] {
         assert_eq!(value(path, key, true).unwrap(), "<$(X)>");
-        assert_eq!(value(path, key, false).unwrap_err().0, format!("file {path:?} of volume \"work\": {why}"));
+        assert_eq!(value(path, key, false).unwrap_err().0, format!("file {path:?} of volume \"work\": {reason}"));
     }
 }

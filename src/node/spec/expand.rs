@@ -2,18 +2,19 @@
 
 use super::SpecError;
 
-/// The kernel gives no process more bytes of arguments and environment (execve(2)).
-pub const MOST: usize = 6 << 20;
+/// The kernel's limit on the total size of arguments and environment (execve(2)).
+pub const MAX_ARG_BYTES: usize = 6 << 20;
 
-/// Replaces `$(NAME)` by `value(NAME)`; unknown names stay as they are, `$$` is one `$`.
+/// Replaces `$(NAME)` with `value(NAME)`. Unknown names are left as they are, and `$$` becomes `$`.
 ///
 /// # Errors
-/// The text becomes longer than `most`: a few names that stand for each other twice make any length.
-pub fn expand(text: &str, most: usize, value: impl Fn(&str) -> Option<String>) -> Result<String, SpecError> {
+///
+/// The result exceeds `limit` bytes. Variables that each refer to the previous one twice grow exponentially.
+pub fn expand(text: &str, limit: usize, value: impl Fn(&str) -> Option<String>) -> Result<String, SpecError> {
     let mut out = String::new();
     let mut rest = text;
     while let Some(at) = rest.find('$') {
-        fits(out.len(), most)?;
+        check_length(out.len(), limit)?;
         out.push_str(&rest[..at]);
         let after = &rest[at + 1..];
         if let Some(tail) = after.strip_prefix('$') {
@@ -39,13 +40,13 @@ pub fn expand(text: &str, most: usize, value: impl Fn(&str) -> Option<String>) -
         }
     }
     out.push_str(rest);
-    fits(out.len(), most)?;
+    check_length(out.len(), limit)?;
     Ok(out)
 }
 
-fn fits(length: usize, most: usize) -> Result<(), SpecError> {
-    let text = || format!("too long once its references $(...) are filled in: there is room for {most} bytes");
-    if length > most { Err(SpecError(text())) } else { Ok(()) }
+fn check_length(length: usize, limit: usize) -> Result<(), SpecError> {
+    let text = || format!("too long after expanding $(...) references: the limit is {limit} bytes");
+    if length > limit { Err(SpecError(text())) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -72,12 +73,12 @@ mod tests {
             ("é$(A)é", "é1é"),
             ("", ""),
         ] {
-            assert_eq!(expand(text, MOST, value), Ok(expected.to_owned()), "{text}");
+            assert_eq!(expand(text, MAX_ARG_BYTES, value), Ok(expected.to_owned()), "{text}");
         }
     }
 
     #[test]
-    fn a_text_ends_where_it_is_too_long() {
+    fn rejects_expansion_beyond_limit() {
         let long = |_: &str| Some("x".repeat(1000));
         assert!(expand("$(A)$(A)", 2000, long).is_ok());
         assert!(expand("$(A)$(A).", 2000, long).is_err());

@@ -1,4 +1,4 @@
-//! A pod in the runtime's terms: environment, command lines, limits, privileges, resolver. Pure.
+//! Pure translation of a Pod into runtime specs: environment, command line, limits, security context and DNS.
 
 mod app_armor;
 mod container;
@@ -16,19 +16,19 @@ mod security;
 mod sysctls;
 
 pub use app_armor::needs_app_armor;
-pub use container::{Bound, BoundDevice, BoundMount, container_spec, image_reference, with_tag};
-pub use dns::{Resolver, resolv_conf};
-pub use downward::{Facts, field, resource_field};
+pub use container::{BoundDevice, BoundMount, BoundVolumes, container_spec, image_reference, with_default_tag};
+pub use dns::{DnsSettings, resolv_conf};
+pub use downward::{DownwardInfo, field, resource_field};
 pub use env::{Environment, environment};
 pub use env_file::EnvFiles;
-pub use expand::{MOST, expand};
+pub use expand::{MAX_ARG_BYTES, expand};
 pub use handler::check_handler;
-pub use host_dns::{choose, servers};
+pub use host_dns::{choose_resolv_conf, nameservers};
 pub use links::service_links;
 pub use pod::{forbidden_sysctl, hostname, pod_spec};
 pub use sysctls::unlisted_sysctl;
 
-/// The pod asks for something that cannot be made from what is known (`CreateContainerConfigError`).
+/// The pod's configuration cannot be resolved (`CreateContainerConfigError`).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SpecError(pub String);

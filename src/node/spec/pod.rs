@@ -1,21 +1,21 @@
-//! What the runtime needs for a pod's root.
+//! Builds the runtime spec for a pod's sandbox.
 
-use super::{Resolver, SpecError, resolv_conf, resources};
-use crate::time::given;
-use k8s_openapi::api::core::v1::{Pod, PodSpec as Declared};
-use raftsman_api::pod::sysctl_sharing;
-use raftsman_runtime::border::PodSpec;
+use super::{DnsSettings, SpecError, resolv_conf, resources};
+use crate::time::duration_from_secs;
+use k8s_openapi::api::core::v1::{Pod, PodSpec as ApiPodSpec};
+use raftsman_api::pod::sysctl_host_namespace;
+use raftsman_runtime::interface::PodSpec;
 
-const MOST_HOSTNAME: usize = 63;
-/// What the kernel takes as the name of a host.
-const MOST_NODENAME: usize = 64;
+const MAX_HOSTNAME_LEN: usize = 63;
+/// The kernel's limit on a hostname.
+const MAX_NODENAME_LEN: usize = 64;
 
-/// The pod's host name: `spec.hostname`, else its own name, cut to what the kernel and DNS take.
+/// Returns `spec.hostname` or else the pod's name, truncated to the limits of the kernel and DNS.
 pub fn hostname(pod: &Pod) -> String {
     let given = pod.spec.as_ref().and_then(|spec| spec.hostname.clone()).filter(|name| !name.is_empty());
     let name = given.or_else(|| pod.metadata.name.clone()).unwrap_or_default();
-    let cut: String = name.chars().take(MOST_HOSTNAME).collect();
-    cut.trim_end_matches(['-', '.']).to_owned()
+    let truncated: String = name.chars().take(MAX_HOSTNAME_LEN).collect();
+    truncated.trim_end_matches(['-', '.']).to_owned()
 }
 
 /// `HOSTNAME.SUBDOMAIN.NAMESPACE.svc.DOMAIN`, if the pod has a subdomain.
@@ -25,13 +25,13 @@ fn fqdn(pod: &Pod, domain: &str) -> Option<String> {
     Some(format!("{}.{subdomain}.{namespace}.svc.{domain}", hostname(pod)))
 }
 
-/// What the pod's containers take for the name of their host, and the full name that goes with it.
-fn names(pod: &Pod, node: &str, domain: &str) -> (String, Option<String>) {
+/// Returns the hostname that the pod's containers see, and its FQDN.
+fn hostname_and_fqdn(pod: &Pod, node: &str, domain: &str) -> (String, Option<String>) {
     let spec = pod.spec.as_ref();
     if spec.and_then(|spec| spec.host_network) == Some(true) {
         return (node.to_owned(), None);
     }
-    // Seen from within only: DNS goes by `hostname` and `subdomain`.
+    // The override is visible only inside the pod: DNS records use `hostname` and `subdomain`.
     match spec.and_then(|spec| spec.hostname_override.as_deref()).filter(|name| !name.is_empty()) {
         Some(name) => (name.to_owned(), None),
         None => (hostname(pod), fqdn(pod, domain)),
@@ -39,48 +39,52 @@ fn names(pod: &Pod, node: &str, domain: &str) -> (String, Option<String>) {
 }
 
 /// `securityContext.sysctls`.
-pub(super) fn sysctls(spec: &Declared) -> impl Iterator<Item = (String, &str)> {
-    let asked = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
-    // Both spellings are valid.
-    asked.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.as_str()))
+pub(super) fn sysctls(spec: &ApiPodSpec) -> impl Iterator<Item = (String, &str)> {
+    let requested = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
+    // Both `/` and `.` are valid separators.
+    requested.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.as_str()))
 }
 
-/// What is wrong with the first kernel setting that would change the machine and not the pod alone.
+/// Returns an error message for the first sysctl that would affect the host rather than only the pod.
 pub fn forbidden_sysctl(pod: &Pod) -> Option<String> {
     let spec = pod.spec.as_ref()?;
-    let (name, _) = sysctls(spec).find(|(name, _)| !matches!(sysctl_sharing(spec, name), Some((_, false))))?;
-    Some(format!("forbidden sysctl: {name:?} not allowlisted: it is the machine's, not the pod's"))
+    let (name, _) = sysctls(spec).find(|(name, _)| !matches!(sysctl_host_namespace(spec, name), Some((_, false))))?;
+    Some(format!("forbidden sysctl: {name:?} not allowlisted: it would affect the host"))
 }
 
-/// The pod's root. `node` is the host's name, which pods on the host's network have; `pids` the limit of every pod;
-/// `fenced`: it runs only while the node's promise holds.
+/// Builds the sandbox spec. `node` is the hostname for `hostNetwork` pods, and `pids` the per-pod PID limit. A `fenced`
+/// pod runs only while the node's fencing lease is valid.
 ///
 /// # Errors
-/// A host alias that is no address, a sysctl that no pod has for itself, a host name that is too long.
+///
+/// An invalid host alias IP, a sysctl that is not namespaced, or a hostname that is too long.
 pub fn pod_spec(
     pod: &Pod,
     node: &str,
     pids: Option<u64>,
-    resolver: &Resolver,
+    dns: &DnsSettings,
     fenced: bool,
 ) -> Result<PodSpec, SpecError> {
     if let Some(forbidden) = forbidden_sysctl(pod) {
         return Err(SpecError(forbidden));
     }
     let spec = pod.spec.clone().unwrap_or_default();
-    let (hostname, fqdn) = names(pod, node, &resolver.domain);
+    let (hostname, fqdn) = hostname_and_fqdn(pod, node, &dns.domain);
     let fqdn_as_hostname = spec.set_hostname_as_fqdn == Some(true);
-    if let Some(fqdn) = fqdn.as_ref().filter(|fqdn| fqdn_as_hostname && fqdn.len() > MOST_NODENAME) {
+    if let Some(fqdn) = fqdn.as_ref().filter(|fqdn| fqdn_as_hostname && fqdn.len() > MAX_NODENAME_LEN) {
         return Err(SpecError(format!(
             "failed to construct FQDN from pod hostname and cluster domain, FQDN {fqdn} is too long \
-             ({MOST_NODENAME} characters is the max, {} characters requested)",
+             ({MAX_NODENAME_LEN} characters is the max, {} characters requested)",
             fqdn.len()
         )));
     }
     let (cpu_shares, cpu_quota, memory) = resources::pod_limits(pod);
     let mut host_aliases = Vec::new();
     for alias in spec.host_aliases.iter().flatten() {
-        let ip = alias.ip.parse().map_err(|_| SpecError(format!("hostAliases: {:?} is no address", alias.ip)))?;
+        let ip = alias
+            .ip
+            .parse()
+            .map_err(|_| SpecError(format!("hostAliases: {:?} is not a valid IP address", alias.ip)))?;
         host_aliases.push((ip, alias.hostnames.clone().unwrap_or_default()));
     }
     Ok(PodSpec {
@@ -100,10 +104,10 @@ pub fn pod_spec(
         cpu_quota,
         memory,
         pids,
-        resolv_conf: resolv_conf(pod, resolver),
+        resolv_conf: resolv_conf(pod, dns),
         host_aliases,
         fenced,
         sysctls: sysctls(&spec).map(|(name, value)| (name, value.to_owned())).collect(),
-        termination_grace: spec.termination_grace_period_seconds.map(|seconds| given(seconds).as_secs()),
+        termination_grace: spec.termination_grace_period_seconds.map(|seconds| duration_from_secs(seconds).as_secs()),
     })
 }

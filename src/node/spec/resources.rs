@@ -1,23 +1,23 @@
 //! Requests and limits: quality of service, cgroup limits, `oom_score_adj`.
 
-use crate::plan::mains;
+use crate::plan::main_containers;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 use raftsman_api::quantity::Quantity;
-use raftsman_runtime::border::{Limits, QosClass};
+use raftsman_runtime::interface::{Limits, QosClass};
 
-const PERIOD: i64 = 100_000;
-const LEAST_QUOTA: i64 = 1_000;
-/// The kernel takes no much larger one; ten million processors have enough of it.
-const MOST_QUOTA: i64 = 1 << 40;
-const LEAST_SHARES: u64 = 2;
-const MOST_SHARES: u64 = 262_144;
+const CFS_PERIOD_MICROS: i64 = 100_000;
+const MIN_QUOTA: i64 = 1_000;
+/// Close to the kernel's maximum; enough for ten million CPUs.
+const MAX_QUOTA: i64 = 1 << 40;
+const MIN_SHARES: u64 = 2;
+const MAX_SHARES: u64 = 262_144;
 
-/// What a container asks for, or a pod as a whole.
+/// The CPU and memory requests and limits of a container or a pod.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Wants {
-    /// `requests.cpu` in thousandths.
+pub struct ResourceAmounts {
+    /// `requests.cpu` in millicores.
     pub cpu_request: Option<i64>,
-    /// `limits.cpu` in thousandths.
+    /// `limits.cpu` in millicores.
     pub cpu_limit: Option<i64>,
     /// `requests.memory` in bytes.
     pub memory_request: Option<i64>,
@@ -25,15 +25,15 @@ pub struct Wants {
     pub memory_limit: Option<i64>,
 }
 
-/// An absent request is the limit.
-fn of(resources: Option<&ResourceRequirements>) -> Wants {
+/// A missing request defaults to the limit.
+fn parse_amounts(resources: Option<&ResourceRequirements>) -> ResourceAmounts {
     let amount = |limits: bool, name: &str| -> Option<Quantity> {
         let list = resources.and_then(|all| if limits { all.limits.as_ref() } else { all.requests.as_ref() })?;
         list.get(name)?.0.parse().ok()
     };
     let cpu_limit = amount(true, "cpu").map(Quantity::milli_value).filter(|amount| *amount > 0);
     let memory_limit = amount(true, "memory").map(Quantity::value).filter(|amount| *amount > 0);
-    Wants {
+    ResourceAmounts {
         cpu_request: amount(false, "cpu").map(Quantity::milli_value).or(cpu_limit),
         cpu_limit,
         memory_request: amount(false, "memory").map(Quantity::value).or(memory_limit),
@@ -41,40 +41,48 @@ fn of(resources: Option<&ResourceRequirements>) -> Wants {
     }
 }
 
-/// What the pod as a whole asks for (`spec.resources`, KEP-2837).
-fn whole(pod: &Pod) -> Option<Wants> {
-    let wants = of(pod.spec.as_ref()?.resources.as_ref());
-    (wants != Wants::default()).then_some(wants)
+/// Pod-level resources (`spec.resources`, KEP-2837).
+fn pod_level_amounts(pod: &Pod) -> Option<ResourceAmounts> {
+    let amounts = parse_amounts(pod.spec.as_ref()?.resources.as_ref());
+    (amounts != ResourceAmounts::default()).then_some(amounts)
 }
 
-/// What this container asks for; where it has no limit, it may use all that its pod may.
-pub fn wants(pod: &Pod, container: &Container) -> Wants {
-    let (own, whole) = (of(container.resources.as_ref()), whole(pod).unwrap_or_default());
-    Wants { cpu_limit: own.cpu_limit.or(whole.cpu_limit), memory_limit: own.memory_limit.or(whole.memory_limit), ..own }
+/// Returns a container's requests and limits. A missing limit defaults to the pod-level limit.
+pub fn container_amounts(pod: &Pod, container: &Container) -> ResourceAmounts {
+    let (own, pod_level) = (parse_amounts(container.resources.as_ref()), pod_level_amounts(pod).unwrap_or_default());
+    ResourceAmounts {
+        cpu_limit: own.cpu_limit.or(pod_level.cpu_limit),
+        memory_limit: own.memory_limit.or(pod_level.memory_limit),
+        ..own
+    }
 }
 
-fn all(pod: &Pod) -> Vec<Wants> {
+fn all_container_amounts(pod: &Pod) -> Vec<ResourceAmounts> {
     let spec = pod.spec.as_ref();
     let init = spec.and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
-    let main = spec.into_iter().flat_map(mains);
-    init.iter().chain(main).map(|container| of(container.resources.as_ref())).collect()
+    let main = spec.into_iter().flat_map(main_containers);
+    init.iter().chain(main).map(|container| parse_amounts(container.resources.as_ref())).collect()
 }
 
-/// The pod's class.
+/// Returns the pod's QoS class.
 pub fn qos(pod: &Pod) -> QosClass {
-    let wants = whole(pod).map_or_else(|| all(pod), |whole| vec![whole]);
-    let some = |amount: Option<i64>| amount.is_some_and(|amount| amount > 0);
-    if !wants.iter().any(|w| some(w.cpu_request) || some(w.cpu_limit) || some(w.memory_request) || some(w.memory_limit))
-    {
+    let amounts = pod_level_amounts(pod).map_or_else(|| all_container_amounts(pod), |pod_level| vec![pod_level]);
+    let is_set = |amount: Option<i64>| amount.is_some_and(|amount| amount > 0);
+    if !amounts.iter().any(|entry| {
+        is_set(entry.cpu_request)
+            || is_set(entry.cpu_limit)
+            || is_set(entry.memory_request)
+            || is_set(entry.memory_limit)
+    }) {
         return QosClass::BestEffort;
     }
-    let full = |w: &Wants| {
-        w.cpu_limit.is_some()
-            && w.memory_limit.is_some()
-            && w.cpu_request == w.cpu_limit
-            && w.memory_request == w.memory_limit
+    let is_guaranteed = |entry: &ResourceAmounts| {
+        entry.cpu_limit.is_some()
+            && entry.memory_limit.is_some()
+            && entry.cpu_request == entry.cpu_limit
+            && entry.memory_request == entry.memory_limit
     };
-    if wants.iter().all(full) { QosClass::Guaranteed } else { QosClass::Burstable }
+    if amounts.iter().all(is_guaranteed) { QosClass::Guaranteed } else { QosClass::Burstable }
 }
 
 /// `status.qosClass`.
@@ -86,33 +94,33 @@ pub fn qos_name(class: QosClass) -> &'static str {
     }
 }
 
-/// cgroup v1 `cpu.shares` of so many thousandths.
+/// Converts millicores to cgroup v1 `cpu.shares`.
 pub fn shares(milli: i64) -> u64 {
     let milli = u64::try_from(milli).unwrap_or(0);
-    (milli.saturating_mul(1024) / 1000).clamp(LEAST_SHARES, MOST_SHARES)
+    (milli.saturating_mul(1024) / 1000).clamp(MIN_SHARES, MAX_SHARES)
 }
 
-/// CFS quota, in microseconds per 100 ms, of so many thousandths.
+/// Converts millicores to a CFS quota in microseconds per 100 ms.
 pub fn quota(milli: i64) -> i64 {
-    (milli.saturating_mul(PERIOD) / 1000).clamp(LEAST_QUOTA, MOST_QUOTA)
+    (milli.saturating_mul(CFS_PERIOD_MICROS) / 1000).clamp(MIN_QUOTA, MAX_QUOTA)
 }
 
-/// The container's cgroup limits; `memory` is what the machine has, in bytes.
+/// Returns the container's cgroup limits. `memory` is the node's capacity in bytes.
 pub fn limits(pod: &Pod, container: &Container, memory: u64) -> Limits {
-    let wants = wants(pod, container);
-    let request = wants.memory_request.unwrap_or(0).saturating_add(unclaimed(pod));
+    let amounts = container_amounts(pod, container);
+    let request = amounts.memory_request.unwrap_or(0).saturating_add(unclaimed_memory_share(pod));
     Limits {
-        cpu_shares: Some(shares(wants.cpu_request.unwrap_or(0))),
-        cpu_quota: wants.cpu_limit.map(quota),
-        cpu_period: wants.cpu_limit.map(|_| PERIOD.unsigned_abs()),
-        memory: wants.memory_limit,
+        cpu_shares: Some(shares(amounts.cpu_request.unwrap_or(0))),
+        cpu_quota: amounts.cpu_limit.map(quota),
+        cpu_period: amounts.cpu_limit.map(|_| CFS_PERIOD_MICROS.unsigned_abs()),
+        memory: amounts.memory_limit,
         pids: None,
         oom_score_adj: Some(oom_score_adj(qos(pod), request, memory)),
-        memory_request: wants.memory_request,
+        memory_request: amounts.memory_request,
     }
 }
 
-/// Who dies first when memory runs out (kubelet's rule).
+/// Computes the OOM score adjustment as the kubelet does.
 pub fn oom_score_adj(class: QosClass, request: i64, capacity: u64) -> i32 {
     match class {
         QosClass::Guaranteed => -997,
@@ -125,36 +133,37 @@ pub fn oom_score_adj(class: QosClass, request: i64, capacity: u64) -> i32 {
     }
 }
 
-/// A container's part of the memory that the pod as a whole asks for and none of its containers does.
-fn unclaimed(pod: &Pod) -> i64 {
-    let Some(asked) = whole(pod).and_then(|whole| whole.memory_request) else { return 0 };
-    let claimed = together(pod, |wants| wants.memory_request, false).unwrap_or(0);
-    let containers = i64::try_from(all(pod).len()).unwrap_or(i64::MAX).max(1);
-    asked.saturating_sub(claimed).max(0) / containers
+/// Each container's equal share of the pod-level memory request that no container requests itself.
+fn unclaimed_memory_share(pod: &Pod) -> i64 {
+    let Some(requested) = pod_level_amounts(pod).and_then(|pod_level| pod_level.memory_request) else { return 0 };
+    let claimed = aggregate(pod, |amounts| amounts.memory_request, false).unwrap_or(0);
+    let containers = i64::try_from(all_container_amounts(pod).len()).unwrap_or(i64::MAX).max(1);
+    requested.saturating_sub(claimed).max(0) / containers
 }
 
-/// What the containers come to: those that run together, or the largest one before them. With `every`, `None` if one has none.
-fn together(pod: &Pod, amount: fn(&Wants) -> Option<i64>, every: bool) -> Option<i64> {
+/// Returns the sum over regular and sidecar containers, or the largest init container if that is greater. With
+/// `require_all`, returns `None` if any container lacks the amount.
+fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all: bool) -> Option<i64> {
     let spec = pod.spec.as_ref();
     let init = spec.and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
-    let main = spec.into_iter().flat_map(mains);
-    let amount = |container: &Container| amount(&of(container.resources.as_ref()));
+    let main = spec.into_iter().flat_map(main_containers);
+    let amount = |container: &Container| amount(&parse_amounts(container.resources.as_ref()));
     let sidecars = init.iter().filter(|container| container.restart_policy.as_deref() == Some("Always"));
-    let long: Vec<Option<i64>> = main.chain(sidecars).map(amount).collect();
-    let first: Vec<Option<i64>> = init.iter().map(amount).collect();
-    if every && long.iter().chain(&first).any(Option::is_none) {
+    let long_running: Vec<Option<i64>> = main.chain(sidecars).map(amount).collect();
+    let init_amounts: Vec<Option<i64>> = init.iter().map(amount).collect();
+    if require_all && long_running.iter().chain(&init_amounts).any(Option::is_none) {
         return None;
     }
-    let sum = long.into_iter().flatten().fold(0_i64, i64::saturating_add);
-    Some(first.into_iter().flatten().max().unwrap_or(0).max(sum))
+    let sum = long_running.into_iter().flatten().fold(0_i64, i64::saturating_add);
+    Some(init_amounts.into_iter().flatten().max().unwrap_or(0).max(sum))
 }
 
-/// Limits of the pod's own cgroup: shares, quota, memory. What the pod does not say as a whole its containers say
-/// together, the last two only if every one of them does.
+/// Returns the CPU shares, CPU quota and memory limit of the pod's cgroup. Values not set at pod level are aggregated
+/// from the containers; quota and memory only if every container has a limit.
 pub fn pod_limits(pod: &Pod) -> (Option<u64>, Option<i64>, Option<i64>) {
-    let whole = whole(pod).unwrap_or_default();
-    let request = whole.cpu_request.or_else(|| together(pod, |wants| wants.cpu_request, false));
-    let cpu = whole.cpu_limit.or_else(|| together(pod, |wants| wants.cpu_limit, true));
-    let memory = whole.memory_limit.or_else(|| together(pod, |wants| wants.memory_limit, true));
+    let pod_level = pod_level_amounts(pod).unwrap_or_default();
+    let request = pod_level.cpu_request.or_else(|| aggregate(pod, |amounts| amounts.cpu_request, false));
+    let cpu = pod_level.cpu_limit.or_else(|| aggregate(pod, |amounts| amounts.cpu_limit, true));
+    let memory = pod_level.memory_limit.or_else(|| aggregate(pod, |amounts| amounts.memory_limit, true));
     (request.map(shares), cpu.map(quota), memory)
 }

@@ -1,23 +1,23 @@
-//! Limits, resolver, image names.
+//! Tests for limits, DNS settings, hostnames and image references.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use super::security::security;
-use super::{Resolver, hostname, image_reference, pod_spec, resolv_conf, resources};
+use super::{DnsSettings, hostname, image_reference, pod_spec, resolv_conf, resources};
 use k8s_openapi::api::core::v1::{Container, Pod};
-use raftsman_runtime::border::QosClass;
+use raftsman_runtime::interface::QosClass;
 use serde_json::{Value, json};
 
 fn pod(spec: Value) -> Pod {
     serde_json::from_value(json!({"metadata": {"name": "p", "namespace": "ns", "uid": "u"}, "spec": spec})).unwrap()
 }
 
-fn resolver() -> Resolver {
+fn resolver() -> DnsSettings {
     let host = "# made\nsearch corp.example\nnameserver 9.9.9.9\noptions edns0\n".to_owned();
-    Resolver { cluster: "10.96.0.10".parse().unwrap(), domain: "cluster.local".to_owned(), host }
+    DnsSettings { cluster: "10.96.0.10".parse().unwrap(), domain: "cluster.local".to_owned(), host }
 }
 
 #[test]
-fn resolvers_follow_the_policy() {
+fn resolv_conf_follows_dns_policy() {
     let containers = json!([{"name": "c"}]);
     let cluster = "search ns.svc.cluster.local svc.cluster.local cluster.local corp.example\nnameserver 10.96.0.10\noptions ndots:5\n";
     let host = "search corp.example\nnameserver 9.9.9.9\noptions edns0\n";
@@ -41,8 +41,8 @@ fn resolvers_follow_the_policy() {
 }
 
 #[test]
-fn a_server_on_the_hosts_loopback_is_no_pods() {
-    let conf = |host: &str, spec: Value| resolv_conf(&pod(spec), &Resolver { host: host.to_owned(), ..resolver() });
+fn host_loopback_servers_are_dropped_for_pod_network() {
+    let conf = |host: &str, spec: Value| resolv_conf(&pod(spec), &DnsSettings { host: host.to_owned(), ..resolver() });
     let (own, hosts) = (
         json!({"dnsPolicy": "Default", "containers": []}),
         json!({"dnsPolicy": "Default", "hostNetwork": true, "containers": []}),
@@ -54,7 +54,7 @@ fn a_server_on_the_hosts_loopback_is_no_pods() {
 }
 
 #[test]
-fn classes_follow_requests_and_limits() {
+fn qos_class_follows_requests_and_limits() {
     let class = |resources: Value| resources::qos(&pod(json!({"containers": [{"name": "c", "resources": resources}]})));
     assert_eq!(class(json!({})), QosClass::BestEffort);
     assert_eq!(class(json!({"limits": {"cpu": "1", "memory": "1Gi"}})), QosClass::Guaranteed);
@@ -89,7 +89,7 @@ fn limits_are_in_the_kernels_units() {
 }
 
 #[test]
-fn a_pod_has_limits_as_a_whole() {
+fn applies_pod_level_resources() {
     let shared = pod(json!({
         "resources": {"limits": {"cpu": "2", "memory": "512Mi"}, "requests": {"cpu": "1", "memory": "256Mi"}},
         "containers": [
@@ -102,7 +102,7 @@ fn a_pod_has_limits_as_a_whole() {
     let [own, none] = [0, 1].map(|at| resources::limits(&shared, &containers[at], 1 << 30));
     assert_eq!((own.cpu_shares, own.cpu_quota, own.memory), (Some(256), Some(200_000), Some(128 << 20)));
     assert_eq!((none.cpu_shares, none.cpu_quota, none.memory), (Some(2), Some(200_000), Some(512 << 20)));
-    // Of 256 MiB one asks for 64; the others are for both.
+    // One container requests 64 of the 256 MiB; the rest is split between both.
     assert_eq!((own.oom_score_adj, none.oom_score_adj), (Some(844), Some(907)));
     assert_eq!(resources::qos(&shared), QosClass::Burstable);
     let whole = json!({"cpu": "1", "memory": "1Gi"});
@@ -111,7 +111,7 @@ fn a_pod_has_limits_as_a_whole() {
 }
 
 #[test]
-fn groups_of_the_image_are_left_out_when_the_pod_is_strict() {
+fn strict_policy_omits_image_groups() {
     let strict = |policy: Value| {
         let context = json!({"supplementalGroups": [7], "fsGroup": 8, "supplementalGroupsPolicy": policy});
         let pod = pod(json!({"securityContext": context, "containers": [{"name": "c"}]}));
@@ -123,13 +123,13 @@ fn groups_of_the_image_are_left_out_when_the_pod_is_strict() {
 }
 
 #[test]
-fn a_pod_sets_the_kernel_for_itself_only() {
-    let made = |name: &str, more: &str| {
+fn only_namespaced_sysctls_are_allowed() {
+    let build = |name: &str, host_flag: &str| {
         let mut spec = json!({"containers": [], "securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
-        spec[more] = json!(true);
+        spec[host_flag] = json!(true);
         pod_spec(&pod(spec), "n1", None, &resolver(), false).map(|spec| spec.sysctls).map_err(|error| error.0)
     };
-    for (name, more, fine) in [
+    for (name, host_flag, allowed) in [
         ("net.core.somaxconn", "hostIPC", true),
         ("net/ipv4/ip_unprivileged_port_start", "hostIPC", true),
         ("kernel.shm_rmid_forced", "hostNetwork", true),
@@ -140,10 +140,13 @@ fn a_pod_sets_the_kernel_for_itself_only() {
         ("kernel/core_pattern", "hostPID", false),
     ] {
         let dotted = name.replace('/', ".");
-        match made(name, more) {
-            Ok(sysctls) => assert!(fine && sysctls == [(dotted, "1".to_owned())], "{name} {more}: {sysctls:?}"),
+        match build(name, host_flag) {
+            Ok(sysctls) => assert!(allowed && sysctls == [(dotted, "1".to_owned())], "{name} {host_flag}: {sysctls:?}"),
             Err(error) => {
-                assert!(!fine && error.contains(&format!("forbidden sysctl: \"{dotted}\"")), "{name} {more}: {error}")
+                assert!(
+                    !allowed && error.contains(&format!("forbidden sysctl: \"{dotted}\"")),
+                    "{name} {host_flag}: {error}"
+                )
             }
         }
     }
@@ -164,7 +167,7 @@ fn images_without_tag_are_latest() {
 }
 
 #[test]
-fn host_names_fit() {
+fn hostnames_are_truncated_and_overridden() {
     let mut long = pod(json!({"containers": []}));
     long.metadata.name = Some(format!("{}-x", "a".repeat(62)));
     assert_eq!(hostname(&long), "a".repeat(62));
@@ -179,15 +182,18 @@ fn host_names_fit() {
     let spec = pod_spec(&pod(named), "n1", None, &resolver(), false).unwrap();
     assert_eq!((spec.hostname.as_str(), spec.fqdn), ("a.b.example", None));
     let bad = pod(json!({"hostAliases": [{"ip": "x", "hostnames": ["a"]}], "containers": []}));
-    assert_eq!(pod_spec(&bad, "n1", None, &resolver(), false).unwrap_err().0, "hostAliases: \"x\" is no address");
+    assert_eq!(
+        pod_spec(&bad, "n1", None, &resolver(), false).unwrap_err().0,
+        "hostAliases: \"x\" is not a valid IP address"
+    );
 }
 
 #[test]
-fn the_full_name_is_the_host_name_if_the_kernel_takes_it() {
+fn set_hostname_as_fqdn_respects_kernel_limit() {
     let named = |hostname: &str, subdomain: &str| {
         let spec = json!({"hostname": hostname, "subdomain": subdomain, "setHostnameAsFQDN": true, "containers": []});
-        let made = pod_spec(&pod(spec), "n1", None, &resolver(), false);
-        made.map_or_else(|error| error.0, |spec| spec.nodename().to_owned())
+        let result = pod_spec(&pod(spec), "n1", None, &resolver(), false);
+        result.map_or_else(|error| error.0, |spec| spec.nodename().to_owned())
     };
     assert_eq!([named("h", "s"), named("h", "")], ["h.s.ns.svc.cluster.local", "h"]);
     assert_eq!(named(&"h".repeat(41), "s").len(), 64);

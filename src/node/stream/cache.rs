@@ -1,10 +1,11 @@
-//! The desired state on disk, so that the agent starts without masters. Secrets are readable by root only.
+//! On-disk cache of the desired state, so that the agent can start without masters. Secrets are readable only by root.
 //!
-//! One file an object, replaced atomically by one thread. Nothing is lost if a file is: a full sync brings it again.
+//! Each object is one file, replaced atomically by a single writer thread. A lost file is harmless: the next full sync
+//! restores it.
 
-use crate::contain::caught_now;
 use crate::error::AgentError;
-use crate::world::Name;
+use crate::object_cache::Name;
+use crate::panic_guard::catch_panic_sync;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use tokio::sync::oneshot;
 
-/// Where the stream stands.
+/// The persisted position of the stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Position {
@@ -22,78 +23,74 @@ pub struct Position {
     pub revision: u64,
     /// The epoch of the last complete sync. A cluster that was never restored has epoch 0.
     pub epoch: u64,
-    /// Masters that were learnt.
+    /// Master addresses learned from the stream.
     pub masters: Vec<String>,
-    /// How many of them vote; 0: nobody has said so.
+    /// The number of voting masters; 0 if unknown.
     pub voters: usize,
-    /// Orphaned pods: restored masters do not know them, and they run until their removal is ordered.
+    /// Orphaned pods: unknown to the restored masters, they keep running until their removal is ordered.
     pub kept: BTreeSet<Name>,
     /// UIDs of volumes whose delete order came back with rolled-back masters, and may have been withdrawn since.
     pub void_orders: BTreeSet<String>,
 }
 
-enum Step {
+enum Command {
     Put(PathBuf, Bytes),
     Remove(PathBuf),
     Flush(oneshot::Sender<()>),
 }
 
-/// The directory, and the thread that writes to it.
+/// The cache directory and its writer thread.
 pub struct Cache {
     dir: PathBuf,
-    steps: mpsc::Sender<Step>,
+    commands: mpsc::Sender<Command>,
 }
 
-/// An object as it was kept.
-pub struct Kept {
-    /// Its resource.
+pub struct CachedObject {
     pub resource: String,
-    /// Its name.
     pub name: Name,
-    /// The object.
     pub json: Vec<u8>,
 }
 
-const POSITION: &str = "position.json";
+const POSITION_FILE: &str = "position.json";
 const NO_NAMESPACE: &str = "_";
 
-fn make_dir(dir: &Path) -> std::io::Result<()> {
+fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+fn write_atomic(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     if let Some(parent) = path.parent() {
-        make_dir(parent)?;
+        create_private_dir(parent)?;
     }
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".tmp~");
-    let draft = path.with_file_name(name);
-    let _ = fs::remove_file(&draft);
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
+    let temp_path = path.with_file_name(name);
+    let _ = fs::remove_file(&temp_path);
+    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_path)?;
     file.write_all(bytes)?;
-    fs::rename(&draft, path)
+    fs::rename(&temp_path, path)
 }
 
-fn work(steps: &mpsc::Receiver<Step>) {
-    for step in steps {
-        match caught_now(|| carry_out(step)) {
+fn run_writer(commands: &mpsc::Receiver<Command>) {
+    for command in commands {
+        match catch_panic_sync(|| execute(command)) {
             Ok(Ok(())) => {}
             Ok(Err((path, error))) => {
-                tracing::warn!(path = %path.display(), %error, "cannot keep the desired state on disk");
+                tracing::warn!(path = %path.display(), %error, "failed to write the desired state cache");
             }
-            Err(panic) => drop(panic.log("", "keeping the desired state on disk")),
+            Err(panic) => drop(panic.log("", "writing the desired state cache")),
         }
     }
 }
 
-fn carry_out(step: Step) -> Result<(), (PathBuf, std::io::Error)> {
-    match step {
-        Step::Put(path, bytes) => write(&path, &bytes).map_err(|error| (path, error)),
-        Step::Remove(path) => match fs::remove_file(&path) {
+fn execute(command: Command) -> Result<(), (PathBuf, std::io::Error)> {
+    match command {
+        Command::Put(path, bytes) => write_atomic(&path, &bytes).map_err(|error| (path, error)),
+        Command::Remove(path) => match fs::remove_file(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err((path, error)),
             _ => Ok(()),
         },
-        Step::Flush(done) => {
+        Command::Flush(done) => {
             let _ = done.send(());
             Ok(())
         }
@@ -101,16 +98,17 @@ fn carry_out(step: Step) -> Result<(), (PathBuf, std::io::Error)> {
 }
 
 impl Cache {
-    /// Opens the directory and starts its thread.
+    /// Opens the directory and starts the writer thread.
     ///
     /// # Errors
-    /// The directory cannot be made.
+    ///
+    /// The directory cannot be created.
     pub fn open(dir: PathBuf) -> Result<Self, AgentError> {
-        make_dir(&dir).map_err(|error| AgentError::file(&dir, error))?;
-        let (steps, receiver) = mpsc::channel();
-        let spawned = std::thread::Builder::new().name("desired-state".to_owned()).spawn(move || work(&receiver));
+        create_private_dir(&dir).map_err(|error| AgentError::file(&dir, error))?;
+        let (commands, receiver) = mpsc::channel();
+        let spawned = std::thread::Builder::new().name("desired-state".to_owned()).spawn(move || run_writer(&receiver));
         spawned.map_err(|error| AgentError::file(&dir, error))?;
-        Ok(Self { dir, steps })
+        Ok(Self { dir, commands })
     }
 
     fn path(&self, resource: &str, name: &Name) -> PathBuf {
@@ -118,40 +116,37 @@ impl Cache {
         self.dir.join(resource.replace('/', "~")).join(namespace).join(&name.1)
     }
 
-    fn step(&self, step: Step) {
-        if self.steps.send(step).is_err() {
-            tracing::warn!("the desired state is no longer kept on disk: its thread has ended");
+    fn send(&self, command: Command) {
+        if self.commands.send(command).is_err() {
+            tracing::warn!("desired state cache is disabled: its writer thread has exited");
         }
     }
 
-    /// Keeps an object.
     pub fn put(&self, resource: &str, name: &Name, json: Bytes) {
-        self.step(Step::Put(self.path(resource, name), json));
+        self.send(Command::Put(self.path(resource, name), json));
     }
 
-    /// Forgets an object.
     pub fn remove(&self, resource: &str, name: &Name) {
-        self.step(Step::Remove(self.path(resource, name)));
+        self.send(Command::Remove(self.path(resource, name)));
     }
 
-    /// Keeps the position.
-    pub fn position(&self, position: &Position) {
+    pub fn save_position(&self, position: &Position) {
         if let Ok(json) = serde_json::to_vec(position) {
-            self.step(Step::Put(self.dir.join(POSITION), json.into()));
+            self.send(Command::Put(self.dir.join(POSITION_FILE), json.into()));
         }
     }
 
-    /// Waits until all of the above is done.
+    /// Waits until all queued writes have finished.
     pub async fn flush(&self) {
         let (done, wait) = oneshot::channel();
-        self.step(Step::Flush(done));
+        self.send(Command::Flush(done));
         let _ = wait.await;
     }
 
-    /// What an earlier agent kept. What cannot be read is left out.
-    pub fn load(&self) -> (Position, Vec<Kept>) {
-        let position = fs::read(self.dir.join(POSITION)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        let mut kept = Vec::new();
+    /// Loads the cache left by a previous agent, skipping unreadable files.
+    pub fn load(&self) -> (Position, Vec<CachedObject>) {
+        let position = fs::read(self.dir.join(POSITION_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        let mut objects = Vec::new();
         for resource in entries(&self.dir) {
             for namespace in entries(&resource) {
                 for object in entries(&namespace) {
@@ -165,11 +160,15 @@ impl Cache {
                     };
                     let namespace = file_name(&namespace);
                     let namespace = if namespace == NO_NAMESPACE { String::new() } else { namespace };
-                    kept.push(Kept { resource: file_name(&resource).replace('~', "/"), name: (namespace, name), json });
+                    objects.push(CachedObject {
+                        resource: file_name(&resource).replace('~', "/"),
+                        name: (namespace, name),
+                        json,
+                    });
                 }
             }
         }
-        (position.unwrap_or_default(), kept)
+        (position.unwrap_or_default(), objects)
     }
 }
 

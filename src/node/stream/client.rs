@@ -1,11 +1,11 @@
-//! Which master is spoken to.
+//! Connects to a master, and fails over to the next one with backoff.
 
-use super::desired::Desired;
+use super::desired::DesiredState;
 use super::outbox::Outbox;
-use super::session::{Ended, Speaker, session};
-use crate::contain::caught;
+use super::session::{SessionContext, SessionEnd, run_session};
 use crate::error::AgentError;
-use crate::promise::Standing;
+use crate::fencing::LeaseEpoch;
+use crate::panic_guard::catch_panic;
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use parking_lot::RwLock;
@@ -20,18 +20,18 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity as TlsIdentity, Uri};
 use x509_parser::pem::parse_x509_pem;
 
-/// TCP's handshake.
-pub(crate) const CONNECT: Duration = Duration::from_secs(1);
-/// TCP's handshake and that of TLS.
-const HANDSHAKE: Duration = Duration::from_secs(2);
-/// The first renewal is answered within this, if any master can.
-const FIRST_RENEWAL: Duration = Duration::from_millis(500);
-/// Between two attempts of a host whose node name another host holds.
+/// For the TCP handshake.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// For the TCP and TLS handshakes together.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The first lease renewal completes within this time if any master can grant it.
+const FIRST_RENEWAL_TIMEOUT: Duration = Duration::from_millis(500);
+/// Applies while another host is registered under this node's name.
 const NAME_TAKEN_RETRY_DELAY: Duration = Duration::from_secs(2);
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// This host's certificate, its key, and the authority it trusts.
+/// This host's certificate and key, and the CA that it trusts.
 #[derive(Clone)]
 pub struct Identity {
     /// `ca.crt`.
@@ -43,9 +43,10 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// From the pki directory.
+    /// Loads the files from the PKI directory.
     ///
     /// # Errors
+    ///
     /// A file cannot be read.
     pub fn load(dir: &Path) -> Result<Self, AgentError> {
         let read = |name: &str| {
@@ -55,13 +56,13 @@ impl Identity {
         Ok(Self { ca: read("ca.crt")?, certificate: read("host.crt")?, key: read("host.key")? })
     }
 
-    /// When the certificate ends, if that can be read.
-    pub fn end(&self) -> Option<Timestamp> {
+    /// Returns the certificate's expiry time, or `None` if it cannot be parsed.
+    pub fn not_after(&self) -> Option<Timestamp> {
         let (_, pem) = parse_x509_pem(self.certificate.as_bytes()).ok()?;
         Timestamp::from_second(pem.parse_x509().ok()?.validity().not_after.timestamp()).ok()
     }
 
-    pub(crate) fn channel(&self, master: &str) -> Result<Endpoint, tonic::transport::Error> {
+    pub(crate) fn endpoint(&self, master: &str) -> Result<Endpoint, tonic::transport::Error> {
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(&self.ca))
             .identity(TlsIdentity::from_pem(&self.certificate, &self.key));
@@ -69,72 +70,71 @@ impl Identity {
     }
 }
 
-/// Keeps a stream to some master, for ever.
+/// Maintains a stream to one of the masters.
 pub struct Client {
-    /// Who we are.
     pub identity: Identity,
-    /// The cluster's id.
     pub cluster_id: String,
-    /// The node's name.
     pub node: String,
-    /// This host's address, which tells it from a clone.
+    /// This host's address, which distinguishes it from a clone.
     pub address: std::net::IpAddr,
-    /// Masters of the configuration, `ip:port`.
+    /// The configured masters, as `ip:port`.
     pub masters: Vec<String>,
-    /// What is to be said.
     pub outbox: Arc<Outbox>,
-    /// What was heard.
-    pub desired: Desired,
-    /// The row of renewals under which the node stands.
-    pub standing: watch::Receiver<Standing>,
-    /// Masters as far as they are known, for the renewals.
-    pub known: Arc<RwLock<Vec<String>>>,
-    /// Told when a sign of life was sent that a leader has heard.
-    pub heard: watch::Sender<Option<tokio::time::Instant>>,
+    pub desired: DesiredState,
+    /// The current epoch of the node's fencing lease.
+    pub lease_epoch: watch::Receiver<LeaseEpoch>,
+    /// All known masters, shared with the lease renewal task.
+    pub known_masters: Arc<RwLock<Vec<String>>>,
+    /// The send time of the latest heartbeat that the leader acknowledged.
+    pub last_acked_heartbeat: watch::Sender<Option<tokio::time::Instant>>,
 }
 
 impl Client {
     fn masters(&self) -> Vec<String> {
         let mut all: Vec<String> = Vec::new();
         for master in self.desired.position().masters.iter().chain(&self.masters) {
-            let plain = master.trim_start_matches("https://").trim_end_matches('/').to_owned();
-            if !all.contains(&plain) {
-                all.push(plain);
+            let address = master.trim_start_matches("https://").trim_end_matches('/').to_owned();
+            if !all.contains(&address) {
+                all.push(address);
             }
         }
         all
     }
 
-    /// Speaks with one master after another until `shutdown`.
+    /// Streams from one master after another until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
-        let mut at: usize = rand::rng().random_range(0..self.masters().len().max(1));
-        *self.known.write() = self.masters();
-        // A stream that begins before the first renewal is answered must begin again.
-        let _ = tokio::time::timeout(FIRST_RENEWAL, self.standing.wait_for(|standing| standing.epoch != 0)).await;
+        let mut index: usize = rand::rng().random_range(0..self.masters().len().max(1));
+        *self.known_masters.write() = self.masters();
+        // A stream that starts before the first lease renewal would have to be restarted.
+        let _ = tokio::time::timeout(
+            FIRST_RENEWAL_TIMEOUT,
+            self.lease_epoch.wait_for(|lease_epoch| lease_epoch.epoch != 0),
+        )
+        .await;
         let mut failures: u32 = 0;
         while !shutdown.is_cancelled() {
             let masters = self.masters();
-            self.known.write().clone_from(&masters);
-            let Some(master) = masters.get(at % masters.len().max(1)).cloned() else {
+            self.known_masters.write().clone_from(&masters);
+            let Some(master) = masters.get(index % masters.len().max(1)).cloned() else {
                 tracing::error!("no masters are configured");
                 break;
             };
             let mut welcomed = false;
             tokio::select! {
-                () = self.speak(&master, &mut welcomed) => {}
+                () = self.stream_to(&master, &mut welcomed) => {}
                 () = shutdown.cancelled() => break,
             }
             self.desired.disconnected();
-            self.known.write().clone_from(&self.masters());
-            at = at.wrapping_add(1);
+            self.known_masters.write().clone_from(&self.masters());
+            index = index.wrapping_add(1);
             failures = if welcomed { 0 } else { failures.saturating_add(1) };
-            // The others are tried at once; after a round of refusals, a pause.
+            // Try the other masters immediately; back off only after a full round of failures.
             let rounds = failures / u32::try_from(masters.len().max(1)).unwrap_or(1);
             if rounds > 0 {
-                let most = FIRST_PAUSE.saturating_mul(1 << rounds.min(6)).min(LONGEST_PAUSE);
-                let pause = most.mul_f64(rand::rng().random_range(0.5..1.0));
+                let limit = INITIAL_BACKOFF.saturating_mul(1 << rounds.min(6)).min(MAX_BACKOFF);
+                let delay = limit.mul_f64(rand::rng().random_range(0.5..1.0));
                 tokio::select! {
-                    () = tokio::time::sleep(pause) => {}
+                    () = tokio::time::sleep(delay) => {}
                     () = shutdown.cancelled() => break,
                 }
             }
@@ -142,10 +142,10 @@ impl Client {
         self.desired.flush().await;
     }
 
-    async fn speak(&mut self, master: &str, welcomed: &mut bool) {
-        let channel = match self.identity.channel(master) {
-            Ok(endpoint) => reach(&endpoint).await,
-            Err(error) => Err(chain(&error)),
+    async fn stream_to(&mut self, master: &str, welcomed: &mut bool) {
+        let channel = match self.identity.endpoint(master) {
+            Ok(endpoint) => connect_channel(&endpoint).await,
+            Err(error) => Err(error_chain(&error)),
         };
         let channel = match channel {
             Ok(channel) => channel,
@@ -154,55 +154,56 @@ impl Client {
                 return;
             }
             Err(error) => {
-                tracing::debug!(master, error, "cannot reach master");
+                tracing::debug!(master, error, "failed to connect to master");
                 return;
             }
         };
         tracing::info!(master, "connected");
-        let speaker = Speaker {
+        let context = SessionContext {
             cluster_id: &self.cluster_id,
             node: &self.node,
             address: self.address,
             outbox: &self.outbox,
-            standing: self.standing.clone(),
-            known: &self.known,
-            heard: &self.heard,
+            lease_epoch: self.lease_epoch.clone(),
+            known_masters: &self.known_masters,
+            last_acked_heartbeat: &self.last_acked_heartbeat,
         };
-        match caught(session(&speaker, channel, &mut self.desired, welcomed)).await {
-            Ok(Ended::NameTaken(reason)) => {
+        match catch_panic(run_session(&context, channel, &mut self.desired, welcomed)).await {
+            Ok(SessionEnd::NameTaken(reason)) => {
                 tracing::error!(master, reason, "another host is registered under this node's name");
                 *welcomed = false;
                 tokio::time::sleep(NAME_TAKEN_RETRY_DELAY).await;
             }
-            Ok(ended) => tracing::warn!(master, reason = %ended, "stream ended, going on with the next master"),
+            Ok(ended) => tracing::warn!(master, reason = %ended, "stream ended; trying the next master"),
             Err(panic) => {
-                panic.log("", "listening to a master");
-                // As after a refusal: the next masters are asked at once, then with pauses.
+                panic.log("", "handling the stream from a master");
+                // Count as a failure, so that repeated panics back off.
                 *welcomed = false;
             }
         }
     }
 }
 
-/// Connects, or gives up: the connector's own bound ends with TCP's handshake, and a master that is lost during that of TLS
-/// never says another word.
-pub(crate) async fn reach(endpoint: &Endpoint) -> Result<Channel, String> {
-    match tokio::time::timeout(HANDSHAKE, endpoint.connect_with_connector(tower::service_fn(connect))).await {
-        Ok(connected) => connected.map_err(|error| chain(&error)),
-        Err(_) => Err(format!("the connection was not ready within {HANDSHAKE:?}")),
+/// Connects with an overall timeout. The connector's own timeout covers only TCP, so a master that is lost during the
+/// TLS handshake would block forever.
+pub(crate) async fn connect_channel(endpoint: &Endpoint) -> Result<Channel, String> {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, endpoint.connect_with_connector(tower::service_fn(connect_tcp))).await
+    {
+        Ok(connected) => connected.map_err(|error| error_chain(&error)),
+        Err(_) => Err(format!("the connection was not ready within {HANDSHAKE_TIMEOUT:?}")),
     }
 }
 
-async fn connect(to: Uri) -> std::io::Result<TokioIo<TcpStream>> {
-    let address = to.authority().map_or("", |address| address.as_str());
-    let stream = tokio::time::timeout(CONNECT, TcpStream::connect(address)).await??;
+async fn connect_tcp(uri: Uri) -> std::io::Result<TokioIo<TcpStream>> {
+    let address = uri.authority().map_or("", |address| address.as_str());
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     stream.set_nodelay(true)?;
-    raftsman_runtime::resend_soon(stream.as_fd());
+    raftsman_runtime::cap_tcp_rto(stream.as_fd());
     Ok(TokioIo::new(stream))
 }
 
-/// An error with its causes.
-pub(super) fn chain(error: &dyn std::error::Error) -> String {
+/// Formats an error with its sources.
+pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {
@@ -219,13 +220,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_master_that_is_lost_during_the_handshake_is_given_up() {
-        // Connections are made to it, and nobody ever answers.
+    async fn times_out_when_tls_handshake_stalls() {
+        // Connections succeed, but the server never responds.
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = silent.local_addr().unwrap();
         let endpoint = Endpoint::new(format!("https://{address}")).unwrap();
         let endpoint = endpoint.tls_config(ClientTlsConfig::new().domain_name("m1")).unwrap();
-        let error = reach(&endpoint).await.unwrap_err();
+        let error = connect_channel(&endpoint).await.unwrap_err();
         assert!(error.contains("not ready within"), "{error}");
     }
 }

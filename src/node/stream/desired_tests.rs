@@ -1,8 +1,8 @@
-//! What masters say, and what is left of it on disk.
+//! Tests for applying and persisting the desired state.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use super::{Cache, Desired, Told};
-use crate::world::{Change, Name, World};
+use super::{Cache, DesiredState, SyncEvent};
+use crate::object_cache::{Change, Name, ObjectCache};
 use parking_lot::RwLock;
 use raftsman_proto::v1::{Delete, MasterList, Put, Synced, Welcome};
 use serde_json::{Value, json};
@@ -15,9 +15,9 @@ fn name(name: &str) -> Name {
     ("ns".to_owned(), name.to_owned())
 }
 
-fn open(dir: &Path) -> (Desired, Arc<RwLock<World>>, mpsc::UnboundedReceiver<Told>) {
-    let (world, (sender, told)) = (Arc::default(), mpsc::unbounded_channel());
-    (Desired::new(Cache::open(dir.to_owned()).unwrap(), Arc::clone(&world), sender), world, told)
+fn open(dir: &Path) -> (DesiredState, Arc<RwLock<ObjectCache>>, mpsc::UnboundedReceiver<SyncEvent>) {
+    let (objects, (sender, events)) = (Arc::default(), mpsc::unbounded_channel());
+    (DesiredState::new(Cache::open(dir.to_owned()).unwrap(), Arc::clone(&objects), sender), objects, events)
 }
 
 fn put(resource: &str, name: &str, revision: u64) -> Put {
@@ -35,12 +35,12 @@ fn welcome(epoch: u64) -> Welcome {
     Welcome { epoch, masters: vec!["10.0.0.1:6444".to_owned()], voters: 1 }
 }
 
-fn pods(world: &RwLock<World>) -> Vec<String> {
-    world.read().pods().map(|(name, _)| name.1.clone()).collect()
+fn pods(objects: &RwLock<ObjectCache>) -> Vec<String> {
+    objects.read().pods().map(|(name, _)| name.1.clone()).collect()
 }
 
 #[tokio::test]
-async fn it_outlives_the_agent_and_secrets_are_private() {
+async fn state_survives_restart_and_secrets_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let (mut desired, ..) = open(dir.path());
     desired.connected(&welcome(3), 1);
@@ -56,50 +56,50 @@ async fn it_outlives_the_agent_and_secrets_are_private() {
     });
     desired.synced(&Synced { revision: 10 });
     let masters = vec!["10.0.0.1:6444".to_owned(), "10.0.0.4:6444".to_owned()];
-    desired.masters(&MasterList { masters, voters: 1 });
+    desired.update_masters(&MasterList { masters, voters: 1 });
     desired.flush().await;
     let mode = std::fs::metadata(dir.path().join("secrets/ns/s")).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode, 0o600);
     std::fs::write(dir.path().join("pods/ns/broken"), "{").unwrap();
-    let (desired, world, _told) = open(dir.path());
-    assert_eq!(pods(&world), ["a"]);
-    assert!(world.read().secret("ns", "s").is_some());
+    let (desired, objects, _events) = open(dir.path());
+    assert_eq!(pods(&objects), ["a"]);
+    assert!(objects.read().secret("ns", "s").is_some());
     let position = desired.position();
     assert_eq!((position.revision, position.epoch), (10, 3));
     assert_eq!((position.masters.len(), position.voters), (2, 1));
 }
 
 #[tokio::test]
-async fn absence_counts_in_a_complete_sync_only() {
+async fn only_a_complete_sync_removes_absent_objects() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut desired, world, mut told) = open(dir.path());
+    let (mut desired, objects, mut events) = open(dir.path());
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "a", 1));
     desired.put(put("pods", "b", 2));
-    assert!(told.try_recv().is_err(), "half a picture was acted on");
+    assert!(events.try_recv().is_err(), "changes were published before the sync completed");
     desired.synced(&Synced { revision: 2 });
-    assert_eq!(told.try_recv().unwrap(), Told::Changed(vec![Change::Pod(name("a")), Change::Pod(name("b"))]));
-    assert_eq!(told.try_recv().unwrap(), Told::Synced(1));
-    // Broken off before its end: nothing is forgotten.
+    assert_eq!(events.try_recv().unwrap(), SyncEvent::Changed(vec![Change::Pod(name("a")), Change::Pod(name("b"))]));
+    assert_eq!(events.try_recv().unwrap(), SyncEvent::Synced(1));
+    // An interrupted sync removes nothing.
     desired.disconnected();
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "b", 2));
     desired.disconnected();
-    assert_eq!(pods(&world), ["a", "b"]);
+    assert_eq!(pods(&objects), ["a", "b"]);
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "b", 2));
     desired.synced(&Synced { revision: 4 });
-    assert_eq!(pods(&world), ["b"]);
-    // A later one says nothing about the others.
+    assert_eq!(pods(&objects), ["b"]);
+    // A later `Synced` does not remove other objects.
     desired.put(put("pods", "c", 5));
     desired.synced(&Synced { revision: 5 });
-    assert_eq!(pods(&world), ["b", "c"]);
+    assert_eq!(pods(&objects), ["b", "c"]);
 }
 
 #[tokio::test]
-async fn after_a_restore_unknown_pods_stay_until_told() {
+async fn unknown_pods_survive_restore_until_deleted() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut desired, world, mut told) = open(dir.path());
+    let (mut desired, objects, mut events) = open(dir.path());
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "a", 50));
     desired.put(put("services", "s", 51));
@@ -110,11 +110,11 @@ async fn after_a_restore_unknown_pods_stay_until_told() {
         desired.synced(&Synced { revision: 7 });
         desired.disconnected();
     }
-    assert_eq!(pods(&world), ["a"]);
-    assert_eq!(world.read().services().count(), 0);
-    while told.try_recv().is_ok() {}
+    assert_eq!(pods(&objects), ["a"]);
+    assert_eq!(objects.read().services().count(), 0);
+    while events.try_recv().is_ok() {}
     desired.gone("a".to_owned());
-    assert!(told.try_recv().is_err(), "a kept pod was given up");
+    assert!(events.try_recv().is_err(), "an orphaned pod was reported as gone");
     desired.connected(&welcome(2), 1);
     desired.delete(Delete {
         resource: "pods".to_owned(),
@@ -123,7 +123,7 @@ async fn after_a_restore_unknown_pods_stay_until_told() {
         revision: 8,
     });
     desired.synced(&Synced { revision: 8 });
-    assert!(pods(&world).is_empty());
+    assert!(pods(&objects).is_empty());
 }
 
 fn object(resource: &str, namespace: &str, name: &str, json: Value) -> Put {
@@ -131,26 +131,26 @@ fn object(resource: &str, namespace: &str, name: &str, json: Value) -> Put {
 }
 
 /// A node that has synced pod `a`, which needs Secret `s`, at revision 50 of an epoch.
-fn with_pod(dir: &Path, epoch: u64) -> (Desired, Arc<RwLock<World>>, mpsc::UnboundedReceiver<Told>) {
-    let (mut desired, world, mut told) = open(dir);
+fn with_pod(dir: &Path, epoch: u64) -> (DesiredState, Arc<RwLock<ObjectCache>>, mpsc::UnboundedReceiver<SyncEvent>) {
+    let (mut desired, objects, mut events) = open(dir);
     desired.connected(&welcome(epoch), 1);
     let spec = json!({"nodeName": "n1", "containers": [], "imagePullSecrets": [{"name": "s"}]});
     desired.put(object("pods", "ns", "a", json!({"metadata": {"namespace": "ns", "uid": "a"}, "spec": spec})));
     desired.put(put("secrets", "s", 1));
     desired.synced(&Synced { revision: 50 });
     desired.disconnected();
-    while told.try_recv().is_ok() {}
-    (desired, world, told)
+    while events.try_recv().is_ok() {}
+    (desired, objects, events)
 }
 
 #[tokio::test]
 async fn a_first_restore_and_a_rollback_keep_unknown_pods() {
     for (epoch, revision, kept) in [(7, 1000, true), (0, 20, true), (0, 60, false)] {
         let dir = tempfile::tempdir().unwrap();
-        let (mut desired, world, _told) = with_pod(dir.path(), 0);
+        let (mut desired, objects, _events) = with_pod(dir.path(), 0);
         desired.connected(&welcome(epoch), 1);
         desired.synced(&Synced { revision });
-        let survivors = (pods(&world).len(), world.read().secret("ns", "s").is_some());
+        let survivors = (pods(&objects).len(), objects.read().secret("ns", "s").is_some());
         assert_eq!(survivors, (usize::from(kept), kept), "epoch {epoch}, revision {revision}");
         assert_eq!((desired.position().epoch, desired.position().revision), (epoch, revision));
     }
@@ -164,19 +164,19 @@ async fn an_interrupted_sync_hides_no_restore_even_across_a_restart() {
     desired.put(put("services", "web", 1000));
     desired.disconnected();
     desired.flush().await;
-    let (mut desired, world, mut told) = open(dir.path());
+    let (mut desired, objects, mut events) = open(dir.path());
     desired.connected(&welcome(7), 1);
-    // The answer to a status report may overtake the sync.
+    // The response to a status report may overtake the sync.
     desired.gone("a".to_owned());
     desired.synced(&Synced { revision: 1000 });
-    assert_eq!(pods(&world), ["a"]);
-    assert!(std::iter::from_fn(|| told.try_recv().ok()).all(|news| news != Told::Gone("a".to_owned())));
+    assert_eq!(pods(&objects), ["a"]);
+    assert!(std::iter::from_fn(|| events.try_recv().ok()).all(|event| event != SyncEvent::Gone("a".to_owned())));
 }
 
 #[tokio::test]
 async fn an_orphaned_pod_ends_only_when_its_node_object_names_its_uid() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut desired, world, _told) = with_pod(dir.path(), 0);
+    let (mut desired, objects, _events) = with_pod(dir.path(), 0);
     desired.connected(&welcome(7), 1);
     desired.synced(&Synced { revision: 1000 });
     desired.delete(Delete {
@@ -186,22 +186,22 @@ async fn an_orphaned_pod_ends_only_when_its_node_object_names_its_uid() {
         revision: 1001,
     });
     for (order, kept) in [("other", true), ("other,a", false)] {
-        let annotations = json!({raftsman_api::orphans::REMOVE_PODS: order});
+        let annotations = json!({raftsman_api::orphans::REMOVE_PODS_ANNOTATION: order});
         desired.put(object("nodes", "", "n1", json!({"metadata": {"annotations": annotations}})));
         desired.synced(&Synced { revision: 1002 });
-        let world = world.read();
-        let left = [world.pod(&name("a")).is_some(), world.secret("ns", "s").is_some()];
-        assert_eq!((left, world.freshness.orphaned_pods.len()), ([kept; 2], usize::from(kept)), "{order}");
+        let objects = objects.read();
+        let left = [objects.pod(&name("a")).is_some(), objects.secret("ns", "s").is_some()];
+        assert_eq!((left, objects.freshness.orphaned_pods.len()), ([kept; 2], usize::from(kept)), "{order}");
     }
 }
 
 #[tokio::test]
 async fn volumes_are_current_only_on_the_stream_that_sent_them() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut desired, world, _told) = open(dir.path());
+    let (mut desired, objects, _events) = open(dir.path());
     let current = || {
-        let world = world.read();
-        (world.freshness.epoch, world.current_volumes().count())
+        let objects = objects.read();
+        (objects.freshness.epoch, objects.current_volumes().count())
     };
     desired.connected(&welcome(7), 1);
     desired.put(object("persistentvolumes", "", "pv", json!({})));
@@ -229,14 +229,14 @@ async fn a_delete_order_that_returns_with_a_rollback_is_void_also_after_a_restar
     // The node has seen the volume at revision 40, and the cluster at 50.
     for (ordered_at, revision, void) in [(45, 46, true), (10, 60, true), (55, 60, false)] {
         let dir = tempfile::tempdir().unwrap();
-        let lives = [(volume(40, "Retain"), 50, false), (volume(ordered_at, "Delete"), revision, void)];
-        for (put, revision, void) in lives.into_iter().chain([(volume(ordered_at, "Delete"), 70, void)]) {
-            let (mut desired, world, _told) = open(dir.path());
+        let runs = [(volume(40, "Retain"), 50, false), (volume(ordered_at, "Delete"), revision, void)];
+        for (put, revision, void) in runs.into_iter().chain([(volume(ordered_at, "Delete"), 70, void)]) {
+            let (mut desired, objects, _events) = open(dir.path());
             desired.connected(&welcome(0), 1);
             desired.put(put);
             desired.synced(&Synced { revision });
             desired.flush().await;
-            assert_eq!(world.read().freshness.void_orders.contains("v"), void, "{ordered_at} at {revision}");
+            assert_eq!(objects.read().freshness.void_orders.contains("v"), void, "{ordered_at} at {revision}");
         }
     }
 }
@@ -255,15 +255,15 @@ async fn a_recycle_order_counts_only_when_synced_in_its_epoch_and_not_rolled_bac
     // The node has seen revision 50 of epoch 3.
     for (epoch, revision, current, void) in [(3, 60, true, false), (7, 1000, false, false), (3, 20, true, true)] {
         let dir = tempfile::tempdir().unwrap();
-        let (mut desired, world, _told) = with_pod(dir.path(), 3);
-        let is_void = || world.read().freshness.void_orders.contains("v");
+        let (mut desired, objects, _events) = with_pod(dir.path(), 3);
+        let is_void = || objects.read().freshness.void_orders.contains("v");
         desired.connected(&welcome(epoch), 1);
         desired.put(volume("Released"));
-        assert!(!world.read().has_current_recycle_order("pv"), "the sync is incomplete");
+        assert!(!objects.read().has_current_recycle_order("pv"), "the sync is incomplete");
         // The full sync, then an unrelated change.
         for revision in [revision, revision + 1] {
             desired.synced(&Synced { revision });
-            let is_current = world.read().has_current_recycle_order("pv");
+            let is_current = objects.read().has_current_recycle_order("pv");
             assert_eq!((is_current, is_void()), (current, void), "epoch {epoch}, revision {revision}");
         }
         desired.put(volume("Failed"));

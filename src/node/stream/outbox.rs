@@ -1,4 +1,4 @@
-//! What the agent has to say, kept until a master has answered.
+//! Queues the agent's reports and resends them until a master acknowledges them.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -12,13 +12,13 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-const RESEND: Duration = Duration::from_secs(10);
-const AFTER_ERROR: Duration = Duration::from_secs(1);
-const MOST_EVENTS: usize = 512;
+const RESEND_INTERVAL: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_EVENTS: usize = 512;
 
-/// Status first, then the end.
+/// The order matters: a pod's status sorts before its removal, and pod reports before all others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Subject {
+enum ReportKind {
     Status,
     Admission,
     Gone,
@@ -32,143 +32,142 @@ enum Subject {
 struct Pending {
     sequence: u64,
     message: Message,
-    /// Not before; `None`: not sent on this stream.
-    again: Option<Instant>,
+    /// `None` if not yet sent on this stream.
+    resend_at: Option<Instant>,
 }
 
 #[derive(Default)]
 struct Inner {
     sequence: u64,
-    pending: BTreeMap<(String, Subject), Pending>,
+    pending: BTreeMap<(String, ReportKind), Pending>,
     node: Option<Bytes>,
     node_sent: bool,
     events: VecDeque<EventReport>,
 }
 
-/// Reports on their way, the newest of each kind for each pod.
+/// Unacknowledged reports: the latest of each kind for each pod.
 #[derive(Default)]
 pub struct Outbox {
     inner: Mutex<Inner>,
-    news: Notify,
+    notify: Notify,
 }
 
-/// What an answer was about.
+/// The outcome of a report, as given by a master.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answered {
-    /// The pod's uid.
+pub struct ReportResult {
     pub uid: String,
-    /// The masters no longer have the pod.
+    /// The pod no longer exists on the masters.
     pub gone: bool,
-    /// A leader's word was given, in answer to these words.
-    pub word: Option<String>,
-    /// What went wrong; it will be sent again.
+    /// The text of the request, if the leader granted it.
+    pub grant: Option<String>,
+    /// Why the report failed. It will be resent.
     pub error: Option<String>,
 }
 
 impl Outbox {
-    /// A pod's status.
+    /// Queues a pod's status.
     pub fn report(&self, report: PodReport) {
         let uid = report.uid.clone();
-        self.put(uid, Subject::Status, |sequence| Message::Pod(PodReport { sequence, ..report }));
+        self.put(uid, ReportKind::Status, |sequence| Message::Pod(PodReport { sequence, ..report }));
     }
 
-    /// A leader's word is asked for.
+    /// Queues a request for a fencing grant.
     pub fn admission(&self, admission: PodAdmission) {
         let uid = admission.uid.clone();
-        self.put(uid, Subject::Admission, |sequence| Message::Admission(PodAdmission { sequence, ..admission }));
+        self.put(uid, ReportKind::Admission, |sequence| Message::Admission(PodAdmission { sequence, ..admission }));
     }
 
-    /// A pod has ended and nothing of it is left.
+    /// Reports that a pod has terminated and is fully cleaned up.
     pub fn gone(&self, gone: PodGone) {
         let uid = gone.uid.clone();
-        self.put(uid, Subject::Gone, |sequence| Message::Gone(PodGone { sequence, ..gone }));
+        self.put(uid, ReportKind::Gone, |sequence| Message::Gone(PodGone { sequence, ..gone }));
     }
 
-    /// What the API is to show of a static pod.
+    /// Queues the mirror pod of a static pod.
     pub fn mirror(&self, mirror: PodMirror) {
         let name = format!("{}/{}", mirror.namespace, mirror.name);
-        self.put(name, Subject::Mirror, |sequence| Message::Mirror(PodMirror { sequence, ..mirror }));
+        self.put(name, ReportKind::Mirror, |sequence| Message::Mirror(PodMirror { sequence, ..mirror }));
     }
 
-    /// What was done to a volume.
+    /// Queues the result of a volume operation.
     pub fn volume(&self, report: VolumeReport) {
         let uid = report.uid.clone();
-        self.put(uid, Subject::Volume, |sequence| Message::Volume(VolumeReport { sequence, ..report }));
+        self.put(uid, ReportKind::Volume, |sequence| Message::Volume(VolumeReport { sequence, ..report }));
     }
 
-    /// The drivers of volumes that the node has.
+    /// Reports the node's CSI drivers.
     pub fn drivers(&self, json: Bytes) {
-        self.put(String::new(), Subject::Drivers, |sequence| Message::Drivers(DriversReport { json, sequence }));
+        self.put(String::new(), ReportKind::Drivers, |sequence| Message::Drivers(DriversReport { json, sequence }));
     }
 
-    /// The drivers of devices that the node has.
+    /// Reports the node's device drivers.
     pub fn device_drivers(&self, drivers: Vec<String>) {
         let report = |sequence| Message::DeviceDrivers(DeviceDriversReport { drivers, sequence });
-        self.put(String::new(), Subject::DeviceDrivers, report);
+        self.put(String::new(), ReportKind::DeviceDrivers, report);
     }
 
-    fn put(&self, uid: String, subject: Subject, make: impl FnOnce(u64) -> Message) {
+    fn put(&self, uid: String, kind: ReportKind, build: impl FnOnce(u64) -> Message) {
         let mut inner = self.inner.lock();
         inner.sequence += 1;
         let sequence = inner.sequence;
-        let pending = Pending { sequence, message: make(sequence), again: None };
-        inner.pending.insert((uid, subject), pending);
-        self.news.notify_one();
+        let pending = Pending { sequence, message: build(sequence), resend_at: None };
+        inner.pending.insert((uid, kind), pending);
+        self.notify.notify_one();
     }
 
-    /// The node's own object.
+    /// Queues the Node object if it has changed.
     pub fn node(&self, json: Bytes) {
         let mut inner = self.inner.lock();
         if inner.node.as_ref() != Some(&json) {
             inner.node = Some(json);
             inner.node_sent = false;
-            self.news.notify_one();
+            self.notify.notify_one();
         }
     }
 
-    /// The node's own object once more: the masters do not have it as it was said.
-    pub fn node_again(&self) {
+    /// Resends the Node object, because the masters' copy differs from the last report.
+    pub fn resend_node(&self) {
         self.inner.lock().node_sent = false;
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
-    /// An Event. The oldest go when no master listens for long.
+    /// Queues an Event, dropping the oldest if the queue is full.
     pub fn event(&self, event: EventReport) {
         let mut inner = self.inner.lock();
-        if inner.events.len() >= MOST_EVENTS {
+        if inner.events.len() >= MAX_EVENTS {
             inner.events.pop_front();
         }
         inner.events.push_back(event);
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
-    /// This pod has a status that no master has acknowledged.
+    /// Whether the pod has an unacknowledged status.
     pub fn is_pending(&self, uid: &str) -> bool {
-        self.inner.lock().pending.contains_key(&(uid.to_owned(), Subject::Status))
+        self.inner.lock().pending.contains_key(&(uid.to_owned(), ReportKind::Status))
     }
 
-    /// Waits until masters have answered all that was said of pods.
-    pub async fn emptied(&self) {
-        // Masters of before there were drivers do not answer what is said of them.
-        while self.inner.lock().pending.keys().any(|(_, subject)| *subject < Subject::Volume) {
+    /// Waits until all pod reports are acknowledged.
+    pub async fn wait_for_pod_acks(&self) {
+        // Older masters do not acknowledge driver reports.
+        while self.inner.lock().pending.keys().any(|(_, kind)| *kind < ReportKind::Volume) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// There is something new to send.
-    pub async fn news(&self) {
-        self.news.notified().await;
+    /// Waits until there is something new to send.
+    pub async fn notified(&self) {
+        self.notify.notified().await;
     }
 
-    /// A new stream: nothing was sent on it yet.
+    /// Marks everything as unsent, for a new stream.
     pub fn reconnected(&self) {
         let mut inner = self.inner.lock();
         inner.node_sent = false;
-        inner.pending.values_mut().for_each(|pending| pending.again = None);
-        self.news.notify_one();
+        inner.pending.values_mut().for_each(|pending| pending.resend_at = None);
+        self.notify.notify_one();
     }
 
-    /// Gives what is due to `send`, until that is full (false).
+    /// Passes all due messages to `send`, stopping when it returns `false` (full).
     pub fn flush(&self, now: Instant, mut send: impl FnMut(NodeMessage) -> bool) {
         let mut inner = self.inner.lock();
         let wrap = |message: Message| NodeMessage { message: Some(message) };
@@ -180,14 +179,17 @@ impl Outbox {
             }
             inner.node_sent = true;
         }
-        let mut due: Vec<&mut Pending> =
-            inner.pending.values_mut().filter(|pending| pending.again.is_none_or(|again| again <= now)).collect();
+        let mut due: Vec<&mut Pending> = inner
+            .pending
+            .values_mut()
+            .filter(|pending| pending.resend_at.is_none_or(|resend_at| resend_at <= now))
+            .collect();
         due.sort_by_key(|pending| pending.sequence);
         for pending in due {
             if !send(wrap(pending.message.clone())) {
                 return;
             }
-            pending.again = Some(now + RESEND);
+            pending.resend_at = Some(now + RESEND_INTERVAL);
         }
         while let Some(event) = inner.events.pop_front() {
             if !send(wrap(Message::Event(event.clone()))) {
@@ -197,28 +199,28 @@ impl Outbox {
         }
     }
 
-    /// A master's answer. `None`: it is about something that was replaced since.
-    pub fn answered(&self, sequence: u64, error: &str, gone: bool, now: Instant) -> Option<Answered> {
+    /// Handles a master's response. Returns `None` if the report has since been superseded.
+    pub fn acknowledge(&self, sequence: u64, error: &str, gone: bool, now: Instant) -> Option<ReportResult> {
         let mut inner = self.inner.lock();
         let key = inner.pending.iter().find(|(_, pending)| pending.sequence == sequence).map(|(key, _)| key.clone())?;
         let uid = key.0.clone();
-        if gone || (error.is_empty() && key.1 == Subject::Gone) {
-            inner.pending.remove(&(uid.clone(), Subject::Volume));
-            inner.pending.remove(&(uid.clone(), Subject::Status));
-            inner.pending.remove(&(uid.clone(), Subject::Admission));
-            inner.pending.remove(&(uid.clone(), Subject::Gone));
-            return Some(Answered { uid, gone: true, word: None, error: None });
+        if gone || (error.is_empty() && key.1 == ReportKind::Gone) {
+            inner.pending.remove(&(uid.clone(), ReportKind::Volume));
+            inner.pending.remove(&(uid.clone(), ReportKind::Status));
+            inner.pending.remove(&(uid.clone(), ReportKind::Admission));
+            inner.pending.remove(&(uid.clone(), ReportKind::Gone));
+            return Some(ReportResult { uid, gone: true, grant: None, error: None });
         }
         if error.is_empty() {
-            let word = match inner.pending.remove(&key).map(|pending| pending.message) {
+            let grant = match inner.pending.remove(&key).map(|pending| pending.message) {
                 Some(Message::Admission(admission)) => Some(admission.promise),
                 _ => None,
             };
-            return Some(Answered { uid, gone: false, word, error: None });
+            return Some(ReportResult { uid, gone: false, grant, error: None });
         }
         if let Some(pending) = inner.pending.get_mut(&key) {
-            pending.again = Some(now + AFTER_ERROR);
+            pending.resend_at = Some(now + RETRY_DELAY);
         }
-        Some(Answered { uid, gone: false, word: None, error: Some(error.to_owned()) })
+        Some(ReportResult { uid, gone: false, grant: None, error: Some(error.to_owned()) })
     }
 }

@@ -1,8 +1,8 @@
-//! Reports until they are answered.
+//! Tests for resending and acknowledging reports.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use super::Outbox;
-use super::outbox::Answered;
+use super::outbox::ReportResult;
 use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{EventReport, PodGone, PodReport};
 use std::time::Duration;
@@ -12,7 +12,7 @@ fn report(uid: &str, status: &'static str) -> PodReport {
     PodReport { uid: uid.to_owned(), status: status.into(), ..PodReport::default() }
 }
 
-/// (what, sequence) of everything that is due.
+/// Returns a summary and the sequence number of each due message.
 fn due(outbox: &Outbox, now: Instant) -> Vec<(String, u64)> {
     let mut sent = Vec::new();
     outbox.flush(now, |message| {
@@ -28,8 +28,8 @@ fn due(outbox: &Outbox, now: Instant) -> Vec<(String, u64)> {
     sent
 }
 
-fn words(sent: Vec<(String, u64)>) -> Vec<String> {
-    sent.into_iter().map(|(word, _)| word).collect()
+fn summaries(sent: Vec<(String, u64)>) -> Vec<String> {
+    sent.into_iter().map(|(summary, _)| summary).collect()
 }
 
 #[test]
@@ -38,30 +38,30 @@ fn the_newest_report_of_a_pod_is_sent_once_until_it_is_due_again() {
     outbox.report(report("a", "1"));
     outbox.report(report("b", "1"));
     outbox.report(report("a", "2"));
-    assert_eq!(words(due(&outbox, now)), ["b 1", "a 2"]);
+    assert_eq!(summaries(due(&outbox, now)), ["b 1", "a 2"]);
     assert!(due(&outbox, now + Duration::from_secs(9)).is_empty());
-    assert_eq!(words(due(&outbox, now + Duration::from_secs(10))), ["b 1", "a 2"]);
+    assert_eq!(summaries(due(&outbox, now + Duration::from_secs(10))), ["b 1", "a 2"]);
     outbox.reconnected();
-    assert_eq!(words(due(&outbox, now + Duration::from_secs(11))), ["b 1", "a 2"]);
+    assert_eq!(summaries(due(&outbox, now + Duration::from_secs(11))), ["b 1", "a 2"]);
 }
 
 #[test]
-fn answers_end_what_they_are_about() {
+fn responses_settle_matching_reports() {
     let (outbox, now) = (Outbox::default(), Instant::now());
     outbox.report(report("a", "1"));
     let (_, old) = due(&outbox, now)[0].clone();
     outbox.report(report("a", "2"));
-    // Too late: it was replaced.
-    assert_eq!(outbox.answered(old, "", false, now), None);
+    // Stale: the report was superseded.
+    assert_eq!(outbox.acknowledge(old, "", false, now), None);
     let (_, new) = due(&outbox, now)[0].clone();
-    let refused = Answered { uid: "a".to_owned(), gone: false, word: None, error: Some("busy".to_owned()) };
-    assert_eq!(outbox.answered(new, "busy", false, now), Some(refused));
+    let failed = ReportResult { uid: "a".to_owned(), gone: false, grant: None, error: Some("busy".to_owned()) };
+    assert_eq!(outbox.acknowledge(new, "busy", false, now), Some(failed));
     assert!(due(&outbox, now).is_empty());
-    assert_eq!(words(due(&outbox, now + Duration::from_secs(1))), ["a 2"]);
+    assert_eq!(summaries(due(&outbox, now + Duration::from_secs(1))), ["a 2"]);
     outbox.gone(PodGone { uid: "a".to_owned(), ..PodGone::default() });
-    assert_eq!(words(due(&outbox, now + Duration::from_secs(1))), ["a gone"]);
-    let gone = Answered { uid: "a".to_owned(), gone: true, word: None, error: None };
-    assert_eq!(outbox.answered(new, "", true, now), Some(gone));
+    assert_eq!(summaries(due(&outbox, now + Duration::from_secs(1))), ["a gone"]);
+    let gone = ReportResult { uid: "a".to_owned(), gone: true, grant: None, error: None };
+    assert_eq!(outbox.acknowledge(new, "", true, now), Some(gone));
     assert!(!outbox.is_pending("a"));
     assert!(due(&outbox, now + Duration::from_secs(60)).is_empty());
 }
@@ -72,8 +72,8 @@ fn a_full_stream_loses_nothing() {
     outbox.node("{}".into());
     outbox.report(report("a", "1"));
     outbox.event(EventReport { reason: "E".to_owned(), ..EventReport::default() });
-    for room in 0..3 {
-        let mut left = room;
+    for capacity in 0..3 {
+        let mut left = capacity;
         outbox.reconnected();
         outbox.flush(now, |_| {
             let sent = left > 0;
@@ -82,9 +82,9 @@ fn a_full_stream_loses_nothing() {
         });
     }
     outbox.reconnected();
-    assert_eq!(words(due(&outbox, now)), ["node", "a 1", "E"]);
+    assert_eq!(summaries(due(&outbox, now)), ["node", "a 1", "E"]);
     outbox.node("{}".into());
     assert!(due(&outbox, now).is_empty());
-    outbox.node_again();
-    assert_eq!(words(due(&outbox, now)), ["node"]);
+    outbox.resend_node();
+    assert_eq!(summaries(due(&outbox, now)), ["node"]);
 }

@@ -1,9 +1,9 @@
-//! One stream to one master, from Hello to its end.
+//! A single stream to one master, from `Hello` until it ends.
 
-use super::beat::Beats;
-use super::desired::Desired;
-use super::outbox::{Answered, Outbox};
-use crate::promise::Standing;
+use super::desired::DesiredState;
+use super::heartbeat::Heartbeats;
+use super::outbox::{Outbox, ReportResult};
+use crate::fencing::LeaseEpoch;
 use parking_lot::RwLock;
 use raftsman_proto::v1::master_message::Message as FromMaster;
 use raftsman_proto::v1::masters_client::MastersClient;
@@ -15,148 +15,146 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-/// Without an acknowledgement for so long, another master is asked.
-pub const SILENCE: Duration = Duration::from_millis(2500);
-const LARGEST: usize = 64 << 20;
-const QUEUE: usize = 256;
+/// The node fails over to another master after receiving nothing for this long.
+pub const IDLE_TIMEOUT: Duration = Duration::from_millis(2500);
+const MAX_MESSAGE_SIZE: usize = 64 << 20;
+const QUEUE_CAPACITY: usize = 256;
 
-/// Why a stream has ended.
 #[derive(Debug, thiserror::Error)]
-pub enum Ended {
-    /// The master refused or broke off.
+pub enum SessionEnd {
+    /// The master rejected or aborted the stream.
     #[error("{0}")]
     Status(String),
     /// Another host holds this node's name.
     #[error("{0}")]
     NameTaken(String),
-    /// The master ended it in good order.
+    /// The master closed the stream cleanly.
     #[error("the master closed the stream")]
     Closed,
-    /// The promise had ended and was given anew: first the masters tell everything.
-    #[error("the node's renewals were broken for a while")]
-    Broken,
-    /// No acknowledgement came.
-    #[error("no heartbeat was acknowledged for {SILENCE:?}")]
-    Silent,
+    /// The fencing lease expired and was acquired again, which requires a new full sync.
+    #[error("the node's lease renewals were interrupted")]
+    LeaseEpochChanged,
+    #[error("no heartbeat was acknowledged for {IDLE_TIMEOUT:?}")]
+    TimedOut,
 }
 
-/// Who speaks.
-pub struct Speaker<'a> {
-    /// The cluster's id.
+pub struct SessionContext<'a> {
     pub cluster_id: &'a str,
-    /// The node's name.
     pub node: &'a str,
-    /// This host's address.
     pub address: std::net::IpAddr,
-    /// What is to be said.
     pub outbox: &'a Outbox,
-    /// The row of renewals under which the node stands.
-    pub standing: watch::Receiver<Standing>,
-    /// Masters as far as they are known, for the renewals.
-    pub known: &'a RwLock<Vec<String>>,
-    /// Told when a sign of life was sent that a leader has heard.
-    pub heard: &'a watch::Sender<Option<Instant>>,
+    /// The current epoch of the node's fencing lease.
+    pub lease_epoch: watch::Receiver<LeaseEpoch>,
+    /// All known masters, shared with the lease renewal task.
+    pub known_masters: &'a RwLock<Vec<String>>,
+    /// The send time of the latest heartbeat that the leader acknowledged.
+    pub last_acked_heartbeat: &'a watch::Sender<Option<Instant>>,
 }
 
-/// Speaks with one master until the stream ends. `welcomed` is set once it has let us in.
-pub async fn session(speaker: &Speaker<'_>, channel: Channel, desired: &mut Desired, welcomed: &mut bool) -> Ended {
-    let mut standing = speaker.standing.clone();
-    // What the masters tell from here on, they knew after this row had begun.
-    let row = standing.borrow_and_update().epoch;
-    let (sender, receiver) = mpsc::channel::<NodeMessage>(QUEUE);
+/// Runs one stream until it ends. `welcomed` is set once the master has accepted the node.
+pub async fn run_session(
+    context: &SessionContext<'_>,
+    channel: Channel,
+    desired: &mut DesiredState,
+    welcomed: &mut bool,
+) -> SessionEnd {
+    let mut lease_epoch = context.lease_epoch.clone();
+    // Everything received on this stream reflects the masters' state after this lease epoch began.
+    let start_epoch = lease_epoch.borrow_and_update().epoch;
+    let (sender, receiver) = mpsc::channel::<NodeMessage>(QUEUE_CAPACITY);
     let send = |message: Message| sender.try_send(NodeMessage { message: Some(message) }).is_ok();
     let position = desired.position();
     let (revision, epoch) = (position.revision, position.epoch);
-    let (cluster_id, node) = (speaker.cluster_id.to_owned(), speaker.node.to_owned());
+    let (cluster_id, node) = (context.cluster_id.to_owned(), context.node.to_owned());
     let hello = Hello {
         cluster_id,
         node,
-        address: speaker.address.to_string(),
+        address: context.address.to_string(),
         revision,
         epoch,
         mounts_tokens: true,
         enforces_policies: true,
         detects_rollback: true,
     };
-    let mut beats = Beats::new(speaker.node, desired.carriers());
+    let mut heartbeats = Heartbeats::new(context.node, desired.announcers());
     send(Message::Hello(hello));
-    send(Message::Heartbeat(Heartbeat { sequence: beats.next() }));
-    let mut client = MastersClient::new(channel).max_decoding_message_size(LARGEST);
-    let call = timeout(SILENCE, client.connect(ReceiverStream::new(receiver))).await;
+    send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
+    let mut client = MastersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE);
+    let call = timeout(IDLE_TIMEOUT, client.connect(ReceiverStream::new(receiver))).await;
     let mut inbound = match call {
         Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return ended_by(&status),
-        Err(_) => return Ended::Silent,
+        Ok(Err(status)) => return end_from_status(&status),
+        Err(_) => return SessionEnd::TimedOut,
     };
-    let mut acknowledged = Instant::now();
+    let mut last_received = Instant::now();
     loop {
         tokio::select! {
             message = inbound.message() => match message {
                 Ok(Some(message)) => {
-                    // Whatever comes, it comes from a master that serves.
-                    acknowledged = Instant::now();
+                    // Any message shows that the master is serving.
+                    last_received = Instant::now();
                     let Some(message) = message.message else { continue };
                     match message {
                         FromMaster::Welcome(welcome) => {
                             *welcomed = true;
-                            desired.connected(&welcome, row);
-                            speaker.outbox.reconnected();
+                            desired.connected(&welcome, start_epoch);
+                            context.outbox.reconnected();
                         }
                         FromMaster::Masters(list) => {
-                            speaker.known.write().clone_from(&list.masters);
-                            desired.masters(&list);
+                            context.known_masters.write().clone_from(&list.masters);
+                            desired.update_masters(&list);
                         }
                         FromMaster::PoliciesFollow(_) => desired.policies_follow(),
                         FromMaster::HeartbeatAck(ack) => {
-                            let heard = beats.heard(ack.sequence);
-                            // Until everything was told, what is known may be of before this stream.
-                            if heard.is_some() && *welcomed && desired.is_complete() {
-                                speaker.heard.send_replace(heard);
+                            let sent_at = heartbeats.acknowledge(ack.sequence);
+                            // Until the full sync is complete, the cache may predate this stream.
+                            if sent_at.is_some() && *welcomed && desired.is_complete() {
+                                context.last_acked_heartbeat.send_replace(sent_at);
                             }
                         }
                         FromMaster::Put(put) => desired.put(put),
                         FromMaster::Delete(delete) => desired.delete(delete),
                         FromMaster::Synced(synced) => desired.synced(&synced),
-                        FromMaster::Answer(answer) => {
+                        FromMaster::Answer(response) => {
                             let now = Instant::now();
-                            let about = speaker.outbox.answered(answer.sequence, &answer.error, answer.gone, now);
-                            match about {
-                                Some(about) if about.gone => desired.gone(about.uid),
-                                Some(Answered { uid, word: Some(word), .. }) => desired.word(uid, word),
-                                Some(Answered { uid, error: Some(error), .. }) => {
-                                    tracing::warn!(uid, error, "a master could not take a report; it is sent again");
+                            let result = context.outbox.acknowledge(response.sequence, &response.error, response.gone, now);
+                            match result {
+                                Some(result) if result.gone => desired.gone(result.uid),
+                                Some(ReportResult { uid, grant: Some(grant), .. }) => desired.on_grant(uid, grant),
+                                Some(ReportResult { uid, error: Some(error), .. }) => {
+                                    tracing::warn!(uid, error, "master failed to apply a report; will resend");
                                 }
                                 _ => {}
                             }
                         }
                     }
                 }
-                Ok(None) => return Ended::Closed,
-                Err(status) => return ended_by(&status),
+                Ok(None) => return SessionEnd::Closed,
+                Err(status) => return end_from_status(&status),
             },
-            Ok(()) = standing.changed() => return Ended::Broken,
-            () = beats.due() => {
-                if acknowledged.elapsed() > SILENCE {
-                    return Ended::Silent;
+            Ok(()) = lease_epoch.changed() => return SessionEnd::LeaseEpochChanged,
+            () = heartbeats.due() => {
+                if last_received.elapsed() > IDLE_TIMEOUT {
+                    return SessionEnd::TimedOut;
                 }
-                send(Message::Heartbeat(Heartbeat { sequence: beats.next() }));
-                desired.keep_position();
+                send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
+                desired.save_position();
                 if *welcomed {
-                    speaker.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
+                    context.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
                 }
             }
-            () = speaker.outbox.news(), if *welcomed => {
-                speaker.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
+            () = context.outbox.notified(), if *welcomed => {
+                context.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
             }
         }
     }
 }
 
-fn ended_by(status: &tonic::Status) -> Ended {
+fn end_from_status(status: &tonic::Status) -> SessionEnd {
     if status.code() == tonic::Code::AlreadyExists {
-        return Ended::NameTaken(status.message().to_owned());
+        return SessionEnd::NameTaken(status.message().to_owned());
     }
     // A certificate that the master rejects shows only in the cause of a "transport error".
-    let cause = std::error::Error::source(status).map(|cause| format!(" ({})", super::client::chain(cause)));
-    Ended::Status(format!("{}: {}{}", status.code(), status.message(), cause.unwrap_or_default()))
+    let cause = std::error::Error::source(status).map(|cause| format!(" ({})", super::client::error_chain(cause)));
+    SessionEnd::Status(format!("{}: {}{}", status.code(), status.message(), cause.unwrap_or_default()))
 }

@@ -1,11 +1,11 @@
 use async_trait::async_trait;
-use raftsman_runtime::border::{Collected, Collection, ImageInfo, Images, PullSecret, ResolvedImage, RuntimeError};
+use raftsman_runtime::interface::{GcPolicy, GcResult, ImageInfo, Images, PullSecret, ResolvedImage, RuntimeError};
 use std::path::Path;
 
-/// Every image is here but those whose name contains `absent`, and for pods without a secret also `private`.
+/// Has every image, except those whose name contains `absent` or, without a pull secret, `private`.
 pub struct FakeImages;
 
-fn absent(reference: &str, secrets: &[PullSecret]) -> bool {
+fn is_absent(reference: &str, secrets: &[PullSecret]) -> bool {
     reference.contains("absent") || (reference.contains("private") && secrets.is_empty())
 }
 
@@ -16,11 +16,11 @@ fn image(reference: &str) -> ResolvedImage {
 #[async_trait]
 impl Images for FakeImages {
     async fn resolve(&self, reference: &str, secrets: &[PullSecret]) -> Result<Option<ResolvedImage>, RuntimeError> {
-        Ok((!absent(reference, secrets)).then(|| image(reference)))
+        Ok((!is_absent(reference, secrets)).then(|| image(reference)))
     }
 
     async fn pull(&self, reference: &str, secrets: &[PullSecret]) -> Result<ResolvedImage, RuntimeError> {
-        match absent(reference, secrets) {
+        match is_absent(reference, secrets) {
             true => Err(RuntimeError::ImagePull(format!("{reference}: not found"))),
             false => Ok(image(reference)),
         }
@@ -38,9 +38,9 @@ impl Images for FakeImages {
         Ok(name.to_owned())
     }
 
-    async fn mount(&self, image_id: &str, at: &Path) -> Result<(), RuntimeError> {
-        std::fs::create_dir_all(at).unwrap();
-        std::fs::write(at.join("id"), image_id).unwrap();
+    async fn mount(&self, image_id: &str, target: &Path) -> Result<(), RuntimeError> {
+        std::fs::create_dir_all(target).unwrap();
+        std::fs::write(target.join("id"), image_id).unwrap();
         Ok(())
     }
 
@@ -48,8 +48,8 @@ impl Images for FakeImages {
         Ok(vec![ImageInfo { id: "sha256:a".to_owned(), names: vec!["a:1".to_owned()], size: 7 }])
     }
 
-    async fn collect(&self, _when: Collection) -> Result<Collected, RuntimeError> {
-        Ok(Collected::default())
+    async fn collect(&self, _policy: GcPolicy) -> Result<GcResult, RuntimeError> {
+        Ok(GcResult::default())
     }
 
     async fn prune(&self) -> Result<usize, RuntimeError> {

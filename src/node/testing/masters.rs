@@ -20,9 +20,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 
-/// What masters heard from the node.
+/// A message that the fake masters received from the node.
 #[derive(Debug, Clone)]
-pub enum Heard {
+pub enum Received {
     Hello(Hello),
     Node(Value),
     Pod(String, Value),
@@ -30,49 +30,49 @@ pub enum Heard {
     Event(String, String),
     Admission(String),
     Mirror(String, Option<Value>),
-    /// The pod's uid and the audience.
+    /// The pod's UID and the audience.
     Token(String, String),
 }
 
 type Objects = BTreeMap<(String, String, String), (u64, Value)>;
 
-/// What all masters of a test share.
+/// State shared by all fake masters of a test.
 #[derive(Default)]
 pub struct Cluster {
     revision: Mutex<u64>,
     objects: Mutex<Objects>,
-    /// So many reports are refused before one is taken.
-    pub refuse: Mutex<u32>,
-    /// Their program knows no network policies.
-    pub old: Mutex<bool>,
-    /// These pods were given away.
-    pub refuse_words: Mutex<Vec<String>>,
-    /// For how long a renewal holds; `None`: the leader does not answer.
-    pub valid: Mutex<Option<std::time::Duration>>,
-    /// What is given to those who ask for a token, if anything is.
+    /// How many pod reports to reject before accepting one.
+    pub reports_to_reject: Mutex<u32>,
+    /// Simulates masters that do not support network policies.
+    pub legacy: Mutex<bool>,
+    /// UIDs of pods whose grant requests are answered with "gone".
+    pub denied_grants: Mutex<Vec<String>>,
+    /// How long a renewed lease is valid; `None` simulates an unresponsive leader.
+    pub lease_duration: Mutex<Option<std::time::Duration>>,
+    /// The token to issue, if any.
     pub token: Mutex<Option<String>>,
-    /// What a signer issues, if it does.
+    /// The certificate to issue, if any.
     pub certificate: Mutex<Option<PodCertificateResponse>>,
-    /// The keys that certificates were asked for, each as its request.
-    pub stubs: Mutex<Vec<Bytes>>,
+    /// The stub CSR of each certificate request received.
+    pub stub_csrs: Mutex<Vec<Bytes>>,
 }
 
-/// One master on loopback.
+/// A fake master on loopback.
 pub struct FakeMaster {
     pub address: SocketAddr,
     pub cluster: Arc<Cluster>,
-    down: broadcast::Sender<Down>,
+    downstream: broadcast::Sender<Down>,
     stop: CancellationToken,
-    /// Heartbeats are not acknowledged any more.
-    pub mute: Arc<Mutex<bool>>,
+    /// Stops acknowledging heartbeats.
+    pub muted: Arc<Mutex<bool>>,
 }
 
 struct Service {
     cluster: Arc<Cluster>,
-    heard: mpsc::UnboundedSender<Heard>,
-    down: broadcast::Sender<Down>,
+    received: mpsc::UnboundedSender<Received>,
+    downstream: broadcast::Sender<Down>,
     stop: CancellationToken,
-    mute: Arc<Mutex<bool>>,
+    muted: Arc<Mutex<bool>>,
 }
 
 fn put(key: &(String, String, String), revision: u64, json: &Value) -> Down {
@@ -81,41 +81,41 @@ fn put(key: &(String, String, String), revision: u64, json: &Value) -> Down {
 }
 
 impl Service {
-    fn answer(&self, message: Up) -> Option<Down> {
-        let refused = || {
-            let mut refuse = self.cluster.refuse.lock();
-            let refused = *refuse > 0;
-            *refuse = refuse.saturating_sub(1);
-            if refused { "not now".to_owned() } else { String::new() }
+    fn handle(&self, message: Up) -> Option<Down> {
+        let next_error = || {
+            let mut reports_to_reject = self.cluster.reports_to_reject.lock();
+            let next_error = *reports_to_reject > 0;
+            *reports_to_reject = reports_to_reject.saturating_sub(1);
+            if next_error { "not now".to_owned() } else { String::new() }
         };
-        let (heard, answer) = match message {
-            Up::Hello(hello) => (Heard::Hello(hello), None),
-            Up::Heartbeat(beat) => {
-                let muted = *self.mute.lock();
-                return (!muted).then_some(Down::HeartbeatAck(HeartbeatAck { sequence: beat.sequence }));
+        let (received, response) = match message {
+            Up::Hello(hello) => (Received::Hello(hello), None),
+            Up::Heartbeat(heartbeat) => {
+                let is_muted = *self.muted.lock();
+                return (!is_muted).then_some(Down::HeartbeatAck(HeartbeatAck { sequence: heartbeat.sequence }));
             }
-            Up::Node(node) => (Heard::Node(serde_json::from_slice(&node.json).unwrap()), None),
+            Up::Node(node) => (Received::Node(serde_json::from_slice(&node.json).unwrap()), None),
             Up::Pod(pod) => {
-                let error = refused();
-                let answer = Down::Answer(Answer { sequence: pod.sequence, error: error.clone(), gone: false });
+                let error = next_error();
+                let response = Down::Answer(Answer { sequence: pod.sequence, error: error.clone(), gone: false });
                 if !error.is_empty() {
-                    return Some(answer);
+                    return Some(response);
                 }
-                (Heard::Pod(pod.uid, serde_json::from_slice(&pod.status).unwrap()), Some(answer))
+                (Received::Pod(pod.uid, serde_json::from_slice(&pod.status).unwrap()), Some(response))
             }
             Up::Gone(gone) => {
-                let answer = Down::Answer(Answer { sequence: gone.sequence, error: String::new(), gone: false });
-                (Heard::Gone(gone.uid), Some(answer))
+                let response = Down::Answer(Answer { sequence: gone.sequence, error: String::new(), gone: false });
+                (Received::Gone(gone.uid), Some(response))
             }
             Up::Admission(admission) => {
-                let gone = self.cluster.refuse_words.lock().contains(&admission.uid);
-                let answer = Down::Answer(Answer { sequence: admission.sequence, error: String::new(), gone });
-                (Heard::Admission(admission.uid), Some(answer))
+                let gone = self.cluster.denied_grants.lock().contains(&admission.uid);
+                let response = Down::Answer(Answer { sequence: admission.sequence, error: String::new(), gone });
+                (Received::Admission(admission.uid), Some(response))
             }
             Up::Mirror(mirror) => {
-                let answer = Down::Answer(Answer { sequence: mirror.sequence, error: String::new(), gone: false });
+                let response = Down::Answer(Answer { sequence: mirror.sequence, error: String::new(), gone: false });
                 let json = (!mirror.json.is_empty()).then(|| serde_json::from_slice(&mirror.json).unwrap());
-                (Heard::Mirror(mirror.name, json), Some(answer))
+                (Received::Mirror(mirror.name, json), Some(response))
             }
             Up::Drivers(DriversReport { sequence, .. }) | Up::Volume(VolumeReport { sequence, .. }) => {
                 return Some(Down::Answer(Answer { sequence, error: String::new(), gone: false }));
@@ -123,10 +123,10 @@ impl Service {
             Up::DeviceDrivers(report) => {
                 return Some(Down::Answer(Answer { sequence: report.sequence, ..Answer::default() }));
             }
-            Up::Event(event) => (Heard::Event(event.reason, event.message), None),
+            Up::Event(event) => (Received::Event(event.reason, event.message), None),
         };
-        let _ = self.heard.send(heard);
-        answer
+        let _ = self.received.send(received);
+        response
     }
 }
 
@@ -135,15 +135,15 @@ impl Masters for Service {
     type ConnectStream = ReceiverStream<Result<MasterMessage, Status>>;
 
     async fn renew(&self, _: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
-        let valid = *self.cluster.valid.lock();
-        let valid_ms = valid.map_or(0, |valid| u64::try_from(valid.as_millis()).unwrap());
-        Ok(Response::new(RenewResponse { renewed: valid.is_some(), term: 1, valid_ms }))
+        let lease_duration = *self.cluster.lease_duration.lock();
+        let valid_ms = lease_duration.map_or(0, |lease_duration| u64::try_from(lease_duration.as_millis()).unwrap());
+        Ok(Response::new(RenewResponse { renewed: lease_duration.is_some(), term: 1, valid_ms }))
     }
 
     async fn pod_token(&self, request: Request<PodTokenRequest>) -> Result<Response<PodTokenResponse>, Status> {
         let PodTokenRequest { uid, audience, .. } = request.into_inner();
         let token = self.cluster.token.lock().clone();
-        let _ = self.heard.send(Heard::Token(uid, audience));
+        let _ = self.received.send(Received::Token(uid, audience));
         match token {
             Some(token) => Ok(Response::new(PodTokenResponse { token })),
             None => Err(Status::not_found("serviceaccounts \"web\" not found")),
@@ -154,7 +154,7 @@ impl Masters for Service {
         &self,
         request: Request<PodCertificateRequest>,
     ) -> Result<Response<PodCertificateResponse>, Status> {
-        self.cluster.stubs.lock().push(request.into_inner().stub);
+        self.cluster.stub_csrs.lock().push(request.into_inner().stub);
         let issued = self.cluster.certificate.lock().clone();
         issued.map(Response::new).ok_or_else(|| Status::failed_precondition("no signer answers"))
     }
@@ -164,30 +164,30 @@ impl Masters for Service {
         let (sender, receiver) = mpsc::channel(64);
         let service = Self {
             cluster: self.cluster.clone(),
-            heard: self.heard.clone(),
-            down: self.down.clone(),
+            received: self.received.clone(),
+            downstream: self.downstream.clone(),
             stop: self.stop.clone(),
-            mute: self.mute.clone(),
+            muted: self.muted.clone(),
         };
-        let mut down = self.down.subscribe();
+        let mut downstream = self.downstream.subscribe();
         tokio::spawn(async move {
             let send = |message: Down| sender.send(Ok(MasterMessage { message: Some(message) }));
-            let mut first = vec![Down::Welcome(Welcome { epoch: 1, masters: Vec::new(), voters: 0 })];
-            if !*service.cluster.old.lock() {
-                first.push(Down::PoliciesFollow(PoliciesFollow {}));
+            let mut initial = vec![Down::Welcome(Welcome { epoch: 1, masters: Vec::new(), voters: 0 })];
+            if !*service.cluster.legacy.lock() {
+                initial.push(Down::PoliciesFollow(PoliciesFollow {}));
             }
-            first
+            initial
                 .extend(service.cluster.objects.lock().iter().map(|(key, (revision, json))| put(key, *revision, json)));
-            first.push(Down::Synced(Synced { revision: *service.cluster.revision.lock() }));
-            for message in first {
+            initial.push(Down::Synced(Synced { revision: *service.cluster.revision.lock() }));
+            for message in initial {
                 send(message).await.unwrap();
             }
             loop {
                 let next = tokio::select! {
                     () = service.stop.cancelled() => return,
-                    Ok(message) = down.recv() => Some(message),
+                    Ok(message) = downstream.recv() => Some(message),
                     message = inbound.message() => match message {
-                        Ok(Some(message)) => service.answer(message.message.unwrap()),
+                        Ok(Some(message)) => service.handle(message.message.unwrap()),
                         _ => return,
                     },
                 };
@@ -203,21 +203,20 @@ impl Masters for Service {
 }
 
 impl FakeMaster {
-    /// Listens on loopback.
-    pub async fn start(pki: &TestPki, cluster: Arc<Cluster>, heard: mpsc::UnboundedSender<Heard>) -> Self {
+    pub async fn start(pki: &TestPki, cluster: Arc<Cluster>, received: mpsc::UnboundedSender<Received>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (ca, certificate, key) = pki.host("raftsman:masters");
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(certificate, key))
             .client_ca_root(Certificate::from_pem(ca));
-        let (down, stop, mute) = (broadcast::Sender::new(64), CancellationToken::new(), Arc::default());
+        let (downstream, stop, muted) = (broadcast::Sender::new(64), CancellationToken::new(), Arc::default());
         let service = Service {
             cluster: cluster.clone(),
-            heard,
-            down: down.clone(),
+            received,
+            downstream: downstream.clone(),
             stop: stop.clone(),
-            mute: Arc::clone(&mute),
+            muted: Arc::clone(&muted),
         };
         let router = Server::builder().tls_config(tls).unwrap().add_service(MastersServer::new(service));
         let token = stop.clone();
@@ -227,25 +226,24 @@ impl FakeMaster {
                 .await
                 .unwrap();
         });
-        Self { address, cluster, down, stop, mute }
+        Self { address, cluster, downstream, stop, muted }
     }
 
-    /// The master dies.
     pub fn kill(&self) {
         self.stop.cancel();
     }
 
-    /// There are so many masters now, which all vote; nobody is at the addresses of the others.
-    pub fn count(&self, masters: u16) {
+    /// Announces this many masters, all voters. Nothing listens at the addresses of the others.
+    pub fn set_master_count(&self, masters: u16) {
         let others = (1..masters).map(|port| format!("127.0.0.1:{port}"));
         let list = MasterList {
             masters: [self.address.to_string()].into_iter().chain(others).collect(),
             voters: u32::from(masters),
         };
-        let _ = self.down.send(Down::Masters(list));
+        let _ = self.downstream.send(Down::Masters(list));
     }
 
-    /// An object is created or changed.
+    /// Creates or updates an object.
     pub fn put(&self, resource: &str, namespace: &str, name: &str, mut json: Value) {
         let revision = {
             let mut revision = self.cluster.revision.lock();
@@ -254,13 +252,13 @@ impl FakeMaster {
         };
         json["metadata"]["resourceVersion"] = Value::String(revision.to_string());
         let key = (resource.to_owned(), namespace.to_owned(), name.to_owned());
-        let _ = self.down.send(put(&key, revision, &json));
-        let _ = self.down.send(Down::Synced(Synced { revision }));
+        let _ = self.downstream.send(put(&key, revision, &json));
+        let _ = self.downstream.send(Down::Synced(Synced { revision }));
         self.cluster.objects.lock().insert(key, (revision, json));
     }
 
-    /// An object is gone; `tell`: the node hears of it.
-    pub fn delete(&self, resource: &str, namespace: &str, name: &str, tell: bool) {
+    /// Deletes an object. The node is informed only if `notify` is set.
+    pub fn delete(&self, resource: &str, namespace: &str, name: &str, notify: bool) {
         let revision = {
             let mut revision = self.cluster.revision.lock();
             *revision += 1;
@@ -268,9 +266,9 @@ impl FakeMaster {
         };
         let (resource, namespace, name) = (resource.to_owned(), namespace.to_owned(), name.to_owned());
         self.cluster.objects.lock().remove(&(resource.clone(), namespace.clone(), name.clone()));
-        if tell {
-            let _ = self.down.send(Down::Delete(Delete { resource, namespace, name, revision }));
-            let _ = self.down.send(Down::Synced(Synced { revision }));
+        if notify {
+            let _ = self.downstream.send(Down::Delete(Delete { resource, namespace, name, revision }));
+            let _ = self.downstream.send(Down::Synced(Synced { revision }));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Rooms and masters in memory, for tests of the whole agent in one process.
+//! In-memory fakes of the runtime, the network and the masters, for in-process tests of the whole agent.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod images;
@@ -8,7 +8,7 @@ mod pki;
 mod pods;
 
 pub use images::FakeImages;
-pub use masters::{Cluster, FakeMaster, Heard};
+pub use masters::{Cluster, FakeMaster, Received};
 pub use network::FakeNetwork;
 pub use pki::TestPki;
 pub use pods::FakePods;

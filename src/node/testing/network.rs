@@ -3,10 +3,10 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use ipnet::IpNet;
 use parking_lot::Mutex;
-use raftsman_api::backend::{Backend, Reach};
-use raftsman_network::border::{
-    HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, Policies, ServiceEntry, Services,
-    SharedAddresses, TcpConnection, Tracked,
+use raftsman_api::backend::{Backend, Reachability};
+use raftsman_network::interface::{
+    ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, ServiceEntry,
+    ServiceUpdate, SharedAddresses, TcpConnection,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Remembers what it was asked for.
+/// A fake network that records the calls it receives.
 #[derive(Default)]
 pub struct FakeNetwork {
     pub node: Mutex<Option<NodeNetwork>>,
@@ -22,34 +22,33 @@ pub struct FakeNetwork {
     pub peers: Mutex<Vec<PeerNode>>,
     pub attached: Mutex<BTreeMap<String, IpAddr>>,
     pub services: Mutex<Vec<Arc<ServiceEntry>>>,
-    /// How many Services each word of them named.
-    pub services_told: Mutex<Vec<usize>>,
+    /// The number of Services in each update.
+    pub service_update_sizes: Mutex<Vec<usize>>,
     pub host_ports: Mutex<Vec<HostPort>>,
-    /// What was told about network policies, and who was attached by then.
-    pub policies: Mutex<Vec<(Policies, Vec<String>)>>,
-    /// The kernel refuses network policies.
-    pub refuses_policies: Mutex<bool>,
-    /// The host's firewall drops what is forwarded: why.
+    /// Each policy update, with the pods attached at that time.
+    pub policies: Mutex<Vec<(PolicyUpdate, Vec<String>)>>,
+    /// Simulates a kernel that rejects network policies.
+    pub rejects_policies: Mutex<bool>,
+    /// Set to a reason to simulate a host firewall that drops forwarded traffic.
     pub blocked: Mutex<Option<String>>,
-    /// Signals a change by another program.
+    /// Signals a change by another process.
     pub external_change: tokio::sync::Notify,
-    /// Counts the calls of `verify`.
-    pub verified: Mutex<usize>,
-    /// Addresses that this machine carries, each until the kernel takes it away.
-    pub carried: Mutex<BTreeMap<IpAddr, Instant>>,
-    /// Addresses that another machine on the link answers for.
-    pub elsewhere: Mutex<BTreeSet<IpAddr>>,
-    /// Connections that go through this machine, each with where it leads.
-    pub led: Mutex<BTreeMap<TcpConnection, IpAddr>>,
+    pub verify_calls: Mutex<usize>,
+    /// Addresses held by this host, each with its expiry time.
+    pub held_addresses: Mutex<BTreeMap<IpAddr, Instant>>,
+    /// Addresses that another host on the link answers for.
+    pub conflicts: Mutex<BTreeSet<IpAddr>>,
+    /// Connections through this host, each with its destination.
+    pub tracked_connections: Mutex<BTreeMap<TcpConnection, IpAddr>>,
     pub tickled: Mutex<Vec<TcpConnection>>,
-    /// Held: the kernel is slow.
+    /// Hold this lock to simulate a slow kernel.
     pub busy: tokio::sync::Mutex<()>,
 }
 
 #[async_trait]
 impl Network for FakeNetwork {
     async fn configure(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
-        let _turn = self.busy.lock().await;
+        let _guard = self.busy.lock().await;
         *self.node.lock() = Some(node.clone());
         Ok(())
     }
@@ -59,9 +58,9 @@ impl Network for FakeNetwork {
         Ok(())
     }
 
-    async fn reach(&self) -> Reach {
+    async fn reach(&self) -> Reachability {
         let only = BTreeSet::from([self.backend.lock().name]);
-        Reach { accepts: only.clone(), sends: only, key: None, problem: None }
+        Reachability { accepts: only.clone(), sends: only, key: None, problem: None }
     }
 
     async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError> {
@@ -85,17 +84,17 @@ impl Network for FakeNetwork {
         Ok(self.attached.lock().iter().map(|(uid, ip)| (uid.clone(), vec![*ip])).collect())
     }
 
-    async fn set_services(&self, services: Services) -> Result<(), NetworkError> {
-        let mut known = self.services.lock();
-        self.services_told.lock().push(match &services {
-            Services::All(all) => all.len(),
-            Services::Changed(changed) => changed.len(),
+    async fn set_services(&self, services: ServiceUpdate) -> Result<(), NetworkError> {
+        let mut current = self.services.lock();
+        self.service_update_sizes.lock().push(match &services {
+            ServiceUpdate::All(all) => all.len(),
+            ServiceUpdate::Changed(changed) => changed.len(),
         });
         match services {
-            Services::All(all) => *known = all,
-            Services::Changed(changed) => {
-                known.retain(|service| !changed.iter().any(|(key, _)| *key == service.key()));
-                known.extend(changed.into_iter().filter_map(|(_, service)| service));
+            ServiceUpdate::All(all) => *current = all,
+            ServiceUpdate::Changed(changed) => {
+                current.retain(|service| !changed.iter().any(|(key, _)| *key == service.key()));
+                current.extend(changed.into_iter().filter_map(|(_, service)| service));
             }
         }
         Ok(())
@@ -106,17 +105,17 @@ impl Network for FakeNetwork {
         Ok(())
     }
 
-    async fn set_policies(&self, policies: Policies) -> Result<(), NetworkError> {
+    async fn set_policies(&self, policies: PolicyUpdate) -> Result<(), NetworkError> {
         let attached = self.attached.lock().keys().cloned().collect();
         self.policies.lock().push((policies, attached));
-        match *self.refuses_policies.lock() {
+        match *self.rejects_policies.lock() {
             true => Err(NetworkError::Invalid("no such rules here".to_owned())),
             false => Ok(()),
         }
     }
 
     async fn verify(&self) -> Result<(), NetworkError> {
-        *self.verified.lock() += 1;
+        *self.verify_calls.lock() += 1;
         Ok(())
     }
 
@@ -124,11 +123,11 @@ impl Network for FakeNetwork {
         self.external_change.notified().await;
     }
 
-    async fn forwards(&self) -> Result<(), NetworkError> {
+    async fn ensure_forwarding(&self) -> Result<(), NetworkError> {
         self.blocked.lock().clone().map_or(Ok(()), |by| Err(NetworkError::Blocked(by)))
     }
 
-    async fn name_figures(&self) -> Result<String, NetworkError> {
+    async fn dns_metrics(&self) -> Result<String, NetworkError> {
         Ok("coredns_cache_misses_total 7\n".to_owned())
     }
 
@@ -138,16 +137,16 @@ impl Network for FakeNetwork {
 }
 
 impl FakeNetwork {
-    /// The kernel has the address.
-    pub fn carries(&self, address: IpAddr) -> bool {
-        self.carried.lock().get(&address).is_some_and(|until| Instant::now() < *until)
+    /// Whether the address is held and has not expired.
+    pub fn holds_address(&self, address: IpAddr) -> bool {
+        self.held_addresses.lock().get(&address).is_some_and(|until| Instant::now() < *until)
     }
 }
 
 #[async_trait]
 impl SharedAddresses for FakeNetwork {
     async fn hold(&self, address: IpAddr, lifetime: Duration) -> Result<(), NetworkError> {
-        self.carried.lock().insert(address, Instant::now() + lifetime);
+        self.held_addresses.lock().insert(address, Instant::now() + lifetime);
         Ok(())
     }
 
@@ -156,28 +155,34 @@ impl SharedAddresses for FakeNetwork {
     }
 
     async fn release(&self, address: IpAddr) -> Result<(), NetworkError> {
-        self.carried.lock().remove(&address);
+        self.held_addresses.lock().remove(&address);
         Ok(())
     }
 
-    async fn elsewhere(&self, addresses: &[IpAddr]) -> Result<Vec<IpAddr>, NetworkError> {
-        let elsewhere = self.elsewhere.lock();
-        Ok(addresses.iter().copied().filter(|address| elsewhere.contains(address)).collect())
+    async fn find_conflicts(&self, addresses: &[IpAddr]) -> Result<Vec<IpAddr>, NetworkError> {
+        let conflicts = self.conflicts.lock();
+        Ok(addresses.iter().copied().filter(|address| conflicts.contains(address)).collect())
     }
 
-    async fn connections(&self, _: &[IpAddr]) -> Result<BoxStream<'static, Vec<Tracked>>, NetworkError> {
-        let there: Vec<Tracked> = self.led.lock().keys().copied().map(Tracked::Established).collect();
-        Ok(futures::stream::iter([there]).chain(futures::stream::pending()).boxed())
+    async fn connections(&self, _: &[IpAddr]) -> Result<BoxStream<'static, Vec<ConnectionEvent>>, NetworkError> {
+        let existing: Vec<ConnectionEvent> =
+            self.tracked_connections.lock().keys().copied().map(ConnectionEvent::Established).collect();
+        Ok(futures::stream::iter([existing]).chain(futures::stream::pending()).boxed())
     }
 
-    async fn forget(&self, addresses: &[IpAddr], led_to: &[IpNet]) -> Result<Vec<TcpConnection>, NetworkError> {
-        let mut lost = Vec::new();
-        self.led.lock().retain(|connection, to| {
-            let goes = addresses.contains(&connection.server.ip()) && led_to.iter().any(|range| range.contains(&*to));
-            lost.extend(goes.then_some(*connection));
-            !goes
+    async fn flush_connections(
+        &self,
+        addresses: &[IpAddr],
+        destinations: &[IpNet],
+    ) -> Result<Vec<TcpConnection>, NetworkError> {
+        let mut flushed = Vec::new();
+        self.tracked_connections.lock().retain(|connection, to| {
+            let matches_filter =
+                addresses.contains(&connection.server.ip()) && destinations.iter().any(|range| range.contains(&*to));
+            flushed.extend(matches_filter.then_some(*connection));
+            !matches_filter
         });
-        Ok(lost)
+        Ok(flushed)
     }
 
     async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {

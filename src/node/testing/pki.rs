@@ -1,7 +1,7 @@
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::path::Path;
 
-/// An authority, and certificates of hosts on loopback.
+/// A test CA that issues host certificates for loopback.
 pub struct TestPki {
     ca: String,
     issuer: Issuer<'static, KeyPair>,
@@ -17,7 +17,7 @@ impl TestPki {
         Self { ca, issuer: Issuer::new(params, key) }
     }
 
-    /// (authority, certificate, key) of a host with this organisation.
+    /// Returns the CA certificate, host certificate and key for a host of this organization.
     pub fn host(&self, organization: &str) -> (String, String, String) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec!["localhost".to_owned(), "127.0.0.1".to_owned()]).unwrap();
@@ -27,7 +27,7 @@ impl TestPki {
         (self.ca.clone(), certificate, key.serialize_pem())
     }
 
-    /// A node's pki directory.
+    /// Writes a node's PKI directory.
     pub fn write(&self, dir: &Path) {
         let (ca, certificate, key) = self.host("system:nodes");
         for (name, text) in [("ca.crt", ca), ("host.crt", certificate), ("host.key", key)] {

@@ -2,9 +2,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
-use raftsman_runtime::border::{
-    AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, ExecRequest, Exit, FenceStatus, LogOptions, MachineUsage,
-    PodSpec, PodStatus, Pods, Promise, Resize, RuntimeError, RuntimeEvent, Usage,
+use raftsman_runtime::interface::{
+    AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, ExecRequest, Exit, FenceStatus, FencingLease, LogOptions,
+    MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent, Usage,
 };
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,24 +12,24 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use tokio::sync::broadcast;
 
-/// Containers that are entries in a map. It outlives the agents of a test.
+/// An in-memory container runtime. It outlives the agents of a test.
 pub struct FakePods {
     dir: tempfile::TempDir,
     pub pods: Mutex<BTreeMap<String, PodStatus>>,
     pub started: Mutex<Vec<(String, String, u32)>>,
     pub specs: Mutex<Vec<ContainerSpec>>,
-    /// Held: nothing ends that is to be stopped.
-    pub stubborn: tokio::sync::Mutex<()>,
-    /// What `exec` ends with; negative: the supervisor does not answer.
+    /// Hold this lock to block container stops.
+    pub stop_gate: tokio::sync::Mutex<()>,
+    /// The exit code of `exec`; negative simulates an unresponsive supervisor.
     pub exec_code: Mutex<i32>,
-    /// Held: no `exec` ends.
-    pub slow: tokio::sync::Mutex<()>,
-    /// Whoever starts a container of this pod panics.
-    pub cursed: Mutex<Option<String>>,
-    /// Whose pods were looked at.
-    pub looks: Mutex<Vec<String>>,
-    pub promise: Mutex<Promise>,
-    /// The next start finds that the image was removed.
+    /// Hold this lock to block `exec`.
+    pub exec_gate: tokio::sync::Mutex<()>,
+    /// Starting a container of the pod with this UID panics.
+    pub panic_on_start: Mutex<Option<String>>,
+    /// The UIDs passed to `pod`.
+    pub polled: Mutex<Vec<String>>,
+    pub lease: Mutex<FencingLease>,
+    /// The next start fails because the image was removed.
     pub image_gone: std::sync::atomic::AtomicBool,
     events: broadcast::Sender<RuntimeEvent>,
 }
@@ -41,12 +41,12 @@ impl FakePods {
             pods: Mutex::default(),
             started: Mutex::default(),
             specs: Mutex::default(),
-            stubborn: Default::default(),
+            stop_gate: Default::default(),
             exec_code: Mutex::new(0),
-            slow: Default::default(),
-            cursed: Mutex::default(),
-            looks: Mutex::default(),
-            promise: Mutex::default(),
+            exec_gate: Default::default(),
+            panic_on_start: Mutex::default(),
+            polled: Mutex::default(),
+            lease: Mutex::default(),
             image_gone: Default::default(),
             events: broadcast::Sender::new(64),
         }
@@ -56,7 +56,7 @@ impl FakePods {
         let _ = self.events.send(RuntimeEvent::Pod { uid: uid.to_owned() });
     }
 
-    /// The newest run of a container ends.
+    /// Makes the running attempt of a container exit.
     pub fn exit(&self, uid: &str, name: &str, code: i32) {
         if let Some(pod) = self.pods.lock().get_mut(uid) {
             let running = pod.containers.iter_mut().filter(|container| container.name == name);
@@ -77,7 +77,7 @@ impl FakePods {
         self.event(uid);
     }
 
-    pub fn runs(&self) -> usize {
+    pub fn start_count(&self) -> usize {
         self.started.lock().len()
     }
 }
@@ -89,7 +89,7 @@ impl Pods for FakePods {
     }
 
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError> {
-        self.looks.lock().push(uid.to_owned());
+        self.polled.lock().push(uid.to_owned());
         self.pods.lock().get(uid).cloned().ok_or_else(|| RuntimeError::NotFound(format!("pod {uid}")))
     }
 
@@ -101,7 +101,7 @@ impl Pods for FakePods {
             addresses: Vec::new(),
             fence: spec.fenced.then(FenceStatus::default),
             ready: true,
-            root_since: None,
+            sandbox_created_at: None,
             released: false,
             containers: Vec::new(),
         });
@@ -123,7 +123,7 @@ impl Pods for FakePods {
         if spec.command.first().is_some_and(|command| command == "/missing") {
             return Err(RuntimeError::Invalid("exec: \"/missing\": no such file".to_owned()));
         }
-        assert_ne!(self.cursed.lock().as_deref(), Some(uid), "cursed");
+        assert_ne!(self.panic_on_start.lock().as_deref(), Some(uid), "cursed");
         if self.image_gone.swap(false, std::sync::atomic::Ordering::SeqCst) {
             return Err(RuntimeError::ImageAbsent("its image is gone".to_owned()));
         }
@@ -147,7 +147,7 @@ impl Pods for FakePods {
     }
 
     async fn stop_container(&self, uid: &str, name: &str, _grace: Duration) -> Result<(), RuntimeError> {
-        let _turn = self.stubborn.lock().await;
+        let _guard = self.stop_gate.lock().await;
         self.exit(uid, name, 143);
         Ok(())
     }
@@ -186,7 +186,7 @@ impl Pods for FakePods {
     }
 
     async fn exec(&self, _uid: &str, request: ExecRequest, io: AttachIo) -> Result<i32, RuntimeError> {
-        let _turn = self.slow.lock().await;
+        let _guard = self.exec_gate.lock().await;
         if let Some(stdout) = &io.stdout {
             let _ = stdout.send(Bytes::from(request.command.join(" "))).await;
         }
@@ -213,7 +213,7 @@ impl Pods for FakePods {
         Ok(Box::pin(futures::stream::iter([Ok(line)])))
     }
 
-    async fn written(&self, uid: &str) -> Result<BTreeMap<String, Vec<PathBuf>>, RuntimeError> {
+    async fn writable_paths(&self, uid: &str) -> Result<BTreeMap<String, Vec<PathBuf>>, RuntimeError> {
         let pods = self.pods.lock();
         let names = pods.get(uid).into_iter().flat_map(|pod| &pod.containers).map(|container| &container.name);
         Ok(names.map(|name| (name.clone(), vec![self.dir.path().join(uid).join("written").join(name)])).collect())
@@ -224,21 +224,21 @@ impl Pods for FakePods {
         Ok(MachineUsage { time: SystemTime::now(), window: Duration::from_secs(15), machine, pods: Vec::new() })
     }
 
-    fn promise(&self) -> Promise {
-        *self.promise.lock()
+    fn lease(&self) -> FencingLease {
+        *self.lease.lock()
     }
 
-    fn set_promise(&self, promise: Promise) {
-        *self.promise.lock() = promise;
+    fn set_lease(&self, lease: FencingLease) {
+        *self.lease.lock() = lease;
         for pod in self.pods.lock().values_mut() {
-            if let Some(fence) = pod.fence.as_mut().filter(|fence| fence.epoch != 0 && fence.epoch != promise.epoch) {
+            if let Some(fence) = pod.fence.as_mut().filter(|fence| fence.epoch != 0 && fence.epoch != lease.epoch) {
                 *fence = FenceStatus { epoch: 0, frozen: true };
             }
         }
     }
 
     async fn admit_pod(&self, uid: &str, epoch: u32) -> Result<bool, RuntimeError> {
-        let admitted = self.promise().admits(epoch, raftsman_runtime::boottime());
+        let admitted = self.lease().admits(epoch, raftsman_runtime::boottime());
         if let Some(pod) = self.pods.lock().get_mut(uid).filter(|_| admitted) {
             pod.fence = Some(FenceStatus { epoch, frozen: false });
         }

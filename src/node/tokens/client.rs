@@ -1,6 +1,6 @@
-//! Asks the masters for tokens and certificates, on a connection of its own.
+//! Requests tokens and certificates from the masters, over a dedicated connection.
 
-use crate::stream::{Identity, reach};
+use crate::stream::{Identity, connect_channel};
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
@@ -13,57 +13,58 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use super::Ask;
+use super::TokenRequest;
 
-/// A master that takes longer is passed over.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// After this, the next master is tried.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Where pods' service accounts get their tokens.
 pub struct TokenClient {
     identity: Identity,
     cluster_id: String,
     node: String,
-    /// Masters, `ip:port`, as far as they are known.
+    /// The known masters, as `ip:port`.
     masters: Arc<RwLock<Vec<String>>>,
     connection: Mutex<Connection>,
 }
 
-/// To one master at a time.
+/// The connection to the current master.
 #[derive(Default)]
 struct Connection {
-    /// Counts the masters that were tried.
-    at: usize,
+    /// Incremented for each master tried.
+    index: usize,
     channel: Option<Channel>,
 }
 
 impl TokenClient {
-    /// Of this node.
     pub fn new(identity: Identity, cluster_id: String, node: String, masters: Arc<RwLock<Vec<String>>>) -> Self {
         Self { identity, cluster_id, node, masters, connection: Mutex::default() }
     }
 
-    /// A token for this pod.
+    /// Requests a token for the pod.
     ///
     /// # Errors
-    /// Why the masters refuse it, or that none answers.
-    pub async fn fetch(&self, pod: &Pod, ask: &Ask) -> Result<String, String> {
+    ///
+    /// The masters rejected the request, or none responded.
+    pub async fn fetch(&self, pod: &Pod, token_request: &TokenRequest) -> Result<String, String> {
         let request = PodTokenRequest {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
             namespace: text(&pod.metadata.namespace),
             name: text(&pod.metadata.name),
             uid: text(&pod.metadata.uid),
-            audience: ask.audience.clone(),
-            expiration_seconds: ask.seconds,
+            audience: token_request.audience.clone(),
+            expiration_seconds: token_request.expiration_seconds,
         };
-        let ask = |mut master: MastersClient<Channel>, request| async move { master.pod_token(request).await };
-        Ok(self.ask(request, ask).await?.token)
+        let token_request =
+            |mut master: MastersClient<Channel>, request| async move { master.pod_token(request).await };
+        Ok(self.call(request, token_request).await?.token)
     }
 
-    /// A certificate for this key, as the source at this place of this volume of the pod asks for it.
+    /// Requests a certificate for the key in `stub`, as specified by the projection at index `source` of `volume`.
     ///
     /// # Errors
-    /// Its signer has not answered or has refused it, or no master answers.
+    ///
+    /// The signer has not issued it yet or has denied it, or no master responded.
     pub async fn certificate(
         &self,
         pod: &Pod,
@@ -80,70 +81,70 @@ impl TokenClient {
             source,
             stub,
         };
-        self.ask(request, |mut master, request| async move { master.pod_certificate(request).await }).await
+        self.call(request, |mut master, request| async move { master.pod_certificate(request).await }).await
     }
 
-    /// One master after the other, until one has judged.
-    async fn ask<R: Clone, A, F: Future<Output = Result<Response<A>, Status>>>(
+    /// Tries each master in turn until one gives a final response.
+    async fn call<R: Clone, A, F: Future<Output = Result<Response<A>, Status>>>(
         &self,
         request: R,
-        ask: impl Fn(MastersClient<Channel>, R) -> F,
+        rpc: impl Fn(MastersClient<Channel>, R) -> F,
     ) -> Result<A, String> {
         let tries = self.masters.read().len();
-        let mut why = "no master is known yet".to_owned();
+        let mut last_error = "no master is known yet".to_owned();
         for _ in 0..tries {
-            let (at, channel) = match self.channel().await {
+            let (index, channel) = match self.channel().await {
                 Ok(connected) => connected,
                 Err(error) => {
-                    why = format!("no master answers: {error}");
+                    last_error = format!("no master is reachable: {error}");
                     continue;
                 }
             };
-            match timeout(PATIENCE, ask(MastersClient::new(channel), request.clone())).await {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            match timeout(REQUEST_TIMEOUT, rpc(MastersClient::new(channel), request.clone())).await {
+                Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) if is_final(status.code()) => return Err(status.message().to_owned()),
-                Ok(Err(status)) => why = format!("no master answers: {}", status.message()),
-                Err(_) => why = format!("no master answers within {PATIENCE:?}"),
+                Ok(Err(status)) => last_error = format!("no master is reachable: {}", status.message()),
+                Err(_) => last_error = format!("no master responded within {REQUEST_TIMEOUT:?}"),
             }
-            self.leave(at).await;
+            self.fail_over(index).await;
         }
-        Err(why)
+        Err(last_error)
     }
 
     async fn channel(&self) -> Result<(usize, Channel), String> {
         let mut connection = self.connection.lock().await;
         if let Some(channel) = &connection.channel {
-            return Ok((connection.at, channel.clone()));
+            return Ok((connection.index, channel.clone()));
         }
         let masters = self.masters.read().clone();
-        let master = masters.get(connection.at % masters.len().max(1)).ok_or("none is known")?;
-        let endpoint = self.identity.channel(master).map_err(|error| format!("{master}: {error}"))?;
-        match reach(&endpoint).await {
+        let master = masters.get(connection.index % masters.len().max(1)).ok_or("no master is known")?;
+        let endpoint = self.identity.endpoint(master).map_err(|error| format!("{master}: {error}"))?;
+        match connect_channel(&endpoint).await {
             Ok(channel) => {
                 connection.channel = Some(channel.clone());
-                Ok((connection.at, channel))
+                Ok((connection.index, channel))
             }
             Err(error) => {
-                connection.at = connection.at.wrapping_add(1);
+                connection.index = connection.index.wrapping_add(1);
                 Err(format!("{master}: {error}"))
             }
         }
     }
 
-    /// The next master's turn, unless somebody else has already gone on.
-    async fn leave(&self, at: usize) {
+    /// Moves on to the next master, unless a concurrent call already has.
+    async fn fail_over(&self, index: usize) {
         let mut connection = self.connection.lock().await;
-        if connection.at == at {
-            *connection = Connection { at: at.wrapping_add(1), channel: None };
+        if connection.index == index {
+            *connection = Connection { index: index.wrapping_add(1), channel: None };
         }
     }
 }
 
-fn text(part: &Option<String>) -> String {
-    part.clone().unwrap_or_default()
+fn text(field: &Option<String>) -> String {
+    field.clone().unwrap_or_default()
 }
 
-/// The masters have judged: another one would say the same.
+/// Whether another master would return the same error.
 fn is_final(code: Code) -> bool {
     matches!(code, Code::NotFound | Code::FailedPrecondition | Code::PermissionDenied | Code::InvalidArgument)
 }

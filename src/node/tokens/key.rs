@@ -1,4 +1,4 @@
-//! A pod's private key. It is made on the node, and leaves it in no form but its public half.
+//! Generates a pod's private key. Only the public key ever leaves the node.
 
 use bytes::Bytes;
 use p521::ecdsa::signature::Signer as _;
@@ -10,78 +10,78 @@ use yasna::Tag;
 use yasna::models::ObjectIdentifier;
 
 /// `ecdsa-with-SHA512`.
-const WITH_SHA512: &[u64] = &[1, 2, 840, 10045, 4, 3, 4];
+const ECDSA_WITH_SHA512: &[u64] = &[1, 2, 840, 10045, 4, 3, 4];
 
-/// Why a key cannot be made.
 #[derive(Debug, thiserror::Error)]
-#[error("no key of type {kind}: {reason}")]
+#[error("failed to generate a key of type {key_type}: {reason}")]
 pub struct KeyError {
-    kind: String,
+    key_type: String,
     reason: String,
 }
 
-/// A key that waits for its certificate.
+/// A key for which a certificate is being requested.
 #[derive(Clone)]
-pub struct Key {
+pub struct PodKey {
     /// PKCS #8.
     pub pem: String,
-    /// A request (PKCS #10, DER) that has nothing but the public key.
+    /// A stub CSR (PKCS #10, DER) that contains only the public key.
     pub stub: Bytes,
 }
 
-/// Private key and request, or what one of the libraries has said.
-type Made = Result<(Vec<u8>, Vec<u8>), String>;
+/// The DER private key and stub CSR, or a library's error message.
+type KeyAndStub = Result<(Vec<u8>, Vec<u8>), String>;
 
-fn said(error: impl ToString) -> String {
+fn stringify(error: impl ToString) -> String {
     error.to_string()
 }
 
-impl Key {
-    /// Of a `keyType`. Takes seconds for RSA.
+impl PodKey {
+    /// Generates a key of the given `keyType`. Takes seconds for RSA.
     ///
     /// # Errors
-    /// The type is unknown, or the system gives no random numbers.
-    pub fn generate(kind: &str) -> Result<Self, KeyError> {
-        let by_ring = |algorithm| with_stub(&KeyPair::generate_for(algorithm).map_err(said)?);
-        let made = match kind {
-            "ECDSAP256" => by_ring(&rcgen::PKCS_ECDSA_P256_SHA256),
-            "ECDSAP384" => by_ring(&rcgen::PKCS_ECDSA_P384_SHA384),
-            "ECDSAP521" => of_p521(),
-            "ED25519" => of_ed25519(),
-            "RSA3072" => of_rsa(3072),
-            "RSA4096" => of_rsa(4096),
-            _ => Err("this node does not know it".to_owned()),
+    ///
+    /// The type is unknown, or the system's random number generator fails.
+    pub fn generate(key_type: &str) -> Result<Self, KeyError> {
+        let with_ring = |algorithm| with_stub(&KeyPair::generate_for(algorithm).map_err(stringify)?);
+        let result = match key_type {
+            "ECDSAP256" => with_ring(&rcgen::PKCS_ECDSA_P256_SHA256),
+            "ECDSAP384" => with_ring(&rcgen::PKCS_ECDSA_P384_SHA384),
+            "ECDSAP521" => generate_p521(),
+            "ED25519" => generate_ed25519(),
+            "RSA3072" => generate_rsa(3072),
+            "RSA4096" => generate_rsa(4096),
+            _ => Err("unsupported key type".to_owned()),
         };
-        let (key, stub) = made.map_err(|reason| KeyError { kind: kind.to_owned(), reason })?;
+        let (key, stub) = result.map_err(|reason| KeyError { key_type: key_type.to_owned(), reason })?;
         let pem =
             pem::encode_config(&Pem::new("PRIVATE KEY", key), EncodeConfig::new().set_line_ending(LineEnding::LF));
         Ok(Self { pem, stub: stub.into() })
     }
 }
 
-fn with_stub(key: &KeyPair) -> Made {
+fn with_stub(key: &KeyPair) -> KeyAndStub {
     let mut empty = CertificateParams::default();
     empty.distinguished_name = DistinguishedName::new();
-    Ok((key.serialize_der(), empty.serialize_request(key).map_err(said)?.der().to_vec()))
+    Ok((key.serialize_der(), empty.serialize_request(key).map_err(stringify)?.der().to_vec()))
 }
 
-/// ring would write it in version 2 of PKCS #8, which OpenSSL does not read.
-fn of_ed25519() -> Made {
-    /// RFC 8410, section 7: all that stands before the key's 32 bytes.
-    const BEFORE: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
-    let der = [&BEFORE[..], &rand::random::<[u8; 32]>()].concat();
-    with_stub(&KeyPair::try_from(der).map_err(said)?)
+/// Encoded by hand: ring would write PKCS #8 v2, which OpenSSL cannot read.
+fn generate_ed25519() -> KeyAndStub {
+    /// The bytes that precede the 32-byte key (RFC 8410, section 7).
+    const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+    let der = [&PKCS8_PREFIX[..], &rand::random::<[u8; 32]>()].concat();
+    with_stub(&KeyPair::try_from(der).map_err(stringify)?)
 }
 
-fn of_rsa(bits: usize) -> Made {
-    let key = rsa::RsaPrivateKey::new(&mut OsRng, bits).map_err(said)?;
-    with_stub(&KeyPair::try_from(key.to_pkcs8_der().map_err(said)?.as_bytes()).map_err(said)?)
+fn generate_rsa(bits: usize) -> KeyAndStub {
+    let key = rsa::RsaPrivateKey::new(&mut OsRng, bits).map_err(stringify)?;
+    with_stub(&KeyPair::try_from(key.to_pkcs8_der().map_err(stringify)?.as_bytes()).map_err(stringify)?)
 }
 
-/// rcgen knows this curve only with another library below it.
-fn of_p521() -> Made {
+/// Encoded by hand: rcgen supports P-521 only with a different crypto backend.
+fn generate_p521() -> KeyAndStub {
     let key = p521::SecretKey::random(&mut OsRng);
-    let public = key.public_key().to_public_key_der().map_err(said)?;
+    let public = key.public_key().to_public_key_der().map_err(stringify)?;
     let info = yasna::construct_der(|info| {
         info.write_sequence(|info| {
             info.next().write_u8(0);
@@ -90,17 +90,19 @@ fn of_p521() -> Made {
             info.next().write_tagged_implicit(Tag::context(0), |attributes| attributes.write_set(|_| {}));
         });
     });
-    let signer = p521::ecdsa::SigningKey::from_bytes(&key.to_bytes()).map_err(said)?;
-    let signature: p521::ecdsa::Signature = signer.try_sign(&info).map_err(said)?;
+    let signer = p521::ecdsa::SigningKey::from_bytes(&key.to_bytes()).map_err(stringify)?;
+    let signature: p521::ecdsa::Signature = signer.try_sign(&info).map_err(stringify)?;
     let signature = signature.to_der();
     let stub = yasna::construct_der(|request| {
         request.write_sequence(|request| {
             request.next().write_der(&info);
-            request.next().write_sequence(|by| by.next().write_oid(&ObjectIdentifier::from_slice(WITH_SHA512)));
+            request.next().write_sequence(|algorithm| {
+                algorithm.next().write_oid(&ObjectIdentifier::from_slice(ECDSA_WITH_SHA512))
+            });
             request.next().write_bitvec_bytes(signature.as_bytes(), signature.as_bytes().len() * 8);
         });
     });
-    Ok((key.to_pkcs8_der().map_err(said)?.as_bytes().to_vec(), stub))
+    Ok((key.to_pkcs8_der().map_err(stringify)?.as_bytes().to_vec(), stub))
 }
 
 #[cfg(test)]
@@ -113,17 +115,17 @@ mod tests {
     use raftsman_api::registry;
 
     #[test]
-    fn the_api_takes_a_key_of_each_type_and_sees_whether_it_has_signed() {
+    fn api_accepts_each_key_type_and_verifies_signature() {
         let requests = registry::by_name_or_short("podcertificaterequests").unwrap();
-        let is_taken = |stub: &[u8]| {
+        let is_accepted = |stub: &[u8]| {
             let request = serde_json::json!({"spec": {"stubPKCS10Request": STANDARD.encode(stub)}});
             !requests.validate(&request).iter().any(|cause| cause.field.contains("stub"))
         };
-        for kind in KEY_TYPES {
-            let mut stub = Key::generate(kind).unwrap().stub.to_vec();
-            assert!(is_taken(&stub), "{kind}");
+        for key_type in KEY_TYPES {
+            let mut stub = PodKey::generate(key_type).unwrap().stub.to_vec();
+            assert!(is_accepted(&stub), "{key_type}");
             *stub.last_mut().unwrap() ^= 1;
-            assert!(!is_taken(&stub), "{kind}");
+            assert!(!is_accepted(&stub), "{key_type}");
         }
     }
 }

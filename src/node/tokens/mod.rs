@@ -1,5 +1,5 @@
-//! Tokens of service accounts and certificates in pods' volumes: fetched from the masters, renewed before they end, kept while no
-//! master answers.
+//! Service account tokens and pod certificates for projected volumes. They are fetched from the masters, refreshed
+//! before they expire, and kept while no master is reachable.
 
 mod client;
 mod credential;
@@ -10,6 +10,6 @@ mod pod_tests;
 mod token;
 
 pub use client::TokenClient;
-pub use credential::{Credential, Paths};
-pub use pod::{Issued, PodTokens};
-pub use token::{Ask, Token};
+pub use credential::{Credential, CredentialPaths};
+pub use pod::{IssuedCredentials, PodTokens};
+pub use token::{Token, TokenRequest};

@@ -1,8 +1,8 @@
 //! The tokens and certificates of one pod.
 
-use super::key::Key;
-use super::{Ask, Credential, Paths, Token, TokenClient};
-use crate::contain::blocking;
+use super::key::PodKey;
+use super::{Credential, CredentialPaths, Token, TokenClient, TokenRequest};
+use crate::panic_guard::run_blocking;
 use crate::time::until;
 use crate::volumes;
 use jiff::Timestamp;
@@ -14,30 +14,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a pod has got; why, where something cannot be had.
+/// A pod's tokens and certificates, or for each the error that prevented issuing it.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Issued {
-    /// By what was asked for.
-    pub tokens: BTreeMap<Ask, Result<Token, String>>,
-    /// By the first file that shows each.
+pub struct IssuedCredentials {
+    pub tokens: BTreeMap<TokenRequest, Result<Token, String>>,
+    /// Keyed by the primary file of each source.
     pub certificates: BTreeMap<PathBuf, Result<Credential, String>>,
 }
 
-/// Pods that were started together do not ask together.
-const SPREAD: Duration = Duration::from_secs(10);
+/// Keeps pods that started together from refreshing together.
+const MAX_JITTER: Duration = Duration::from_secs(10);
 
-/// What the pod's volumes show, and what takes its place in time.
+/// Caches and refreshes the credentials in a pod's volumes.
 pub struct PodTokens {
     client: Arc<TokenClient>,
-    issued: Mutex<Issued>,
-    /// What is asked for beside what the pod's files show.
-    wanted: Mutex<BTreeSet<Ask>>,
-    /// Keys whose signers have not answered yet, as the certificates are kept.
-    keys: tokio::sync::Mutex<BTreeMap<PathBuf, Key>>,
-    spread: Duration,
+    issued: Mutex<IssuedCredentials>,
+    /// Tokens needed in addition to those in projected volumes.
+    extra_requests: Mutex<BTreeSet<TokenRequest>>,
+    /// Keys whose certificates have not been issued yet, keyed like `certificates`.
+    pending_keys: tokio::sync::Mutex<BTreeMap<PathBuf, PodKey>>,
+    jitter: Duration,
 }
 
-/// The sources of the pod's projected volumes, each with its volume's name and its place there.
+/// Returns the sources of the pod's projected volumes, each with its volume name and index.
 fn sources(pod: &Pod) -> Vec<((&str, u32), &VolumeProjection)> {
     let mut all = Vec::new();
     for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
@@ -47,103 +46,106 @@ fn sources(pod: &Pod) -> Vec<((&str, u32), &VolumeProjection)> {
     all
 }
 
-/// The tokens that the pod's volumes ask for, and the files that show them, below the pod's directory.
-fn asked(pod: &Pod, dir: &Path) -> BTreeMap<Ask, PathBuf> {
+/// Returns the tokens that the pod's volumes request, each with its file under the pod directory.
+fn token_files(pod: &Pod, dir: &Path) -> BTreeMap<TokenRequest, PathBuf> {
     let tokens =
-        sources(pod).into_iter().filter_map(|((name, _), one)| Some((name, one.service_account_token.as_ref()?)));
-    tokens.map(|(name, token)| (Ask::of(token), volumes::place(dir, name).join(&token.path))).collect()
+        sources(pod).into_iter().filter_map(|((name, _), source)| Some((name, source.service_account_token.as_ref()?)));
+    tokens
+        .map(|(name, token)| {
+            (TokenRequest::from_projection(token), volumes::pod_volume_dir(dir, name).join(&token.path))
+        })
+        .collect()
 }
 
 impl PodTokens {
-    /// None yet.
     pub fn new(client: Arc<TokenClient>) -> Self {
         Self {
             client,
             issued: Mutex::default(),
-            wanted: Mutex::default(),
-            keys: Default::default(),
-            spread: SPREAD.mul_f64(rand::random()),
+            extra_requests: Mutex::default(),
+            pending_keys: Default::default(),
+            jitter: MAX_JITTER.mul_f64(rand::random()),
         }
     }
 
-    /// What there is.
-    pub fn issued(&self) -> Issued {
+    pub fn issued(&self) -> IssuedCredentials {
         self.issued.lock().clone()
     }
 
-    /// These are needed too: drivers of volumes get them.
-    pub fn want(&self, asks: impl IntoIterator<Item = Ask>) {
-        self.wanted.lock().extend(asks);
+    /// Adds tokens that CSI drivers need.
+    pub fn add_requests(&self, requests: impl IntoIterator<Item = TokenRequest>) {
+        self.extra_requests.lock().extend(requests);
     }
 
-    /// Gets those that the pod needs and that are missing or due. What there is stays while there is no other; an agent that was
-    /// started again finds it in the pod's volumes.
-    pub async fn bring(&self, pod: &Pod, dir: &Path, now: Timestamp) -> Issued {
-        let mut all = asked(pod, dir);
-        // No file shows these.
-        for ask in self.wanted.lock().iter() {
-            all.entry(ask.clone()).or_default();
+    /// Fetches all credentials that are missing or due for refresh. A credential is kept until it is replaced; a
+    /// restarted agent reads it back from the pod's volumes.
+    pub async fn refresh(&self, pod: &Pod, dir: &Path, now: Timestamp) -> IssuedCredentials {
+        let mut all = token_files(pod, dir);
+        // These have no file.
+        for request in self.extra_requests.lock().iter() {
+            all.entry(request.clone()).or_default();
         }
-        for (ask, file) in all {
-            let known = self.issued.lock().tokens.get(&ask).cloned().and_then(Result::ok);
-            let held = known.or_else(|| Token::read(&fs::read_to_string(file).ok()?));
-            let token = match held {
-                Some(held) if !until(held.due(), now).is_zero() => Ok(held),
-                held => match self.client.fetch(pod, &ask).await {
-                    Ok(text) => Token::read(&text).ok_or_else(|| "a master gave no token".to_owned()),
-                    Err(error) => held.ok_or(error),
+        for (request, file) in all {
+            let cached = self.issued.lock().tokens.get(&request).cloned().and_then(Result::ok);
+            let current = cached.or_else(|| Token::parse(&fs::read_to_string(file).ok()?));
+            let token = match current {
+                Some(current) if !until(current.refresh_at(), now).is_zero() => Ok(current),
+                current => match self.client.fetch(pod, &request).await {
+                    Ok(text) => Token::parse(&text).ok_or_else(|| "the master returned an invalid token".to_owned()),
+                    Err(error) => current.ok_or(error),
                 },
             };
-            self.issued.lock().tokens.insert(ask, token);
+            self.issued.lock().tokens.insert(request, token);
         }
-        for (place, source) in sources(pod) {
+        for (position, source) in sources(pod) {
             if let Some(source) = &source.pod_certificate {
-                self.bring_certificate(pod, place, source, &volumes::place(dir, place.0), now).await;
+                self.refresh_certificate(pod, position, source, &volumes::pod_volume_dir(dir, position.0), now).await;
             }
         }
         self.issued()
     }
 
-    async fn bring_certificate(
+    async fn refresh_certificate(
         &self,
         pod: &Pod,
-        place: (&str, u32),
+        position: (&str, u32),
         source: &PodCertificateProjection,
         volume: &Path,
         now: Timestamp,
     ) {
-        // One at a time: two would ask with a key each.
-        let mut keys = self.keys.lock().await;
-        let paths = Paths::of(source);
-        let file = paths.first(volume);
-        let known = self.issued.lock().certificates.get(&file).cloned().and_then(Result::ok);
-        let ask = async {
-            let kind = source.key_type.clone();
-            let key = match keys.remove(&file) {
+        // Serialized, because concurrent calls would each request with their own key.
+        let mut pending_keys = self.pending_keys.lock().await;
+        let paths = CredentialPaths::from_projection(source);
+        let file = paths.primary(volume);
+        let cached = self.issued.lock().certificates.get(&file).cloned().and_then(Result::ok);
+        let request = async {
+            let key_type = source.key_type.clone();
+            let key = match pending_keys.remove(&file) {
                 Some(key) => key,
                 None => {
-                    let made = blocking(move || Key::generate(&kind)).await.map_err(|panic| panic.to_string())?;
-                    made.map_err(|error| error.to_string())?
+                    let generated =
+                        run_blocking(move || PodKey::generate(&key_type)).await.map_err(|panic| panic.to_string())?;
+                    generated.map_err(|error| error.to_string())?
                 }
             };
-            keys.insert(file.clone(), key.clone());
-            let issued = self.client.certificate(pod, place, key.stub).await?;
-            keys.remove(&file);
-            let due = Timestamp::from_second(issued.refresh_at).map_err(|error| error.to_string())?;
-            Ok::<_, String>(Credential { key: key.pem, chain: issued.chain, due })
+            pending_keys.insert(file.clone(), key.clone());
+            let issued = self.client.certificate(pod, position, key.stub).await?;
+            pending_keys.remove(&file);
+            let refresh_at = Timestamp::from_second(issued.refresh_at).map_err(|error| error.to_string())?;
+            Ok::<_, String>(Credential { key: key.pem, chain: issued.chain, refresh_at })
         };
-        let credential = match known.or_else(|| paths.read(volume)) {
-            Some(held) if !until(held.due, now).is_zero() => Ok(held),
-            held => ask.await.or_else(|error| held.ok_or(error)),
+        let credential = match cached.or_else(|| paths.read(volume)) {
+            Some(current) if !until(current.refresh_at, now).is_zero() => Ok(current),
+            current => request.await.or_else(|error| current.ok_or(error)),
         };
         self.issued.lock().certificates.insert(file.clone(), credential);
     }
 
-    /// How long until one is due; `None`: there is none.
-    pub fn wait(&self, now: Timestamp) -> Option<Duration> {
+    /// Returns the time until the next refresh, or `None` if there are no credentials.
+    pub fn next_refresh_in(&self, now: Timestamp) -> Option<Duration> {
         let issued = self.issued.lock();
-        let certificates = issued.certificates.values().flatten().map(|credential| credential.due);
-        let first = issued.tokens.values().flatten().map(Token::due).chain(certificates).min()?;
-        Some(until(first, now).saturating_add(self.spread))
+        let certificates = issued.certificates.values().flatten().map(|credential| credential.refresh_at);
+        let first = issued.tokens.values().flatten().map(Token::refresh_at).chain(certificates).min()?;
+        Some(until(first, now).saturating_add(self.jitter))
     }
 }

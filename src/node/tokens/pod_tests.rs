@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 #[tokio::test]
-async fn a_certificate_stays_until_its_signer_has_issued_the_next_for_a_new_key() {
+async fn keeps_certificate_until_next_is_issued_for_new_key() {
     let (dir, pki, cluster) = (tempfile::tempdir().unwrap(), TestPki::new(), Arc::new(Cluster::default()));
     pki.write(dir.path());
     let master = FakeMaster::start(&pki, Arc::clone(&cluster), mpsc::unbounded_channel().0).await;
@@ -27,21 +27,24 @@ async fn a_certificate_stays_until_its_signer_has_issued_the_next_for_a_new_key(
             issues.map(|(chain, refresh_at)| PodCertificateResponse { chain: chain.to_owned(), refresh_at });
     };
     let second = |second| Timestamp::from_second(second).unwrap();
-    let shown =
-        async |at| tokens.bring(&pod, dir.path(), second(at)).await.certificates.pop_first().unwrap().1.unwrap();
+    let credential_at =
+        async |at| tokens.refresh(&pod, dir.path(), second(at)).await.certificates.pop_first().unwrap().1.unwrap();
 
     signer(Some(("first", 1000)));
-    let first = shown(0).await;
-    assert!(tokens.wait(second(400)).is_some_and(|wait| (600..=610).contains(&wait.as_secs())));
+    let first = credential_at(0).await;
+    assert!(tokens.next_refresh_in(second(400)).is_some_and(|wait| (600..=610).contains(&wait.as_secs())));
     signer(Some(("too early", 2000)));
-    assert_eq!(shown(999).await, first);
+    assert_eq!(credential_at(999).await, first);
 
     signer(None);
-    assert_eq!(shown(1000).await, first, "what is due is better than nothing");
+    assert_eq!(credential_at(1000).await, first, "the old certificate is kept if the refresh fails");
     signer(Some(("next", 2000)));
-    let next = shown(1001).await;
-    assert_eq!((next.chain.as_str(), next.due), ("next", second(2000)));
+    let next = credential_at(1001).await;
+    assert_eq!((next.chain.as_str(), next.refresh_at), ("next", second(2000)));
     assert_ne!(next.key, first.key);
-    let stubs = cluster.stubs.lock();
-    assert!(matches!(&stubs[..], [_, waiting, again] if waiting == again), "a key waits for its signer: {stubs:?}");
+    let stubs = cluster.stub_csrs.lock();
+    assert!(
+        matches!(&stubs[..], [_, waiting, retried] if waiting == retried),
+        "a retry must reuse the pending key: {stubs:?}"
+    );
 }

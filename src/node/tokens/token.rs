@@ -1,6 +1,6 @@
-//! One token.
+//! A service account token and its refresh time.
 
-use crate::time::{after, until};
+use crate::time::{saturating_add, until};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
@@ -9,42 +9,38 @@ use serde::Deserialize;
 use std::fmt;
 use std::time::Duration;
 
-/// Whatever its life, it is renewed after a day.
-const DAY: Duration = Duration::from_secs(24 * 3600);
-/// `serviceAccountToken.expirationSeconds` where nobody says it.
-const USUAL: i64 = 3600;
+const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The default of `serviceAccountToken.expirationSeconds`.
+const DEFAULT_EXPIRATION_SECONDS: i64 = 3600;
 
-/// What a `serviceAccountToken` source asks for.
+/// The parameters of a `serviceAccountToken` source.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ask {
-    /// For whom the token is; empty: for the API.
+pub struct TokenRequest {
+    /// Empty means the API server.
     pub audience: String,
-    /// How long it is good for.
-    pub seconds: i64,
+    pub expiration_seconds: i64,
 }
 
-impl Ask {
-    /// The source's.
-    pub fn of(source: &ServiceAccountTokenProjection) -> Self {
+impl TokenRequest {
+    pub fn from_projection(source: &ServiceAccountTokenProjection) -> Self {
         let audience = source.audience.clone().unwrap_or_default();
-        Self { audience, seconds: source.expiration_seconds.unwrap_or(USUAL) }
+        Self { audience, expiration_seconds: source.expiration_seconds.unwrap_or(DEFAULT_EXPIRATION_SECONDS) }
     }
 }
 
-/// A token, and for how long clients are to rely on it.
+/// A token and the period in which clients should use it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
-    /// As clients send it.
+    /// The encoded JWT.
     pub text: String,
-    /// When it was issued.
-    pub begin: Timestamp,
-    /// When it should have been replaced.
-    pub end: Timestamp,
+    pub issued_at: Timestamp,
+    /// The `warnafter` claim if present, else `exp`.
+    pub expires_at: Timestamp,
 }
 
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Token(until {})", self.end)
+        write!(f, "Token(until {})", self.expires_at)
     }
 }
 
@@ -53,28 +49,31 @@ struct Claims {
     iat: i64,
     exp: i64,
     #[serde(default, rename = "kubernetes.io")]
-    kubernetes: Private,
+    kubernetes: PrivateClaims,
 }
 
 #[derive(Default, Deserialize)]
-struct Private {
-    /// Set where the token itself is good for longer than it was asked for.
+struct PrivateClaims {
+    /// Set if the token is valid for longer than requested.
     warnafter: Option<i64>,
 }
 
 impl Token {
-    /// What the token says of itself; the masters judge whether it is true. `None`: it is no token.
-    pub fn read(text: &str) -> Option<Self> {
+    /// Reads the claims without verifying them; the masters do that. Returns `None` for a malformed token.
+    pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
         let claims = URL_SAFE_NO_PAD.decode(text.split('.').nth(1)?).ok()?;
         let Claims { iat, exp, kubernetes } = serde_json::from_slice(&claims).ok()?;
-        let end = Timestamp::from_second(kubernetes.warnafter.unwrap_or(exp)).ok()?;
-        Some(Self { text: text.to_owned(), begin: Timestamp::from_second(iat).ok()?, end })
+        let expires_at = Timestamp::from_second(kubernetes.warnafter.unwrap_or(exp)).ok()?;
+        Some(Self { text: text.to_owned(), issued_at: Timestamp::from_second(iat).ok()?, expires_at })
     }
 
-    /// When another one should take its place: after four fifths of its life, or after a day.
-    pub fn due(&self) -> Timestamp {
-        after(self.begin, (until(self.end, self.begin) / 5).saturating_mul(4).min(DAY))
+    /// After 80% of the token's lifetime, or after a day if that is sooner.
+    pub fn refresh_at(&self) -> Timestamp {
+        saturating_add(
+            self.issued_at,
+            (until(self.expires_at, self.issued_at) / 5).saturating_mul(4).min(MAX_REFRESH_INTERVAL),
+        )
     }
 }
 
@@ -84,21 +83,21 @@ mod tests {
     use super::*;
 
     fn token(claims: &str) -> Option<Token> {
-        Token::read(&format!("e30.{}.c2ln\n", URL_SAFE_NO_PAD.encode(claims)))
+        Token::parse(&format!("e30.{}.c2ln\n", URL_SAFE_NO_PAD.encode(claims)))
     }
 
     #[test]
-    fn it_is_renewed_in_time() {
-        let due = |claims: &str| token(claims).unwrap().due().as_second();
-        assert_eq!(due(r#"{"iat": 1000, "exp": 2000}"#), 1800);
-        assert_eq!(due(r#"{"iat": 1000, "exp": 31537000, "kubernetes.io": {"warnafter": 4607}}"#), 1000 + 2885);
-        assert_eq!(due(r#"{"iat": 0, "exp": 864000}"#), 86400);
-        assert_eq!(due(r#"{"iat": 1000, "exp": 0}"#), 1000, "a life that ends before it begins");
+    fn refreshes_before_expiry() {
+        let refresh_at = |claims: &str| token(claims).unwrap().refresh_at().as_second();
+        assert_eq!(refresh_at(r#"{"iat": 1000, "exp": 2000}"#), 1800);
+        assert_eq!(refresh_at(r#"{"iat": 1000, "exp": 31537000, "kubernetes.io": {"warnafter": 4607}}"#), 1000 + 2885);
+        assert_eq!(refresh_at(r#"{"iat": 0, "exp": 864000}"#), 86400);
+        assert_eq!(refresh_at(r#"{"iat": 1000, "exp": 0}"#), 1000, "expires before it was issued");
     }
 
     #[test]
-    fn what_is_no_token_is_none() {
-        assert_eq!((token("{}"), Token::read(""), Token::read("a.b.c")), (None, None, None));
+    fn rejects_malformed_tokens() {
+        assert_eq!((token("{}"), Token::parse(""), Token::parse("a.b.c")), (None, None, None));
         assert_eq!(token(r#"{"iat": 9223372036854775807, "exp": 1}"#), None);
     }
 }

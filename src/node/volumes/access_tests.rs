@@ -1,10 +1,10 @@
-//! Which pod gets which volume: the node checks for itself, since a pod may bypass the scheduler.
+//! Tests for volume access checks. The node performs them itself, because a pod may bypass the scheduler.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use super::volumes_tests::{Mounted, facts, host, pod};
-use super::{bind, set_up};
-use crate::tokens::Issued;
-use crate::world::World;
+use super::volumes_tests::{Mounted, downward_info, host, pod};
+use super::{resolve_mounts, set_up};
+use crate::object_cache::ObjectCache;
+use crate::tokens::IssuedCredentials;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use parking_lot::RwLock;
 use raftsman_api::value::set;
@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
-pub(super) fn put(world: &RwLock<World>, resource: &str, object: &Value) {
+pub(super) fn put(cache: &RwLock<ObjectCache>, resource: &str, object: &Value) {
     let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-    world.write().put(resource, &(text("namespace"), text("name")), object.to_string().as_bytes()).unwrap();
+    cache.write().put(resource, &(text("namespace"), text("name")), object.to_string().as_bytes()).unwrap();
 }
 
 /// Claim `ns/p-d` and its local-path volume, under the keys `claim` and `volume`.
@@ -33,25 +33,27 @@ pub(super) fn named_claim() -> Value {
     json!([{"name": "d", "persistentVolumeClaim": {"claimName": "p-d"}}])
 }
 
-/// Prepares the volumes of pod `ns/p` on node `n1`, with this uid.
+/// Sets up the volumes of pod `ns/p` with this UID on node `n1`.
 fn mount(root: &std::path::Path, binding: &Value, volumes: Value, uid: &str) -> Result<(), String> {
-    let world = RwLock::default();
-    put(&world, "persistentvolumeclaims", &binding["claim"]);
-    put(&world, "persistentvolumes", &binding["volume"]);
-    put(&world, "nodes", &json!({"metadata": {"name": "n1", "labels": {"host": "n1"}}}));
+    let cache = RwLock::default();
+    put(&cache, "persistentvolumeclaims", &binding["claim"]);
+    put(&cache, "persistentvolumes", &binding["volume"]);
+    put(&cache, "nodes", &json!({"metadata": {"name": "n1", "labels": {"host": "n1"}}}));
     let mut pod = pod(volumes);
     Arc::make_mut(&mut pod).metadata.uid = Some(uid.to_owned());
     Arc::make_mut(&mut pod).spec.as_mut().unwrap().node_name = Some("n1".to_owned());
     let pod_dir = root.join("pods").join(uid);
-    set_up(&pod, &facts(), &pod_dir, &host(root), &world, &Issued::default()).map(drop).map_err(|error| error.0)
+    set_up(&pod, &downward_info(), &pod_dir, &host(root), &cache, &IssuedCredentials::default())
+        .map(drop)
+        .map_err(|error| error.0)
 }
 
 #[test]
-fn a_volume_is_mounted_only_if_it_is_the_claims_own_and_is_here() {
+fn mounts_only_volumes_bound_to_the_claim_and_on_this_node() {
     let dir = tempfile::tempdir().unwrap();
     let elsewhere =
         json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "host", "operator": "In", "values": ["n2"]}]}]});
-    for (path, value, why) in [
+    for (path, value, expected) in [
         ("claim.status.phase", json!("Pending"), "is not bound"),
         ("volume.spec.claimRef.uid", json!("another"), "is not bound to claim"),
         ("volume.spec.claimRef", Value::Null, "is not bound to claim"),
@@ -61,7 +63,7 @@ fn a_volume_is_mounted_only_if_it_is_the_claims_own_and_is_here() {
         let mut wrong = binding();
         set(&mut wrong, path, value);
         let error = mount(dir.path(), &wrong, named_claim(), "a").unwrap_err();
-        assert!(error.contains(why), "{path}: {error}");
+        assert!(error.contains(expected), "{path}: {error}");
     }
     assert_eq!(mount(dir.path(), &binding(), named_claim(), "a"), Ok(()));
 }
@@ -81,7 +83,7 @@ fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
 fn a_read_write_once_pod_volume_has_one_pod_at_a_time() {
     let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
     set(&mut binding, "volume.spec.accessModes", json!(["ReadWriteOncePod"]));
-    // Each call has a new `Host`, as after a restart of the agent.
+    // Each call has a new `VolumeHost`, as after an agent restart.
     let try_mount = |uid| mount(dir.path(), &binding, named_claim(), uid);
     assert_eq!(try_mount("first"), Ok(()));
     assert!(try_mount("second").unwrap_err().contains("already in use by another pod"));
@@ -92,17 +94,19 @@ fn a_read_write_once_pod_volume_has_one_pod_at_a_time() {
 
 #[test]
 fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
-    let (dir, world) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
     let mut pod = pod(json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]));
     let group = serde_json::from_value(json!({"fsGroup": 123})).unwrap();
     Arc::make_mut(&mut pod).spec.as_mut().unwrap().security_context = Some(group);
-    let places = set_up(&pod, &facts(), dir.path(), &host(dir.path()), &world, &Issued::default()).unwrap();
-    let _volume = Mounted(places["v"].clone());
+    let paths =
+        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    let _volume = Mounted(paths["v"].clone());
     let container = json!({"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": "new"}]});
-    let mounts = bind(&pod, &serde_json::from_value(container).unwrap(), &places, dir.path(), |_| None).unwrap();
+    let mounts =
+        resolve_mounts(&pod, &serde_json::from_value(container).unwrap(), &paths, dir.path(), |_| None).unwrap();
     let _sub_path = Mounted(mounts[0].source.clone());
-    let made = std::fs::metadata(&mounts[0].source).unwrap();
-    assert_eq!((made.gid(), made.mode() & 0o7777), (123, 0o3777));
+    let metadata = std::fs::metadata(&mounts[0].source).unwrap();
+    assert_eq!((metadata.gid(), metadata.mode() & 0o7777), (123, 0o3777));
 }
 
 #[test]
@@ -112,12 +116,12 @@ fn a_local_volume_is_mounted_with_its_options() {
     std::fs::create_dir_all(disk.join("data")).unwrap();
     set(&mut binding, "volume.spec.local", json!({"path": disk}));
     set(&mut binding, "volume.spec.mountOptions", json!(["ro,noexec", "nosuid", "discard"]));
-    let place = Mounted(dir.path().join("pods/a/remote/d"));
+    let mount_point = Mounted(dir.path().join("pods/a/remote/d"));
     for _ in 0..2 {
         assert_eq!(mount(dir.path(), &binding, named_claim(), "a"), Ok(()));
     }
-    assert!(place.0.join("data").exists());
-    let wanted = FsFlags::ST_RDONLY | FsFlags::ST_NOEXEC | FsFlags::ST_NOSUID;
-    assert!(statvfs(&place.0).unwrap().flags().contains(wanted));
+    assert!(mount_point.0.join("data").exists());
+    let expected = FsFlags::ST_RDONLY | FsFlags::ST_NOEXEC | FsFlags::ST_NOSUID;
+    assert!(statvfs(&mount_point.0).unwrap().flags().contains(expected));
     std::fs::write(disk.join("file"), "the host's own mount is unchanged").unwrap();
 }

@@ -1,46 +1,46 @@
-//! `persistentVolumeClaim`: the volume that the claim is bound to.
+//! `persistentVolumeClaim`: resolves a claim to its bound volume.
 
 use super::csi::{self, CsiVolume};
 use super::host_path::HostPath;
 use super::local::Local;
 use super::local_path::LocalPath;
 use super::nfs::Nfs;
-use super::{Volume, VolumeError, names};
-use crate::promise::has_begun;
-use crate::tokens::Ask;
-use crate::world::{World, claim_of};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume as Declared};
+use super::{Volume, VolumeError, used_volume_names};
+use crate::fencing::has_started;
+use crate::object_cache::{ObjectCache, claim_name};
+use crate::tokens::TokenRequest;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume as ApiVolume};
 use raftsman_api::volumes::{LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Another pod of this node uses the claim's volume already: its files stay as they are.
-pub(super) fn is_in_use(claim: &str, pod: &Pod, world: &World) -> bool {
+/// Whether another pod on this node already uses the claim, in which case its files are left unchanged.
+pub(super) fn is_in_use(claim: &str, pod: &Pod, cache: &ObjectCache) -> bool {
     let mounts = |other: &Pod| {
         let mut volumes = other.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        volumes.any(|volume| claim_of(other, volume).is_some_and(|other| other == claim))
+        volumes.any(|volume| claim_name(other, volume).is_some_and(|other| other == claim))
     };
-    let over = |other: &Pod| other.status.as_ref().is_some_and(crate::plan::is_final);
-    world.pods().any(|((namespace, _), other)| {
+    let is_finished = |other: &Pod| other.status.as_ref().is_some_and(crate::plan::is_terminal);
+    cache.pods().any(|((namespace, _), other)| {
         pod.metadata.namespace.as_ref() == Some(namespace)
             && other.metadata.uid != pod.metadata.uid
-            && has_begun(other)
-            && !over(other)
+            && has_started(other)
+            && !is_finished(other)
             && mounts(other)
     })
 }
 
-type Bound = (Arc<PersistentVolumeClaim>, Arc<PersistentVolume>);
+type Binding = (Arc<PersistentVolumeClaim>, Arc<PersistentVolume>);
 
-/// The claim that a volume of the pod names, if the pod may use it.
+/// Returns the claim that a pod volume refers to, if the pod may use it.
 fn usable_claim<'a>(
-    declared: &Declared,
+    declared: &ApiVolume,
     pod: &Pod,
-    world: &'a World,
+    cache: &'a ObjectCache,
 ) -> Result<&'a Arc<PersistentVolumeClaim>, VolumeError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let name = claim_of(pod, declared).unwrap_or_default();
-    let claim = world
+    let name = claim_name(pod, declared).unwrap_or_default();
+    let claim = cache
         .claim(namespace, &name)
         .ok_or_else(|| VolumeError(format!("persistentvolumeclaim {name:?} not found")))?;
     if declared.ephemeral.is_some() && !is_owned_by(claim, pod) {
@@ -53,14 +53,14 @@ fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.status.as_ref()?.phase.as_deref()
 }
 
-/// The claim that a volume of the pod names, and its volume. Both must confirm the binding.
-fn bound(declared: &Declared, pod: &Pod, world: &World) -> Result<Bound, VolumeError> {
-    let claim = usable_claim(declared, pod, world)?;
+/// Returns the claim that a pod volume refers to, and its PersistentVolume. Both must confirm the binding.
+fn binding(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Binding, VolumeError> {
+    let claim = usable_claim(declared, pod, cache)?;
     let name = claim.metadata.name.as_deref().unwrap_or_default();
     let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
     let volume = volume.filter(|volume| !volume.is_empty() && phase(claim) == Some("Bound"));
     let volume = volume.ok_or_else(|| VolumeError(format!("PersistentVolumeClaim {name:?} is not bound")))?;
-    let found = world
+    let found = cache
         .volume(volume)
         .ok_or_else(|| VolumeError(format!("persistentvolume {volume:?} of claim {name:?} not found")))?;
     if !claim.metadata.uid.as_deref().is_some_and(|uid| is_bound_to(found, uid)) {
@@ -72,27 +72,27 @@ fn bound(declared: &Declared, pod: &Pod, world: &World) -> Result<Bound, VolumeE
 }
 
 /// The local-path directories that a pod uses.
-pub(super) fn directories<'a>(pod: &'a Pod, world: &'a World) -> impl Iterator<Item = String> + 'a {
-    let bound = volumes(pod, world).filter_map(|(_, (_, volume))| directory_name(&volume).map(str::to_owned));
+pub(super) fn directories<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iterator<Item = String> + 'a {
+    let bound = bound_volumes(pod, cache).filter_map(|(_, (_, volume))| directory_name(&volume).map(str::to_owned));
     // A provisioned directory has the name of its volume, which a claim remembers after the volume was removed by force.
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    let claims = declared.filter_map(move |declared| usable_claim(declared, pod, world).ok());
+    let claims = declared.filter_map(move |declared| usable_claim(declared, pod, cache).ok());
     let lost = claims.filter(|claim| phase(claim) == Some("Lost"));
     bound.chain(lost.filter_map(|claim| claim.spec.as_ref()?.volume_name.clone()))
 }
 
 /// The UID of the PersistentVolume behind a volume of the pod, if only one pod may use it.
-pub(super) fn exclusive_volume(declared: &Declared, pod: &Pod, world: &World) -> Option<String> {
-    let (_, volume) = bound(declared, pod, world).ok()?;
+pub(super) fn exclusive_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Option<String> {
+    let (_, volume) = binding(declared, pod, cache).ok()?;
     let exclusive = volume.spec.as_ref()?.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod");
     volume.metadata.uid.clone().filter(|_| exclusive)
 }
 
-/// The volume behind a claim.
-pub(super) fn resolve(declared: &Declared, pod: &Pod, world: &World) -> Result<Box<dyn Volume>, VolumeError> {
-    let (claim, volume) = bound(declared, pod, world)?;
+/// Returns the plugin for the volume bound to a claim.
+pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
+    let (claim, volume) = binding(declared, pod, cache)?;
     // A pod with `nodeName` bypasses the scheduler, and would find an empty directory instead of its data.
-    let node = pod.spec.as_ref().and_then(|spec| world.node(spec.node_name.as_deref()?));
+    let node = pod.spec.as_ref().and_then(|spec| cache.node(spec.node_name.as_deref()?));
     if node.is_some_and(|node| !is_reachable_from(&volume, node)) {
         let name = volume.metadata.name.as_deref().unwrap_or_default();
         return Err(VolumeError(format!("this node does not match the nodeAffinity of persistentvolume {name:?}")));
@@ -118,7 +118,7 @@ pub(super) fn resolve(declared: &Declared, pod: &Pod, world: &World) -> Result<B
         if source.driver == LOCAL_PATH {
             return Ok(Box::new(LocalPath { handle: source.volume_handle }));
         }
-        return Ok(Box::new(CsiVolume::persistent(&volume, &claim, read_only, world)?));
+        return Ok(Box::new(CsiVolume::persistent(&volume, &claim, read_only, cache)?));
     }
     let json = serde_json::to_value(&spec).unwrap_or_default();
     let known = ["iscsi", "fc", "rbd", "cephfs", "flexVolume"];
@@ -126,49 +126,53 @@ pub(super) fn resolve(declared: &Declared, pod: &Pod, world: &World) -> Result<B
     Err(VolumeError(format!("volume type {kind} is not supported")))
 }
 
-/// Volumes behind the claims that containers of the pod use.
-fn volumes<'a>(pod: &'a Pod, world: &'a World) -> impl Iterator<Item = (&'a Declared, Bound)> {
-    let used = names(pod);
+/// Returns the bindings of the claims that the pod's containers use.
+fn bound_volumes<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iterator<Item = (&'a ApiVolume, Binding)> {
+    let used = used_volume_names(pod);
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let used = declared.filter(move |volume| used.contains(&volume.name));
-    used.filter_map(move |declared| Some((declared, bound(declared, pod, world).ok()?)))
+    used.filter_map(move |declared| Some((declared, binding(declared, pod, cache).ok()?)))
 }
 
-/// Something that the pod has to wait for before its volumes can be prepared, and that others are at: no fault of anybody's.
-pub fn awaited(pod: &Pod, world: &World) -> Option<String> {
-    volumes(pod, world).find_map(|(_, (_, volume))| {
-        let own = volume.spec.as_ref()?.csi.as_ref()?.driver == LOCAL_PATH;
-        if own { None } else { csi::awaited(&volume, world) }
+/// Describes what another component must finish before the pod's volumes can be set up. This is not an error.
+pub fn waiting_for(pod: &Pod, cache: &ObjectCache) -> Option<String> {
+    bound_volumes(pod, cache).find_map(|(_, (_, volume))| {
+        let is_local_path = volume.spec.as_ref()?.csi.as_ref()?.driver == LOCAL_PATH;
+        if is_local_path { None } else { csi::pending_attachment(&volume, cache) }
     })
 }
 
-/// Drivers have given the pod volumes, or are to.
-pub fn has_drivers(pod: &Pod, world: &World) -> bool {
-    !of_drivers(pod, world).is_empty()
+/// Whether the pod has volumes provided by CSI drivers.
+pub fn has_csi_volumes(pod: &Pod, cache: &ObjectCache) -> bool {
+    !csi_volumes(pod, cache).is_empty()
 }
 
-/// Tokens of the pod's service account that the drivers of its volumes want.
-pub fn asks(pod: &Pod, world: &World) -> Vec<Ask> {
-    let claimed =
-        volumes(pod, world).filter_map(|(_, (_, volume))| Some(volume.spec.as_ref()?.csi.as_ref()?.driver.clone()));
+/// Returns the service account tokens that the CSI drivers of the pod's volumes request.
+pub fn token_requests(pod: &Pod, cache: &ObjectCache) -> Vec<TokenRequest> {
+    let claimed = bound_volumes(pod, cache)
+        .filter_map(|(_, (_, volume))| Some(volume.spec.as_ref()?.csi.as_ref()?.driver.clone()));
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    let own = declared.filter_map(|volume| Some(volume.csi.as_ref()?.driver.clone()));
-    let drivers: BTreeSet<String> = claimed.chain(own).collect();
-    drivers.iter().filter_map(|name| world.driver(name)).flat_map(|driver| CsiVolume::asks(&driver.spec)).collect()
+    let inline = declared.filter_map(|volume| Some(volume.csi.as_ref()?.driver.clone()));
+    let drivers: BTreeSet<String> = claimed.chain(inline).collect();
+    drivers
+        .iter()
+        .filter_map(|name| cache.driver(name))
+        .flat_map(|driver| CsiVolume::token_requests(&driver.spec))
+        .collect()
 }
 
-/// The pod's volumes that drivers have given it.
-pub(super) fn of_drivers(pod: &Pod, world: &World) -> Vec<CsiVolume> {
-    let claimed = volumes(pod, world).filter_map(|(declared, (claim, volume))| {
+/// Returns the pod's CSI volumes, both persistent and inline.
+pub(super) fn csi_volumes(pod: &Pod, cache: &ObjectCache) -> Vec<CsiVolume> {
+    let claimed = bound_volumes(pod, cache).filter_map(|(declared, (claim, volume))| {
         volume.spec.as_ref()?.csi.as_ref().filter(|csi| csi.driver != LOCAL_PATH)?;
         let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);
-        CsiVolume::persistent(&volume, &claim, read_only, world).ok()
+        CsiVolume::persistent(&volume, &claim, read_only, cache).ok()
     });
-    let used = names(pod);
+    let used = used_volume_names(pod);
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    let own = declared.filter(|volume| used.contains(&volume.name)).filter_map(|volume| {
+    let inline = declared.filter(|volume| used.contains(&volume.name)).filter_map(|volume| {
         let source = volume.csi.as_ref()?;
-        CsiVolume::own(source, &volume.name, pod, world).ok()
+        CsiVolume::inline(source, &volume.name, pod, cache).ok()
     });
-    claimed.chain(own).collect()
+    claimed.chain(inline).collect()
 }

@@ -1,8 +1,8 @@
-//! `configMap`: the keys of a ConfigMap as files that follow it.
+//! `configMap` volumes: a ConfigMap's keys as files, updated when it changes.
 
 use super::content::project;
-use super::{Content, Context, Volume, VolumeError, atomic};
-use crate::world::World;
+use super::{Content, Volume, VolumeContext, VolumeError, atomic_writer};
+use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{ConfigMap, ConfigMapVolumeSource};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,21 +16,21 @@ pub(super) fn bytes(map: &ConfigMap) -> BTreeMap<String, Vec<u8>> {
 }
 
 impl Volume for ConfigMapVolume {
-    fn content(&self, context: &Context, world: &World) -> Result<Content, VolumeError> {
+    fn content(&self, context: &VolumeContext, cache: &ObjectCache) -> Result<Content, VolumeError> {
         let optional = self.0.optional.unwrap_or(false);
-        match world.config_map(context.namespace(), &self.0.name) {
+        match cache.config_map(context.namespace(), &self.0.name) {
             Some(map) => project("configmap", &bytes(map), self.0.items.as_ref(), self.0.default_mode, optional),
             None if optional => Ok(Content::new()),
             None => Err(VolumeError(format!("configmap \"{}\" not found", self.0.name))),
         }
     }
 
-    fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError> {
-        atomic::write(&context.dir, content, context.fs_group)?;
+    fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError> {
+        atomic_writer::write(&context.dir, content, context.fs_group)?;
         Ok(context.dir.clone())
     }
 
-    fn live(&self) -> bool {
+    fn is_live(&self) -> bool {
         true
     }
 }

@@ -1,8 +1,8 @@
-//! The life cycle of local-path directories. One is deleted only on a current [`DeleteOrder`], and never while in use.
-//! One that no volume refers to is kept and reported.
+//! The life cycle of local-path directories. A directory is deleted only on a current [`DeleteOrder`], and never while
+//! in use. One that no volume refers to is kept and reported.
 
-use super::{Host, VolumeError, claim, local_path, mount_table};
-use crate::world::World;
+use super::{VolumeError, VolumeHost, claim, local_path, mount_table};
+use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use parking_lot::{Mutex, RwLock};
 use raftsman_api::orphans::{MAX_DIRECTORIES, OrphanedDirectory, OrphanedPod, Orphans};
@@ -13,12 +13,12 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// State shared by pod workers and the task that tends the directories.
+/// State shared by the pod workers and the task that reconciles the directories.
 #[derive(Default)]
 pub struct Directories {
-    /// The latest result of [`Host::find_orphans`]; `None` before the first complete sync.
+    /// The latest result of [`VolumeHost::find_orphans`]; `None` before the first complete sync.
     pub orphans: Mutex<Option<Orphans>>,
-    /// UIDs of the pods that have a worker. A pod that has left the world keeps its worker until it has terminated.
+    /// UIDs of the pods that have a worker. A deleted pod keeps its worker until it has terminated.
     pub pods_with_worker: Mutex<BTreeSet<String>>,
     /// The directory that is being deleted, which no pod may mount meanwhile.
     deleting: Mutex<Option<String>>,
@@ -32,12 +32,12 @@ impl Directories {
     }
 
     /// Waits for [`Self::wake`].
-    pub async fn woken(&self) {
+    pub async fn notified(&self) {
         self.changed.notified().await;
     }
 
-    fn is_terminating(&self, pod: &OrphanedPod, world: &World) -> bool {
-        let known = world.pod(&(pod.namespace.clone(), pod.name.clone())).and_then(|pod| pod.metadata.uid.as_ref());
+    fn is_terminating(&self, pod: &OrphanedPod, cache: &ObjectCache) -> bool {
+        let known = cache.pod(&(pod.namespace.clone(), pod.name.clone())).and_then(|pod| pod.metadata.uid.as_ref());
         known != Some(&pod.uid) && self.pods_with_worker.lock().contains(&pod.uid)
     }
 
@@ -46,7 +46,7 @@ impl Directories {
     }
 }
 
-/// How an order was finished.
+/// The outcome of a delete order.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Deletion {
     /// The directory does not exist any more.
@@ -59,17 +59,17 @@ pub enum Deletion {
 
 type Outcome = Result<Deletion, VolumeError>;
 
-fn is_ordered(world: &World, volume: &PersistentVolume, node: &str) -> bool {
-    let current = world.freshness.epoch.map(DeleteOrder::Pending);
-    current.is_some() && DeleteOrder::of(volume) == current && directory_node(volume) == Some(node)
+fn is_ordered(cache: &ObjectCache, volume: &PersistentVolume, node: &str) -> bool {
+    let current = cache.freshness.epoch.map(DeleteOrder::Pending);
+    current.is_some() && DeleteOrder::from_volume(volume) == current && directory_node(volume) == Some(node)
 }
 
 /// One pod for each directory that unfinished pods use.
-fn users(world: &World) -> BTreeMap<String, String> {
-    let unfinished = world.pods().filter(|(_, pod)| !pod.status.as_ref().is_some_and(crate::plan::is_final));
+fn users(cache: &ObjectCache) -> BTreeMap<String, String> {
+    let unfinished = cache.pods().filter(|(_, pod)| !pod.status.as_ref().is_some_and(crate::plan::is_terminal));
     let mut users = BTreeMap::new();
     for ((namespace, name), pod) in unfinished {
-        users.extend(claim::directories(pod, world).map(|directory| (directory, format!("{namespace}/{name}"))));
+        users.extend(claim::directories(pod, cache).map(|directory| (directory, format!("{namespace}/{name}"))));
     }
     users
 }
@@ -90,63 +90,64 @@ fn remove_unless_mounted(directory: &Path) -> Result<(), VolumeError> {
     fs::remove_dir_all(directory).map_err(failed)
 }
 
-impl Host {
-    /// Carries out all current orders for this node, and returns their volumes and outcomes. Idempotent. Blocks.
-    pub fn delete_ordered(&self, world: &RwLock<World>, node: &str) -> Vec<(Arc<PersistentVolume>, Outcome)> {
+impl VolumeHost {
+    /// Executes all current delete orders for this node, and returns their volumes and outcomes. Idempotent. Blocks.
+    pub fn delete_ordered(&self, cache: &RwLock<ObjectCache>, node: &str) -> Vec<(Arc<PersistentVolume>, Outcome)> {
         let ordered: Vec<Arc<PersistentVolume>> = {
-            let world = world.read();
-            world.current_volumes().filter(|volume| is_ordered(&world, volume, node)).cloned().collect()
+            let cache = cache.read();
+            cache.current_volumes().filter(|volume| is_ordered(&cache, volume, node)).cloned().collect()
         };
-        let carry_out = |volume: Arc<PersistentVolume>| {
+        let execute = |volume: Arc<PersistentVolume>| {
             // Set before the checks: a pod either is visible to them or finds the directory locked.
             *self.directories.deleting.lock() = directory_name(&volume).map(str::to_owned);
-            let outcome = self.delete(&volume, world, node);
+            let outcome = self.delete(&volume, cache, node);
             *self.directories.deleting.lock() = None;
             Some((volume, outcome?))
         };
-        ordered.into_iter().filter_map(carry_out).collect()
+        ordered.into_iter().filter_map(execute).collect()
     }
 
-    /// `None` if the order was withdrawn while earlier ones were carried out.
-    fn delete(&self, volume: &PersistentVolume, world: &RwLock<World>, node: &str) -> Option<Outcome> {
+    /// Returns `None` if the order was withdrawn while earlier ones were executed.
+    fn delete(&self, volume: &PersistentVolume, cache: &RwLock<ObjectCache>, node: &str) -> Option<Outcome> {
         let name = directory_name(volume)?;
-        let world = world.read();
-        let same_directory = || world.current_volumes().filter(|other| directory_name(other) == Some(name));
-        same_directory().find(|now| now.metadata.uid == volume.metadata.uid && is_ordered(&world, now, node))?;
-        if volume.metadata.uid.as_ref().is_some_and(|uid| world.freshness.void_orders.contains(uid)) {
+        let cache = cache.read();
+        let same_directory = || cache.current_volumes().filter(|other| directory_name(other) == Some(name));
+        same_directory().find(|now| now.metadata.uid == volume.metadata.uid && is_ordered(&cache, now, node))?;
+        if volume.metadata.uid.as_ref().is_some_and(|uid| cache.freshness.void_orders.contains(uid)) {
             return Some(Ok(Deletion::Void));
         }
-        if let Some(other) = same_directory().find(|other| DeleteOrder::of(other).is_none()) {
+        if let Some(other) = same_directory().find(|other| DeleteOrder::from_volume(other).is_none()) {
             return Some(Ok(Deletion::SharedWith(other.metadata.name.clone().unwrap_or_default())));
         }
-        if let Some(pod) = users(&world).get(name) {
+        if let Some(pod) = users(&cache).get(name) {
             return Some(Err(VolumeError(format!("directory {name} is in use by pod {pod}"))));
         }
-        drop(world);
+        drop(cache);
         // A handle that is not a plain name never had a directory.
-        let removed =
-            local_path::place(&self.local, name).map_or(Ok(()), |directory| remove_unless_mounted(&directory));
+        let removed = local_path::volume_dir(&self.local_path_dir, name)
+            .map_or(Ok(()), |directory| remove_unless_mounted(&directory));
         Some(removed.map(|()| Deletion::Deleted))
     }
 
-    /// Directories and pods that the masters do not know; `None` while the node's picture is not current. Blocks.
-    pub fn find_orphans(&self, world: &RwLock<World>) -> Option<Orphans> {
-        // Listed before the world is read: a directory is created only after its volume has arrived.
-        let entries = fs::read_dir(&self.local).into_iter().flatten().flatten();
+    /// Returns the directories and pods that the masters do not know, or `None` while the node's cache is not synced.
+    /// Blocks.
+    pub fn find_orphans(&self, cache: &RwLock<ObjectCache>) -> Option<Orphans> {
+        // List before reading the cache: a directory is created only after its volume has arrived.
+        let entries = fs::read_dir(&self.local_path_dir).into_iter().flatten().flatten();
         let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         let mut names: BTreeSet<String> =
             directories.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         names.remove("lost+found");
         let previous = self.directories.orphans.lock().clone().unwrap_or_default();
-        let world = world.read();
-        world.freshness.epoch?;
-        for name in world.current_volumes().filter_map(|volume| directory_name(volume)) {
+        let cache = cache.read();
+        cache.freshness.epoch?;
+        for name in cache.current_volumes().filter_map(|volume| directory_name(volume)) {
             names.remove(name);
         }
-        let mut users = if names.is_empty() { BTreeMap::new() } else { users(&world) };
+        let mut users = if names.is_empty() { BTreeMap::new() } else { users(&cache) };
         // A removed pod can write to its directory throughout its grace period, so it stays listed.
         let terminating: Vec<OrphanedPod> =
-            previous.pods.into_iter().filter(|pod| self.directories.is_terminating(pod, &world)).collect();
+            previous.pods.into_iter().filter(|pod| self.directories.is_terminating(pod, &cache)).collect();
         for OrphanedDirectory { name, used_by } in previous.directories {
             let is_terminating =
                 |user: &String| terminating.iter().any(|pod| *user == format!("{}/{}", pod.namespace, pod.name));
@@ -155,8 +156,8 @@ impl Host {
         let unlisted_directories = names.len().saturating_sub(MAX_DIRECTORIES);
         let listed = names.into_iter().take(MAX_DIRECTORIES);
         let directories = listed.map(|name| OrphanedDirectory { used_by: users.remove(&name), name }).collect();
-        let pods = world.freshness.orphaned_pods.iter().filter_map(|key| {
-            let metadata = &world.pod(key)?.metadata;
+        let pods = cache.freshness.orphaned_pods.iter().filter_map(|key| {
+            let metadata = &cache.pod(key)?.metadata;
             let created = metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
             Some(OrphanedPod { namespace: key.0.clone(), name: key.1.clone(), uid: metadata.uid.clone()?, created })
         });

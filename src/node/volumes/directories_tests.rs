@@ -1,10 +1,10 @@
-//! When a local-path directory is deleted, and above all when it is not.
+//! Tests for when a local-path directory is deleted and, above all, when it is not.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::access_tests::{binding, named_claim, put};
 use super::volumes_tests::{Mounted, host, pod};
-use super::{Deletion, Host};
-use crate::world::World;
+use super::{Deletion, VolumeHost};
+use crate::object_cache::ObjectCache;
 use nix::mount::MsFlags;
 use parking_lot::RwLock;
 use raftsman_api::value::set;
@@ -19,8 +19,8 @@ use std::sync::Arc;
 /// Node `n1` in epoch 7, with the directory `pv`.
 struct Fixture {
     root: tempfile::TempDir,
-    host: Arc<Host>,
-    world: RwLock<World>,
+    host: Arc<VolumeHost>,
+    cache: RwLock<ObjectCache>,
 }
 
 fn ordered_volume() -> Value {
@@ -34,35 +34,35 @@ fn ordered_volume() -> Value {
 impl Fixture {
     fn new(volumes: &[Value]) -> Self {
         let root = tempfile::Builder::new().prefix("with space").tempdir().unwrap();
-        let fixture = Self { host: host(root.path()), root, world: RwLock::default() };
+        let fixture = Self { host: host(root.path()), root, cache: RwLock::default() };
         fs::create_dir_all(fixture.directory().join("sub")).unwrap();
-        fixture.world.write().freshness.epoch = Some(7);
+        fixture.cache.write().freshness.epoch = Some(7);
         for volume in volumes {
-            put(&fixture.world, "persistentvolumes", volume);
-            fixture.world.write().freshness.volumes.insert(volume["metadata"]["name"].as_str().unwrap().to_owned());
+            put(&fixture.cache, "persistentvolumes", volume);
+            fixture.cache.write().freshness.volumes.insert(volume["metadata"]["name"].as_str().unwrap().to_owned());
         }
         fixture
     }
 
     fn directory(&self) -> PathBuf {
-        self.host.local.join("pv")
+        self.host.local_path_dir.join("pv")
     }
 
     fn delete(&self) -> Vec<Result<Deletion, String>> {
-        let outcomes = self.host.delete_ordered(&self.world, "n1").into_iter();
+        let outcomes = self.host.delete_ordered(&self.cache, "n1").into_iter();
         outcomes.map(|(_, outcome)| outcome.map_err(|error| error.0)).collect()
     }
 
-    fn assert_kept(&self, why: &str) {
-        assert!(self.directory().join("sub").exists(), "{why}");
+    fn assert_kept(&self, reason: &str) {
+        assert!(self.directory().join("sub").exists(), "{reason}");
     }
 
     /// Adds a running pod whose claim has lost the volume `pv`.
     fn add_user(&self) {
         let mut claim = binding()["claim"].take();
         set(&mut claim, "status.phase", "Lost");
-        put(&self.world, "persistentvolumeclaims", &claim);
-        put(&self.world, "pods", &serde_json::to_value(&*pod(named_claim())).unwrap());
+        put(&self.cache, "persistentvolumeclaims", &claim);
+        put(&self.cache, "pods", &serde_json::to_value(&*pod(named_claim())).unwrap());
     }
 }
 
@@ -80,7 +80,7 @@ fn an_order_deletes_the_directory_but_nothing_mounted_in_it() {
 }
 
 #[test]
-fn nothing_but_a_current_order_for_this_node_deletes() {
+fn only_a_current_order_for_this_node_deletes() {
     for (path, value) in [
         ("metadata.annotations", json!({})),
         ("metadata.annotations", json!({DELETE_ORDER: "6/c"})),
@@ -97,8 +97,8 @@ fn nothing_but_a_current_order_for_this_node_deletes() {
         fixture.assert_kept(path);
     }
     let (syncing, cached) = (Fixture::new(&[ordered_volume()]), Fixture::new(&[ordered_volume()]));
-    syncing.world.write().freshness.epoch = None;
-    cached.world.write().freshness.volumes.clear();
+    syncing.cache.write().freshness.epoch = None;
+    cached.cache.write().freshness.volumes.clear();
     for fixture in [syncing, cached] {
         assert_eq!(fixture.delete(), []);
         fixture.assert_kept("the order is not current");
@@ -136,7 +136,7 @@ fn a_directory_that_is_mounted_in_another_mount_namespace_is_kept_until_that_end
         .unwrap();
     let started = BufReader::new(container.stdout.take().unwrap()).lines().next();
     let outcomes = fixture.delete();
-    // Closes its input, which ends it.
+    // Closes its stdin, which makes it exit.
     container.wait().unwrap();
     assert_eq!(started.unwrap().unwrap(), "mounted");
     assert!(outcomes[0].as_ref().unwrap_err().contains("still mounted"));
@@ -147,38 +147,38 @@ fn a_directory_that_is_mounted_in_another_mount_namespace_is_kept_until_that_end
 #[test]
 fn a_directory_without_a_volume_is_reported_with_its_user() {
     let claimed = Fixture::new(&[binding()["volume"].take()]);
-    assert!(claimed.host.find_orphans(&claimed.world).unwrap().is_empty());
+    assert!(claimed.host.find_orphans(&claimed.cache).unwrap().is_empty());
     let fixture = Fixture::new(&[]);
     fixture.add_user();
-    fixture.world.write().freshness.orphaned_pods.insert(("ns".to_owned(), "p".to_owned()));
-    let orphans = fixture.host.find_orphans(&fixture.world).unwrap();
+    fixture.cache.write().freshness.orphaned_pods.insert(("ns".to_owned(), "p".to_owned()));
+    let orphans = fixture.host.find_orphans(&fixture.cache).unwrap();
     assert_eq!(orphans.summary(), "1 volume directory and 1 pod");
     assert_eq!((orphans.directories[0].used_by.as_deref(), orphans.pods[0].uid.as_str()), (Some("ns/p"), "u"));
-    fixture.world.write().freshness.epoch = None;
-    assert_eq!(fixture.host.find_orphans(&fixture.world), None);
+    fixture.cache.write().freshness.epoch = None;
+    assert_eq!(fixture.host.find_orphans(&fixture.cache), None);
 }
 
 #[test]
 fn a_removed_orphan_is_reported_until_it_has_terminated() {
     let fixture = Fixture::new(&[]);
     fixture.add_user();
-    fixture.world.write().freshness.orphaned_pods.insert(("ns".to_owned(), "p".to_owned()));
+    fixture.cache.write().freshness.orphaned_pods.insert(("ns".to_owned(), "p".to_owned()));
     let directories = &fixture.host.directories;
     directories.pods_with_worker.lock().insert("u".to_owned());
-    let running = fixture.host.find_orphans(&fixture.world);
+    let running = fixture.host.find_orphans(&fixture.cache);
     directories.orphans.lock().clone_from(&running);
-    assert_eq!(fixture.host.find_orphans(&fixture.world), running, "listed once");
+    assert_eq!(fixture.host.find_orphans(&fixture.cache), running, "listed once");
     let without_pod = Fixture::new(&[]);
-    assert_eq!(fixture.host.find_orphans(&without_pod.world), running);
+    assert_eq!(fixture.host.find_orphans(&without_pod.cache), running);
     directories.pods_with_worker.lock().clear();
-    let orphans = fixture.host.find_orphans(&without_pod.world).unwrap();
+    let orphans = fixture.host.find_orphans(&without_pod.cache).unwrap();
     assert_eq!((orphans.pods.len(), orphans.directories[0].used_by.as_deref()), (0, None));
 }
 
 #[test]
 fn an_order_from_before_a_rollback_is_finished_without_deleting() {
     let fixture = Fixture::new(&[ordered_volume()]);
-    fixture.world.write().freshness.void_orders.insert("v".to_owned());
+    fixture.cache.write().freshness.void_orders.insert("v".to_owned());
     assert_eq!(fixture.delete(), [Ok(Deletion::Void)]);
     fixture.assert_kept("void");
 }

@@ -1,46 +1,49 @@
-//! `downwardAPI`: the pod's own fields as files; labels and annotations follow the pod.
+//! `downwardAPI` volumes: the pod's own fields as files. Labels and annotations are kept up to date.
 
-use super::content::{checked, mode};
-use super::{Content, Context, File, Volume, VolumeError, atomic};
+use super::content::{mode, validate_path};
+use super::{Content, File, Volume, VolumeContext, VolumeError, atomic_writer};
+use crate::object_cache::ObjectCache;
 use crate::spec::{field, resource_field};
-use crate::world::World;
 use k8s_openapi::api::core::v1::{DownwardAPIVolumeFile, DownwardAPIVolumeSource};
 use std::path::PathBuf;
 
 pub(super) struct DownwardVolume(pub DownwardAPIVolumeSource);
 
 pub(super) fn files(
-    context: &Context,
+    context: &VolumeContext,
     items: &[DownwardAPIVolumeFile],
     default: Option<i32>,
 ) -> Result<Content, VolumeError> {
     let mut files = Content::new();
     for item in items {
         let text = match (&item.field_ref, &item.resource_field_ref) {
-            (Some(selector), _) => field(&context.pod, &selector.field_path, &context.facts),
-            (None, Some(selector)) => resource_field(&context.pod, None, selector, &context.facts),
+            (Some(selector), _) => field(&context.pod, &selector.field_path, &context.downward),
+            (None, Some(selector)) => resource_field(&context.pod, None, selector, &context.downward),
             (None, None) => {
-                return Err(VolumeError(format!("downwardAPI item {:?} names no field", item.path)));
+                return Err(VolumeError(format!(
+                    "downwardAPI item {:?} has neither fieldRef nor resourceFieldRef",
+                    item.path
+                )));
             }
         };
         let text = text.map_err(|error| VolumeError(error.to_string()))?;
         let file = File { data: text.into_bytes(), mode: mode(item.mode, default), user: None };
-        files.insert(checked(&item.path)?.to_owned(), file);
+        files.insert(validate_path(&item.path)?.to_owned(), file);
     }
     Ok(files)
 }
 
 impl Volume for DownwardVolume {
-    fn content(&self, context: &Context, _world: &World) -> Result<Content, VolumeError> {
+    fn content(&self, context: &VolumeContext, _cache: &ObjectCache) -> Result<Content, VolumeError> {
         files(context, self.0.items.as_deref().unwrap_or_default(), self.0.default_mode)
     }
 
-    fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError> {
-        atomic::write(&context.dir, content, context.fs_group)?;
+    fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError> {
+        atomic_writer::write(&context.dir, content, context.fs_group)?;
         Ok(context.dir.clone())
     }
 
-    fn live(&self) -> bool {
+    fn is_live(&self) -> bool {
         true
     }
 }

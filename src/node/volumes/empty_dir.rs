@@ -1,6 +1,6 @@
 //! `emptyDir`: a directory that lives as long as its pod, on disk or in memory.
 
-use super::{Content, Context, Volume, VolumeError};
+use super::{Content, Volume, VolumeContext, VolumeError};
 use crate::spec::resources::pod_limits;
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod};
 use nix::mount::{MsFlags, mount};
@@ -12,76 +12,77 @@ use std::path::{Path, PathBuf};
 
 pub(super) struct EmptyDir(pub EmptyDirVolumeSource);
 
-/// A tmpfs at `dir`, unless one is there. True if it is new.
-pub(super) fn tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, VolumeError> {
+/// Mounts a tmpfs at `dir` unless one is already there. Returns whether it was mounted.
+pub(super) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, VolumeError> {
     fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
-    if is_mount(dir)? {
+    if is_tmpfs_mount(dir)? {
         return Ok(false);
     }
     let size = size.map(|size| format!(",size={size}")).unwrap_or_default();
     let options = format!("mode=0755{size}");
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("tmpfs"), dir, Some("tmpfs"), flags, Some(options.as_str()))
-        .map_err(|error| VolumeError::io(dir, format!("mount of a tmpfs: {error}")))?;
+        .map_err(|error| VolumeError::io(dir, format!("failed to mount tmpfs: {error}")))?;
     Ok(true)
 }
 
-/// A directory. True if it is new.
-fn directory(dir: &Path) -> Result<bool, VolumeError> {
-    let made = dir.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::create_dir(dir));
-    match made {
+/// Creates the directory. Returns `false` if it already existed.
+fn ensure_dir(dir: &Path) -> Result<bool, VolumeError> {
+    let result = dir.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::create_dir(dir));
+    match result {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(VolumeError::io(dir, error)),
     }
 }
 
-fn is_mount(dir: &Path) -> Result<bool, VolumeError> {
-    let here = fs::metadata(dir).map_err(|error| VolumeError::io(dir, error))?;
-    let above = fs::metadata(dir.join("..")).map_err(|error| VolumeError::io(dir, error))?;
+fn is_tmpfs_mount(dir: &Path) -> Result<bool, VolumeError> {
+    let metadata = fs::metadata(dir).map_err(|error| VolumeError::io(dir, error))?;
+    let parent = fs::metadata(dir.join("..")).map_err(|error| VolumeError::io(dir, error))?;
     let kind = statfs(dir).map_err(|error| VolumeError::io(dir, error))?;
-    Ok(here.dev() != above.dev() && kind.filesystem_type() == TMPFS_MAGIC)
+    Ok(metadata.dev() != parent.dev() && kind.filesystem_type() == TMPFS_MAGIC)
 }
 
-/// The pod's volumes on disk that may not grow larger: name, limit in bytes, limit as declared. Those in memory cannot.
-pub fn limits(pod: &Pod) -> Vec<(String, u64, String)> {
+/// Returns the pod's disk-backed emptyDirs that have a `sizeLimit`: name, limit in bytes, and limit as declared. A
+/// tmpfs enforces its own limit.
+pub fn empty_dir_limits(pod: &Pod) -> Vec<(String, u64, String)> {
     let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
     let limited = volumes.iter().filter_map(|volume| {
         let source = volume.empty_dir.as_ref()?;
         let limit = source.size_limit.as_ref()?;
         let on_disk = source.medium.as_deref().unwrap_or_default().is_empty();
         let bytes = limit.0.parse().ok().map(Quantity::value).and_then(|bytes| u64::try_from(bytes).ok())?;
-        // None is no limit.
+        // Zero means no limit.
         (on_disk && bytes > 0).then(|| (volume.name.clone(), bytes, limit.0.clone()))
     });
     limited.collect()
 }
 
 impl EmptyDir {
-    /// Of a volume in memory: no more than the machine has, the pod may use, and it says itself.
-    fn size(&self, context: &Context) -> i64 {
-        let machine = i64::try_from(context.facts.memory).unwrap_or(i64::MAX);
+    /// The smallest of the node's memory, the pod's memory limit and `sizeLimit`.
+    fn tmpfs_size(&self, context: &VolumeContext) -> i64 {
+        let machine = i64::try_from(context.downward.memory).unwrap_or(i64::MAX);
         let (_, _, pod) = pod_limits(&context.pod);
-        let own = self.0.size_limit.as_ref().and_then(|limit| limit.0.parse().ok()).map(Quantity::value);
-        [pod, own].into_iter().flatten().filter(|limit| *limit > 0).fold(machine, i64::min)
+        let size_limit = self.0.size_limit.as_ref().and_then(|limit| limit.0.parse().ok()).map(Quantity::value);
+        [pod, size_limit].into_iter().flatten().filter(|limit| *limit > 0).fold(machine, i64::min)
     }
 }
 
 impl Volume for EmptyDir {
-    fn set_up(&self, context: &Context, _content: &Content) -> Result<PathBuf, VolumeError> {
+    fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
         let dir = &context.dir;
-        let new = match self.0.medium.as_deref() {
-            None | Some("") => directory(dir)?,
-            Some("Memory") => tmpfs(dir, Some(self.size(context)))?,
+        let created = match self.0.medium.as_deref() {
+            None | Some("") => ensure_dir(dir)?,
+            Some("Memory") => ensure_tmpfs(dir, Some(self.tmpfs_size(context)))?,
             Some(other) => {
                 return Err(VolumeError(format!("emptyDir medium {other:?} is not supported")));
             }
         };
-        // Later it is its pod's own.
-        if !new {
+        // After creation, permissions are the pod's to change.
+        if !created {
             return Ok(dir.clone());
         }
-        // The kubelet leaves a tmpfs the sticky bit that the kernel gives it.
+        // Like the kubelet, keep the sticky bit that the kernel gives a tmpfs.
         let mut mode = if self.0.medium.as_deref() == Some("Memory") { 0o1777 } else { 0o777 };
         if let Some(group) = context.fs_group {
             chown(dir, None, Some(group)).map_err(|error| VolumeError::io(dir, error))?;

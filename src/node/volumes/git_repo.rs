@@ -1,11 +1,11 @@
-//! `gitRepo`: a copy of a repository, made once. Who writes the repository must not gain anything on the node: git runs as nobody, with no
-//! configuration but this, for as long as it may, and speaks to servers only.
+//! `gitRepo` volumes: a one-time clone of a repository. The repository's author must gain nothing on the node, so git
+//! runs as user `nobody`, with a fixed configuration and a timeout, and may use only network protocols.
 
-use super::content::checked;
-use super::waiting::wait;
-use super::{Content, Context, Volume, VolumeError};
+use super::blocking::block_on;
+use super::content::validate_path;
+use super::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::GitRepoVolumeSource;
-use raftsman_runtime::{NOT_FOUND, contained};
+use raftsman_runtime::{EXIT_NOT_FOUND, confined_command};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt as _, chown};
@@ -15,37 +15,35 @@ use std::time::Duration;
 use tokio::process::Command;
 
 const NOBODY: u32 = 65534;
-/// What takes longer is given up and begun anew.
-const PATIENCE: Duration = Duration::from_secs(600);
-/// Settings that a repository or the machine must not decide.
-const SETTINGS: [&str; 4] =
+const GIT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Settings that neither the repository nor the host may override.
+const GIT_CONFIG: [&str; 4] =
     ["core.hooksPath=/dev/null", "core.fsmonitor=false", "core.symlinks=true", "protocol.ext.allow=never"];
-/// A repository on the node's own disk is none of the pod's.
+/// Excludes `file`: repositories on the node's disk must not be reachable from a pod.
 const PROTOCOLS: &str = "https:http:git:ssh";
-/// So much of what git says is enough.
-const MOST_SAID: usize = 500;
+const MAX_STDERR_CHARS: usize = 500;
 
-/// How a program is run in a directory, and the protocols that git may speak.
-type Tool = (fn(&str, &Path) -> Command, &'static str);
+/// Builds a command to run in a directory, paired with the protocols that git may use.
+type GitRunner = (fn(&str, &Path) -> Command, &'static str);
 
 pub(super) struct GitRepo(pub GitRepoVolumeSource);
 
 impl GitRepo {
-    /// The directory of the copy below the volume; empty: the volume itself.
+    /// The checkout directory within the volume; empty means its root.
     fn directory(&self) -> Result<String, VolumeError> {
-        let named = self.0.directory.as_deref().unwrap_or_default();
-        if named == "." {
+        let configured = self.0.directory.as_deref().unwrap_or_default();
+        if configured == "." {
             return Ok(String::new());
         }
-        if !named.is_empty() {
-            return checked(named).map(str::to_owned);
+        if !configured.is_empty() {
+            return validate_path(configured).map(str::to_owned);
         }
         let last = self.0.repository.trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default();
-        checked(last.strip_suffix(".git").unwrap_or(last)).map(str::to_owned)
+        validate_path(last.strip_suffix(".git").unwrap_or(last)).map(str::to_owned)
     }
 
-    /// The command lines, one after the other, in the directory of the copy. Pure.
-    fn steps(&self) -> Result<Vec<Vec<String>>, VolumeError> {
+    /// The git commands for a shallow checkout, run in order in the checkout directory.
+    fn shallow_fetch_commands(&self) -> Result<Vec<Vec<String>>, VolumeError> {
         let GitRepoVolumeSource { repository, revision, .. } = &self.0;
         let revision = revision.as_deref().filter(|revision| !revision.is_empty()).unwrap_or("HEAD");
         for (field, text) in [("repository", repository.as_str()), ("revision", revision)] {
@@ -53,7 +51,7 @@ impl GitRepo {
                 return Err(VolumeError(format!("gitRepo.{field} {text:?} is invalid: it must not begin with \"-\"")));
             }
         }
-        let line = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        let line = |args: &[&str]| args.iter().map(|arg| (*arg).to_owned()).collect();
         Ok(vec![
             line(&["init", "--quiet"]),
             line(&["fetch", "--quiet", "--depth=1", "--no-tags", repository, revision]),
@@ -61,10 +59,10 @@ impl GitRepo {
         ])
     }
 
-    /// Where the newest state alone cannot be had: of a commit by a short name, or from an old server.
-    fn thorough(&self) -> Vec<Vec<String>> {
+    /// Fallback for when a shallow fetch is impossible: an abbreviated commit ID, or an old server.
+    fn full_fetch_commands(&self) -> Vec<Vec<String>> {
         let GitRepoVolumeSource { repository, revision, .. } = &self.0;
-        let line = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        let line = |args: &[&str]| args.iter().map(|arg| (*arg).to_owned()).collect();
         let revision = revision.as_deref().unwrap_or("HEAD");
         vec![
             line(&["fetch", "--quiet", repository, "+refs/heads/*:refs/remotes/origin/*", "+refs/tags/*:refs/tags/*"]),
@@ -72,77 +70,77 @@ impl GitRepo {
         ]
     }
 
-    async fn copy(&self, steps: Vec<Vec<String>>, at: &Path, tool: Tool) -> Result<(), VolumeError> {
-        for step in steps {
-            git(&step, at, tool).await?;
+    async fn run_all(&self, commands: Vec<Vec<String>>, work_dir: &Path, runner: GitRunner) -> Result<(), VolumeError> {
+        for command in commands {
+            git(&command, work_dir, runner).await?;
         }
         Ok(())
     }
 
-    async fn make(&self, at: &Path, tool: Tool) -> Result<(), VolumeError> {
-        let Err(first) = self.copy(self.steps()?, at, tool).await else { return Ok(()) };
+    async fn clone_into_dir(&self, work_dir: &Path, runner: GitRunner) -> Result<(), VolumeError> {
+        let Err(first) = self.run_all(self.shallow_fetch_commands()?, work_dir, runner).await else { return Ok(()) };
         if self.0.revision.as_deref().unwrap_or_default().is_empty() {
             return Err(first);
         }
-        // What the first error says is of more use, should both fail.
-        self.copy(self.thorough(), at, tool).await.map_err(|_| first)
+        // If both fail, the first error is the more useful.
+        self.run_all(self.full_fetch_commands(), work_dir, runner).await.map_err(|_| first)
     }
 
-    fn set_up_with(&self, context: &Context, tool: Tool) -> Result<PathBuf, VolumeError> {
+    fn set_up_with(&self, context: &VolumeContext, runner: GitRunner) -> Result<PathBuf, VolumeError> {
         let dir = &context.dir;
         if dir.exists() {
             return Ok(dir.clone());
         }
         let failed = |error: std::io::Error| VolumeError::io(dir, error);
-        // It has its name once it is whole.
-        let new = dir.with_file_name(format!(".new.{}", dir.file_name().unwrap_or_default().to_string_lossy()));
-        match fs::remove_dir_all(&new) {
+        // Renamed into place only when complete.
+        let staging = dir.with_file_name(format!(".new.{}", dir.file_name().unwrap_or_default().to_string_lossy()));
+        match fs::remove_dir_all(&staging) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
-        let copy = new.join(self.directory()?);
-        fs::create_dir_all(&copy).map_err(failed)?;
-        for made in copy.ancestors().take_while(|above| above.starts_with(&new)) {
-            chown(made, Some(NOBODY), Some(NOBODY)).map_err(failed)?;
-            fs::set_permissions(made, fs::Permissions::from_mode(0o755)).map_err(failed)?;
+        let checkout = staging.join(self.directory()?);
+        fs::create_dir_all(&checkout).map_err(failed)?;
+        for created in checkout.ancestors().take_while(|ancestor| ancestor.starts_with(&staging)) {
+            chown(created, Some(NOBODY), Some(NOBODY)).map_err(failed)?;
+            fs::set_permissions(created, fs::Permissions::from_mode(0o755)).map_err(failed)?;
         }
-        wait(self.make(&copy, tool))?;
-        fs::set_permissions(&new, fs::Permissions::from_mode(0o777)).map_err(failed)?;
+        block_on(self.clone_into_dir(&checkout, runner))?;
+        fs::set_permissions(&staging, fs::Permissions::from_mode(0o777)).map_err(failed)?;
         if let Some(group) = context.fs_group {
-            super::ownership::Share { group, read_only: false }.give(&new)?;
+            super::ownership::FsGroup { group, read_only: false }.apply(&staging)?;
         }
-        fs::rename(&new, dir).map_err(failed)?;
+        fs::rename(&staging, dir).map_err(failed)?;
         Ok(dir.clone())
     }
 }
 
-async fn git(words: &[String], at: &Path, (program, protocols): Tool) -> Result<(), VolumeError> {
-    let mut command = program("git", at);
-    for setting in SETTINGS {
+async fn git(args: &[String], work_dir: &Path, (program, protocols): GitRunner) -> Result<(), VolumeError> {
+    let mut command = program("git", work_dir);
+    for setting in GIT_CONFIG {
         command.args(["-c", setting]);
     }
-    command.args(words).env("GIT_ALLOW_PROTOCOL", protocols).env("GIT_LFS_SKIP_SMUDGE", "1");
+    command.args(args).env("GIT_ALLOW_PROTOCOL", protocols).env("GIT_LFS_SKIP_SMUDGE", "1");
     command.env("GIT_TERMINAL_PROMPT", "0").env("GIT_CONFIG_NOSYSTEM", "1").env("GIT_CONFIG_GLOBAL", "/dev/null");
     command.env("GIT_SSH_COMMAND", "ssh -oBatchMode=yes").stdout(Stdio::null()).stderr(Stdio::piped());
-    let what = words.first().map_or("", String::as_str);
-    let ended = match tokio::time::timeout(PATIENCE, command.output()).await {
-        Ok(ended) => ended.map_err(|error| VolumeError(format!("git {what}: {error}")))?,
-        Err(_) => return Err(VolumeError(format!("git {what} has not ended within {PATIENCE:?}"))),
+    let subcommand = args.first().map_or("", String::as_str);
+    let output = match tokio::time::timeout(GIT_TIMEOUT, command.output()).await {
+        Ok(output) => output.map_err(|error| VolumeError(format!("git {subcommand}: {error}")))?,
+        Err(_) => return Err(VolumeError(format!("git {subcommand} timed out after {GIT_TIMEOUT:?}"))),
     };
-    if ended.status.success() {
+    if output.status.success() {
         return Ok(());
     }
-    if ended.status.code() == Some(NOT_FOUND) {
-        return Err(VolumeError("gitRepo volumes need the program git on their node: install it there".to_owned()));
+    if output.status.code() == Some(EXIT_NOT_FOUND) {
+        return Err(VolumeError("gitRepo volumes require git: install it on the node".to_owned()));
     }
-    let said = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
-    let said: String = said.chars().take(MOST_SAID).collect();
-    Err(VolumeError(format!("git {what} failed ({}): {said}", ended.status)))
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    let stderr: String = stderr.chars().take(MAX_STDERR_CHARS).collect();
+    Err(VolumeError(format!("git {subcommand} failed ({}): {stderr}", output.status)))
 }
 
 impl Volume for GitRepo {
-    fn set_up(&self, context: &Context, _content: &Content) -> Result<PathBuf, VolumeError> {
-        self.set_up_with(context, (contained, PROTOCOLS))
+    fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
+        self.set_up_with(context, (confined_command, PROTOCOLS))
     }
 }
 
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_is_where_git_would_put_it_or_where_it_is_asked_for() {
+    fn checkout_directory_defaults_to_repository_name() {
         for (repository, directory, expected) in [
             ("https://example.org/a/site.git", None, "site"),
             ("git@example.org:site/", None, "site"),
@@ -176,45 +174,51 @@ mod tests {
     }
 
     #[test]
-    fn nothing_that_git_would_take_for_an_option_is_passed() {
+    fn rejects_arguments_that_look_like_options() {
         for (repository, revision) in [("--upload-pack=x", None), ("https://example.org/x", Some("--force"))] {
-            assert!(repo(repository, revision, None).steps().unwrap_err().0.contains("must not begin with"));
+            assert!(
+                repo(repository, revision, None)
+                    .shallow_fetch_commands()
+                    .unwrap_err()
+                    .0
+                    .contains("must not begin with")
+            );
         }
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_revision_is_copied_by_nobody() {
+    async fn clones_revision_as_user_nobody() {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let origin = dir.path().join("site");
         fs::create_dir(&origin).unwrap();
         chown(&origin, Some(NOBODY), Some(NOBODY)).unwrap();
-        fn nobody(program: &str, at: &Path) -> Command {
+        fn nobody(program: &str, work_dir: &Path) -> Command {
             let mut command = Command::new(program);
-            command.current_dir(at).uid(NOBODY).gid(NOBODY);
+            command.current_dir(work_dir).uid(NOBODY).gid(NOBODY);
             command
         }
-        let tool: Tool = (nobody, "file");
-        let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        git(&words("init --quiet"), &origin, tool).await.unwrap();
+        let runner: GitRunner = (nobody, "file");
+        let split_args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        git(&split_args("init --quiet"), &origin, runner).await.unwrap();
         for name in ["first", "second"] {
             fs::write(origin.join(name), name).unwrap();
-            git(&words("add ."), &origin, tool).await.unwrap();
+            git(&split_args("add ."), &origin, runner).await.unwrap();
             let commit = format!("-c user.name=n -c user.email=e commit --quiet -m {name}");
-            git(&words(&commit), &origin, tool).await.unwrap();
-            git(&words(&format!("tag {name}")), &origin, tool).await.unwrap();
+            git(&split_args(&commit), &origin, runner).await.unwrap();
+            git(&split_args(&format!("tag {name}")), &origin, runner).await.unwrap();
         }
-        let made = |revision: Option<&str>, protocols: &'static str, name: &str| {
+        let set_up = |revision: Option<&str>, protocols: &'static str, name: &str| {
             let context = crate::volumes::volumes_tests::context(&dir.path().join("pod"), name);
             let volume = repo(&format!("file://{}", origin.display()), revision, None);
             tokio::task::spawn_blocking(move || volume.set_up_with(&context, (nobody, protocols)))
         };
-        let newest = made(None, "file", "newest").await.unwrap().unwrap();
+        let newest = set_up(None, "file", "newest").await.unwrap().unwrap();
         assert!(newest.join("site/second").exists());
-        let first = made(Some("first"), "file", "first").await.unwrap().unwrap();
+        let first = set_up(Some("first"), "file", "first").await.unwrap().unwrap();
         assert!(first.join("site/first").exists() && !first.join("site/second").exists());
-        let refused = made(None, PROTOCOLS, "refused").await.unwrap().unwrap_err().0;
-        assert!(refused.contains("not allowed"), "{refused}");
+        let error = set_up(None, PROTOCOLS, "refused").await.unwrap().unwrap_err().0;
+        assert!(error.contains("not allowed"), "{error}");
         assert!(!dir.path().join("pod/volumes/refused").exists());
     }
 }

@@ -1,32 +1,30 @@
-//! The kubelet's directory. Drivers of volumes, and what runs beside them, know it by its usual name and reach it by a hostPath;
-//! hosts that share a machine have one each.
+//! The kubelet root directory. CSI drivers and their sidecars reach it through a hostPath with the default path, which
+//! is remapped because hosts that share a machine each have their own.
 
 use std::path::{Path, PathBuf};
 
-/// As everybody names it.
-pub(super) const USUAL: &str = "/var/lib/kubelet";
+pub(super) const DEFAULT_KUBELET_DIR: &str = "/var/lib/kubelet";
 
-/// Where it is on this machine.
+/// The actual location of the kubelet root directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KubeletDir(PathBuf);
 
 impl KubeletDir {
-    /// At `own`, or where it usually is.
-    pub fn new(own: Option<PathBuf>) -> Self {
-        Self(own.unwrap_or_else(|| PathBuf::from(USUAL)))
+    /// Uses `custom`, or the default location.
+    pub fn new(custom: Option<PathBuf>) -> Self {
+        Self(custom.unwrap_or_else(|| PathBuf::from(DEFAULT_KUBELET_DIR)))
     }
 
-    /// The directory itself.
     pub fn root(&self) -> &Path {
         &self.0
     }
 
-    /// Where a path is on this machine that somebody names as if the directory had its usual place.
-    pub fn here(&self, named: &Path) -> PathBuf {
-        match named.strip_prefix(USUAL) {
-            Ok(below) if below.as_os_str().is_empty() => self.0.clone(),
-            Ok(below) => self.0.join(below),
-            Err(_) => named.to_owned(),
+    /// Maps a path under the default kubelet directory to its actual location.
+    pub fn remap(&self, path: &Path) -> PathBuf {
+        match path.strip_prefix(DEFAULT_KUBELET_DIR) {
+            Ok(relative) if relative.as_os_str().is_empty() => self.0.clone(),
+            Ok(relative) => self.0.join(relative),
+            Err(_) => path.to_owned(),
         }
     }
 }
@@ -36,17 +34,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_below_it_is_found_where_the_host_has_it() {
-        let (usual, own) = (KubeletDir::new(None), KubeletDir::new(Some("/data/n1/kubelet".into())));
-        for (named, there) in [
+    fn remaps_paths_under_default_directory() {
+        let (default, custom) = (KubeletDir::new(None), KubeletDir::new(Some("/data/n1/kubelet".into())));
+        for (path, expected) in [
             ("/var/lib/kubelet", "/data/n1/kubelet"),
             ("/var/lib/kubelet/", "/data/n1/kubelet"),
             ("/var/lib/kubelet/plugins/x/csi.sock", "/data/n1/kubelet/plugins/x/csi.sock"),
             ("/var/lib/kubelets", "/var/lib/kubelets"),
             ("/var/lib", "/var/lib"),
         ] {
-            assert_eq!(own.here(Path::new(named)), Path::new(there), "{named}");
-            assert_eq!(usual.here(Path::new(named)), Path::new(named), "{named}");
+            assert_eq!(custom.remap(Path::new(path)), Path::new(expected), "{path}");
+            assert_eq!(default.remap(Path::new(path)), Path::new(path), "{path}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! `local`: a disk or a directory of the machine that an administrator prepared.
+//! `local` volumes: a disk or directory of the host, prepared by an administrator.
 
 use super::host_path::HostPath;
-use super::{Content, Context, Volume, VolumeError};
+use super::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -15,7 +15,7 @@ const NO_SYMLINKS: MsFlags = MsFlags::from_bits_retain(256);
 
 pub(super) struct Local {
     pub path: String,
-    /// The pod is given the disk itself.
+    /// The pod gets the raw block device.
     pub block: bool,
     /// `mountOptions`.
     pub options: Vec<String>,
@@ -63,7 +63,7 @@ fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
     if raftsman_runtime::is_mounted(target) {
         return Ok(());
     }
-    // No volume of a pod has a name with a dot.
+    // Volume names cannot contain a dot, so this cannot collide.
     let staging = target.with_extension("staging");
     fs::create_dir_all(target)?;
     fs::create_dir_all(&staging)?;
@@ -79,7 +79,7 @@ fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
 }
 
 impl Volume for Local {
-    fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError> {
+    fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError> {
         // Unlike a hostPath it must exist: a directory created in its place would put the data on the wrong disk.
         let kind = if self.block { "BlockDevice" } else { "Directory" };
         let host_path = HostPath(HostPathVolumeSource { path: self.path.clone(), type_: Some(kind.to_owned()) });
@@ -95,14 +95,14 @@ impl Volume for Local {
         if self.block || flags.is_empty() {
             return Ok(source);
         }
-        // Here the runtime only unmounts when the pod goes, and deletes no files.
-        let target = context.remote();
+        // Under this directory, the runtime only unmounts when the pod is removed, and deletes no files.
+        let target = context.remote_dir();
         bind(&source, &target, flags)
             .map_err(|error| VolumeError::io(&source, format!("cannot apply mountOptions: {error}")))?;
         Ok(target)
     }
 
-    fn is_shared(&self, _context: &Context) -> bool {
+    fn is_shared(&self, _context: &VolumeContext) -> bool {
         !self.block && !self.parse_options().0.contains(MsFlags::MS_RDONLY)
     }
 }

@@ -1,6 +1,7 @@
-//! Volumes: one type a file. To add one: its file, and its line in [`of`].
+//! Volume plugins, one per file. To add a type, write its file and add it to [`from_spec`].
 
-mod atomic;
+mod atomic_writer;
+mod blocking;
 mod certificate;
 mod claim;
 mod config_map;
@@ -21,37 +22,36 @@ mod mount_table;
 mod mounts;
 mod nfs;
 mod ownership;
+mod pod_volumes;
 mod projected;
-mod scrub;
+mod recycle;
 mod secret;
-mod set;
 mod token;
-mod trust;
+mod trust_bundle;
 mod usage;
-mod waiting;
 
-pub use claim::{asks, awaited, has_drivers};
+pub use claim::{has_csi_volumes, token_requests, waiting_for};
 pub use content::{Content, File};
-pub use csi::{Drivers, attend};
+pub use csi::{CsiDrivers, maintain_volumes};
 pub use devices::devices;
 pub use directories::{Deletion, Directories};
-pub use empty_dir::limits;
+pub use empty_dir::empty_dir_limits;
 pub use image::images;
 pub use kubelet::KubeletDir;
-pub use mounts::bind;
-pub use scrub::scrub;
-pub use set::{names, on_disk, place, refresh, set_up};
+pub use mounts::resolve_mounts;
+pub use pod_volumes::{pod_volume_dir, refresh, set_up, used_volume_names, volume_roots};
+pub use recycle::scrub;
 pub use usage::{Usage, usage};
 
-use crate::spec::Facts;
-use crate::tokens::Issued;
-use crate::world::{World, claim_of};
-use k8s_openapi::api::core::v1::{Pod, Volume as Declared};
+use crate::object_cache::{ObjectCache, claim_name};
+use crate::spec::DownwardInfo;
+use crate::tokens::IssuedCredentials;
+use k8s_openapi::api::core::v1::{Pod, Volume as ApiVolume};
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A volume cannot be prepared; the text becomes the Event `FailedMount`.
+/// Volume setup failed. The text becomes the message of a `FailedMount` Event.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct VolumeError(pub String);
@@ -62,53 +62,48 @@ impl VolumeError {
     }
 }
 
-/// What a machine has for volumes, whatever pods they are of.
-pub struct Host {
-    /// Where this node keeps directories that are persistent volumes; they do not go with any pod.
-    pub local: PathBuf,
+/// Node-wide volume state, shared by all pods.
+pub struct VolumeHost {
+    /// The parent of the local-path volume directories, which outlive pods.
+    pub local_path_dir: PathBuf,
     /// The state of those directories.
     pub directories: Directories,
-    /// The kubelet's directory.
     pub kubelet: KubeletDir,
-    /// Drivers of volumes.
-    pub drivers: Arc<Drivers>,
+    /// The registered CSI drivers.
+    pub drivers: Arc<CsiDrivers>,
     /// Serializes the acquisition of ReadWriteOncePod volumes.
     exclusive: Mutex<()>,
 }
 
-impl Host {
-    /// With these directories, and no driver yet.
-    pub fn new(local: PathBuf, kubelet: KubeletDir) -> Self {
+impl VolumeHost {
+    pub fn new(local_path_dir: PathBuf, kubelet: KubeletDir) -> Self {
         let (directories, exclusive) = Default::default();
-        Self { local, directories, drivers: Arc::new(Drivers::new(kubelet.clone())), kubelet, exclusive }
+        Self { local_path_dir, directories, drivers: Arc::new(CsiDrivers::new(kubelet.clone())), kubelet, exclusive }
     }
 }
 
-/// What a volume may know.
+/// The inputs for setting up one volume.
 #[derive(Clone)]
-pub struct Context {
-    /// The pod.
+pub struct VolumeContext {
     pub pod: Arc<Pod>,
-    /// The machine and the pod's address.
-    pub facts: Facts,
-    /// The volume's own directory on the host; it goes with the pod.
+    /// Values for the downward API.
+    pub downward: DownwardInfo,
+    /// The volume's directory on the host, removed with the pod.
     pub dir: PathBuf,
-    /// The machine.
-    pub host: Arc<Host>,
+    pub host: Arc<VolumeHost>,
     /// `securityContext.fsGroup`.
     pub fs_group: Option<u32>,
-    /// Tokens of the pod's service account, and its certificates.
-    pub tokens: Issued,
+    /// The pod's service account tokens and certificates.
+    pub tokens: IssuedCredentials,
 }
 
-impl Context {
-    /// The pod's namespace.
+impl VolumeContext {
     pub fn namespace(&self) -> &str {
         self.pod.metadata.namespace.as_deref().unwrap_or_default()
     }
 
-    /// The place of a volume that another machine has; it goes with the pod too.
-    pub fn remote(&self) -> PathBuf {
+    /// The mount point for a volume stored on another machine, also removed with the pod.
+    pub fn remote_dir(&self) -> PathBuf {
         let (pod, name) = (self.dir.ancestors().nth(2), self.dir.file_name());
         pod.unwrap_or(&self.dir).join("remote").join(name.unwrap_or_default())
     }
@@ -116,41 +111,44 @@ impl Context {
 
 /// One volume of a pod.
 pub trait Volume: Send + Sync {
-    /// The files that API objects make; pure.
+    /// Computes the volume's files from API objects, without I/O.
     ///
     /// # Errors
-    /// A needed object or key is absent.
-    fn content(&self, _context: &Context, _world: &World) -> Result<Content, VolumeError> {
+    ///
+    /// A required object or key is missing.
+    fn content(&self, _context: &VolumeContext, _cache: &ObjectCache) -> Result<Content, VolumeError> {
         Ok(Content::default())
     }
 
-    /// Makes it, or changes it to this content, and gives its place on the host. Again: nothing is lost.
+    /// Creates the volume or updates it to `content`, and returns its host path. Idempotent.
     ///
     /// # Errors
-    /// The disk or the kernel refused, or what is there is not what was asked for.
-    fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError>;
+    ///
+    /// A file system or mount operation failed, or the existing path does not match the spec.
+    fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError>;
 
-    /// Its files outlive the pod, and belong to the `fsGroup` of those that mount it.
-    fn is_shared(&self, _context: &Context) -> bool {
+    /// Whether the files outlive the pod and are owned by the `fsGroup` of the pods that mount them.
+    fn is_shared(&self, _context: &VolumeContext) -> bool {
         false
     }
 
-    /// Its content follows API objects while the pod runs.
-    fn live(&self) -> bool {
+    /// Whether the content is updated from API objects while the pod runs.
+    fn is_live(&self) -> bool {
         false
     }
 }
 
-/// The volume as declared in this pod.
+/// Returns the plugin for a volume of the pod.
 ///
 /// # Errors
-/// The type is not supported, or a claim leads to no volume.
-pub fn of(declared: &Declared, pod: &Pod, world: &World) -> Result<Box<dyn Volume>, VolumeError> {
-    if claim_of(pod, declared).is_some() {
-        return claim::resolve(declared, pod, world);
+///
+/// The type is unsupported, or a claim does not resolve to a volume.
+pub fn from_spec(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
+    if claim_name(pod, declared).is_some() {
+        return claim::resolve(declared, pod, cache);
     }
     if let Some(source) = &declared.csi {
-        return Ok(Box::new(csi::CsiVolume::own(source, &declared.name, pod, world)?));
+        return Ok(Box::new(csi::CsiVolume::inline(source, &declared.name, pod, cache)?));
     }
     if let Some(source) = declared.nfs.clone() {
         let read_only = source.read_only == Some(true);

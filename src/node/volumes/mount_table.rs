@@ -38,7 +38,7 @@ pub(super) fn is_mounted_elsewhere(directory: &Path) -> io::Result<bool> {
     let holders = own.iter().filter_map(|mount| Some((mount, directory.strip_prefix(&mount.point).ok()?)));
     // Of equally deep mounts `max_by_key` gives the last, which is the visible one.
     let holder = holders.max_by_key(|(mount, _)| mount.point.components().count());
-    let (holder, below) = holder.ok_or_else(|| io::Error::other("no mounted file system holds it"))?;
+    let (holder, below) = holder.ok_or_else(|| io::Error::other("no mounted file system contains the directory"))?;
     let root = holder.root.join(below);
     let exposes = |mount: &Mount| {
         mount.device == holder.device && mount.root.starts_with(&root) && !mount.point.starts_with(&directory)

@@ -1,7 +1,7 @@
-//! `nfs`: a directory of a file server, mounted by the kernel's own client without helper programs.
+//! `nfs` volumes, mounted by the kernel client without helper binaries.
 
-use super::waiting::wait;
-use super::{Content, Context, Volume, VolumeError};
+use super::blocking::block_on;
+use super::{Content, Volume, VolumeContext, VolumeError};
 use nix::libc;
 use raftsman_runtime::{RemoteMount, mount_remote};
 use std::io;
@@ -9,24 +9,22 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// As mount.nfs has it.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Versions in the order in which servers are asked for them, where the options name none.
+/// The same as in mount.nfs.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(120);
+/// Tried in this order if the options specify no version.
 const VERSIONS: [&str; 4] = ["vers=4.2", "vers=4.1", "vers=4.0", "vers=3,nolock"];
-/// Options that tell mount(8) what to do, not the kernel.
-const FOR_PROGRAMS: [&str; 16] = [
+/// Options for mount(8) rather than for the kernel.
+const USERSPACE_OPTIONS: [&str; 16] = [
     "rw", "suid", "dev", "exec", "async", "atime", "diratime", "defaults", "auto", "noauto", "nofail", "_netdev",
     "user", "nouser", "bg", "fg",
 ];
 
-/// A directory of a server.
+/// An NFS export.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Nfs {
-    /// Its name or address.
+    /// A hostname or IP address.
     pub server: String,
-    /// The directory.
     pub path: String,
-    /// The pod only reads it.
     pub read_only: bool,
     /// `mountOptions`.
     pub options: Vec<String>,
@@ -38,23 +36,23 @@ impl Nfs {
         self.options.iter().flat_map(|entry| entry.split(',')).map(str::trim)
     }
 
-    /// The version that the options name; the last one counts.
+    /// The version in the options; the last one wins.
     fn version(&self) -> Option<&str> {
         self.options().filter_map(|option| option.strip_prefix("vers=").or(option.strip_prefix("nfsvers="))).last()
     }
 
-    /// Version 3 leaves locks to programs of the node, unless told to do without.
+    /// NFSv3 locking needs daemons on the node, unless `nolock` is set.
     fn needs_lock_manager(&self) -> bool {
         self.version() == Some("3") && !self.options().any(|option| option == "nolock")
     }
 
-    /// What to ask the kernel for, one after the other until the server agrees. Pure.
+    /// The mounts to try in order until the server accepts one.
     fn attempts(&self, address: IpAddr, target: &Path) -> Vec<RemoteMount> {
         let (flags, rest): (Vec<&str>, Vec<&str>) =
             self.options().partition(|option| RemoteMount::FLAGS.contains(option));
-        let passed =
-            |option: &&str| !option.is_empty() && !FOR_PROGRAMS.contains(option) && !option.starts_with("retry=");
-        let rest: Vec<&str> = rest.into_iter().filter(passed).collect();
+        let is_kernel_option =
+            |option: &&str| !option.is_empty() && !USERSPACE_OPTIONS.contains(option) && !option.starts_with("retry=");
+        let rest: Vec<&str> = rest.into_iter().filter(is_kernel_option).collect();
         let mut flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
         if self.read_only && !flags.iter().any(|flag| flag == "ro") {
             flags.push("ro".to_owned());
@@ -79,8 +77,8 @@ impl Nfs {
         if self.version().is_some() { vec![mount("")] } else { VERSIONS.into_iter().map(mount).collect() }
     }
 
-    fn failed(&self, error: &io::Error) -> VolumeError {
-        let why = match error.raw_os_error() {
+    fn mount_error(&self, error: &io::Error) -> VolumeError {
+        let reason = match error.raw_os_error() {
             Some(libc::ENODEV) => {
                 "the kernel of this node has no NFS client: load its module (modprobe nfs) or use one that has it"
                     .into()
@@ -102,29 +100,29 @@ impl Nfs {
             },
             _ => error.to_string(),
         };
-        VolumeError(format!("mount of {}:{}: {why}", self.server, self.path))
+        VolumeError(format!("mount of {}:{}: {reason}", self.server, self.path))
     }
 
     async fn mount(&self, address: IpAddr, target: &Path) -> Result<(), VolumeError> {
         let mut last = None;
         for attempt in self.attempts(address, target) {
-            match mount_remote(&attempt, PATIENCE).await {
+            match mount_remote(&attempt, MOUNT_TIMEOUT).await {
                 Ok(()) => return Ok(()),
-                // The server does not speak this version, or has the directory in another one only.
+                // The server does not support this version, or exports the directory only in another.
                 Err(error)
                     if matches!(error.raw_os_error(), Some(libc::EPROTONOSUPPORT | libc::EINVAL | libc::ENOENT)) =>
                 {
                     last = Some(error);
                 }
-                Err(error) => return Err(self.failed(&error)),
+                Err(error) => return Err(self.mount_error(&error)),
             }
         }
-        last.map_or(Ok(()), |error| Err(self.failed(&error)))
+        last.map_or(Ok(()), |error| Err(self.mount_error(&error)))
     }
 }
 
 impl Nfs {
-    /// Mounts it at `dir`, unless it is there. Blocks.
+    /// Mounts the export at `dir` unless it is already mounted. Blocks.
     pub fn mount_at(&self, dir: &Path) -> Result<(), VolumeError> {
         if raftsman_runtime::is_mounted(dir) {
             return Ok(());
@@ -136,14 +134,14 @@ impl Nfs {
             Ok(None) => return Err(VolumeError(format!("server {:?} has no address", self.server))),
             Err(error) => return Err(VolumeError(format!("server {:?}: {error}", self.server))),
         };
-        wait(self.mount(address, dir))
+        block_on(self.mount(address, dir))
     }
 }
 
 impl Volume for Nfs {
-    fn set_up(&self, context: &Context, _content: &Content) -> Result<PathBuf, VolumeError> {
-        // Apart from the pod's other volumes: what looks at those must not wait for a server.
-        let dir = context.remote();
+    fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
+        // Kept apart from the pod's other volumes, so that scanning those never blocks on a server.
+        let dir = context.remote_dir();
         self.mount_at(&dir)?;
         Ok(dir)
     }
@@ -162,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_are_asked_for_the_newest_version_first() {
+    fn tries_newest_version_first() {
         let data: Vec<String> = attempts("files", false, &[]).into_iter().map(|(_, _, data)| data).collect();
         assert_eq!(
             data,
@@ -176,36 +174,36 @@ mod tests {
     }
 
     #[test]
-    fn options_go_where_they_belong() {
-        let one = attempts("fd00::1", true, &["nfsvers=4.1,hard", "noatime", "rw", "_netdev", "retry=5", ""]);
+    fn splits_options_into_flags_and_data() {
+        let mounts = attempts("fd00::1", true, &["nfsvers=4.1,hard", "noatime", "rw", "_netdev", "retry=5", ""]);
         let flags = vec!["noatime".to_owned(), "ro".to_owned()];
-        assert_eq!(one, [("[fd00::1]:/data".to_owned(), flags, "nfsvers=4.1,hard,addr=10.0.0.9".to_owned())]);
+        assert_eq!(mounts, [("[fd00::1]:/data".to_owned(), flags, "nfsvers=4.1,hard,addr=10.0.0.9".to_owned())]);
     }
 
     #[test]
-    fn a_kernel_without_a_client_says_what_to_do() {
+    fn missing_kernel_client_suggests_modprobe() {
         let nfs = Nfs { server: "files".to_owned(), path: "/data".to_owned(), ..Nfs::default() };
-        let told = nfs.failed(&io::Error::from_raw_os_error(libc::ENODEV)).0;
-        assert!(told.starts_with("mount of files:/data: ") && told.contains("modprobe nfs"), "{told}");
+        let message = nfs.mount_error(&io::Error::from_raw_os_error(libc::ENODEV)).0;
+        assert!(message.starts_with("mount of files:/data: ") && message.contains("modprobe nfs"), "{message}");
     }
 
-    fn told(options: &str, number: i32) -> String {
+    fn error_message(options: &str, errno: i32) -> String {
         let nfs = Nfs { options: vec![options.to_owned()], ..Nfs::default() };
-        nfs.failed(&io::Error::from_raw_os_error(number)).0
+        nfs.mount_error(&io::Error::from_raw_os_error(errno)).0
     }
 
     #[test]
-    fn a_refusal_names_the_node_s_lock_manager_only_where_one_is_asked() {
-        assert!(told("hard, nfsvers=3", libc::ECONNREFUSED).contains("add nolock to mountOptions"));
+    fn connection_refused_mentions_lock_manager_only_for_v3_with_locks() {
+        assert!(error_message("hard, nfsvers=3", libc::ECONNREFUSED).contains("add nolock to mountOptions"));
         for options in ["vers=3,nolock", "vers=3,vers=4.1", "hard"] {
-            let told = told(options, libc::ECONNREFUSED);
-            assert!(told.contains("Connection refused") && !told.contains("nolock"), "{options}: {told}");
+            let message = error_message(options, libc::ECONNREFUSED);
+            assert!(message.contains("Connection refused") && !message.contains("nolock"), "{options}: {message}");
         }
     }
 
     #[test]
-    fn a_version_that_is_not_spoken_is_named() {
-        assert!(told("nfsvers=4.1", libc::EPROTONOSUPPORT).contains("lacks version 4.1"));
-        assert!(told("", libc::EPROTONOSUPPORT).contains("no version in common"));
+    fn reports_unsupported_version() {
+        assert!(error_message("nfsvers=4.1", libc::EPROTONOSUPPORT).contains("lacks version 4.1"));
+        assert!(error_message("", libc::EPROTONOSUPPORT).contains("no version in common"));
     }
 }

@@ -1,4 +1,4 @@
-//! `fsGroup`: a volume's files belong to the pod's group, which may use them.
+//! `fsGroup`: changes the group and permissions of a volume's files so that the pod can use them.
 
 use super::VolumeError;
 use nix::libc::{O_NOFOLLOW, O_PATH};
@@ -8,23 +8,21 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, lchown};
 use std::path::{Path, PathBuf};
 
-/// What the group may do with files, in volumes that are written to and in others.
+/// The bits added to files of writable and of read-only volumes.
 const READ_WRITE: u32 = 0o660;
 const READ: u32 = 0o440;
-/// Directories are entered, and what is made in them is the group's.
-const ENTER: u32 = 0o2110;
+/// Execute and setgid, so that new files inherit the group.
+const DIRECTORY_BITS: u32 = 0o2110;
 
-/// A group, and whether it may write.
+/// The group to apply to a volume, and whether it gets write access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Share {
-    /// Its id.
+pub struct FsGroup {
     pub group: u32,
-    /// It only reads.
     pub read_only: bool,
 }
 
-/// A directory whose entries are being looked at. Held open: a pod that has the volume too may put a link in its place.
-struct Level {
+/// A directory being walked. It is held open because a pod that shares the volume could replace it with a symlink.
+struct OpenDir {
     directory: File,
     entries: ReadDir,
 }
@@ -33,88 +31,89 @@ fn path_of(file: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
-impl Level {
+impl OpenDir {
     fn new(directory: File) -> io::Result<Self> {
         Ok(Self { entries: read_dir(path_of(&directory))?, directory })
     }
 }
 
-impl Share {
-    fn bits(self, found: &Metadata) -> u32 {
+impl FsGroup {
+    fn required_bits(self, metadata: &Metadata) -> u32 {
         let files = if self.read_only { READ } else { READ_WRITE };
-        if found.is_dir() { files | ENTER } else { files }
+        if metadata.is_dir() { files | DIRECTORY_BITS } else { files }
     }
 
-    /// The top of the volume is the group's already, with all that it may do (`fsGroupChangePolicy: OnRootMismatch`).
-    pub fn has(self, root: &Path) -> bool {
-        let right = |found: Metadata| {
-            let bits = self.bits(&found);
-            found.is_dir() && found.gid() == self.group && found.mode() & bits == bits
+    /// Whether the volume root already has the group and permissions (`fsGroupChangePolicy: OnRootMismatch`).
+    pub fn matches_root(self, root: &Path) -> bool {
+        let matches = |metadata: Metadata| {
+            let bits = self.required_bits(&metadata);
+            metadata.is_dir() && metadata.gid() == self.group && metadata.mode() & bits == bits
         };
-        root.metadata().is_ok_and(right)
+        root.metadata().is_ok_and(matches)
     }
 
-    /// Gives the group everything below `root`, and `root` last: who is interrupted begins again. Links are not followed. What
-    /// the disk refuses for a single file is logged, as the kubelet does. Blocks.
+    /// Applies the group recursively, to `root` last so that an interrupted run is repeated. Symlinks are not followed.
+    /// A failure on a single file is only logged, as in the kubelet. Blocks.
     ///
     /// # Errors
+    ///
     /// A directory cannot be read.
-    pub fn give(self, root: &Path) -> Result<(), VolumeError> {
+    pub fn apply(self, root: &Path) -> Result<(), VolumeError> {
         let failed =
-            |error: io::Error| VolumeError::io(root, format!("give its files to fsGroup {}: {error}", self.group));
-        let refused = self.walk(root).map_err(failed)?;
-        if let Some((path, error)) = refused {
-            tracing::warn!(path = %path.display(), group = self.group, %error, "a file of a volume keeps its group or mode");
+            |error: io::Error| VolumeError::io(root, format!("failed to apply fsGroup {}: {error}", self.group));
+        let first_failure = self.walk(root).map_err(failed)?;
+        if let Some((path, error)) = first_failure {
+            tracing::warn!(path = %path.display(), group = self.group, %error, "failed to change the group or mode of a volume file");
         }
         Ok(())
     }
 
-    /// The first file that was refused.
+    /// Returns the first file that could not be changed.
     fn walk(self, root: &Path) -> io::Result<Option<(PathBuf, io::Error)>> {
-        let mut refused = None;
-        let mut note = |path: PathBuf, done: io::Result<()>| {
-            if let Err(error) = done {
-                refused.get_or_insert((path, error));
+        let mut first_failure = None;
+        let mut record = |path: PathBuf, finished: io::Result<()>| {
+            if let Err(error) = finished {
+                first_failure.get_or_insert((path, error));
             }
         };
-        let top = OpenOptions::new().read(true).custom_flags(O_PATH).open(root)?;
-        if !top.metadata()?.is_dir() {
-            note(root.to_owned(), self.take(&top));
-            return Ok(refused);
+        let root_file = OpenOptions::new().read(true).custom_flags(O_PATH).open(root)?;
+        if !root_file.metadata()?.is_dir() {
+            record(root.to_owned(), self.apply_to_file(&root_file));
+            return Ok(first_failure);
         }
-        let mut open = vec![Level::new(top)?];
-        while let Some(level) = open.last_mut() {
-            let Some(entry) = level.entries.next() else {
-                if let Some(done) = open.pop() {
-                    note(root.to_owned(), self.take(&done.directory));
+        let mut stack = vec![OpenDir::new(root_file)?];
+        while let Some(current) = stack.last_mut() {
+            let Some(entry) = current.entries.next() else {
+                if let Some(finished) = stack.pop() {
+                    record(root.to_owned(), self.apply_to_file(&finished.directory));
                 }
                 continue;
             };
-            let path = path_of(&level.directory).join(entry?.file_name());
+            let path = path_of(&current.directory).join(entry?.file_name());
             let Ok(file) = OpenOptions::new().read(true).custom_flags(O_PATH | O_NOFOLLOW).open(&path) else {
-                // It has vanished meanwhile.
+                // Removed in the meantime.
                 continue;
             };
             let kind = file.metadata()?.file_type();
             if kind.is_dir() {
-                open.push(Level::new(file)?);
+                stack.push(OpenDir::new(file)?);
             } else if kind.is_symlink() {
-                // The mode of a link means nothing.
-                note(path.clone(), lchown(&path, None, Some(self.group)));
+                // The mode of a symlink is ignored.
+                record(path.clone(), lchown(&path, None, Some(self.group)));
             } else {
-                note(path, self.take(&file));
+                record(path, self.apply_to_file(&file));
             }
         }
-        Ok(refused)
+        Ok(first_failure)
     }
 
-    fn take(self, file: &File) -> io::Result<()> {
-        let (path, found) = (path_of(file), file.metadata()?);
-        if found.gid() != self.group {
+    fn apply_to_file(self, file: &File) -> io::Result<()> {
+        let (path, metadata) = (path_of(file), file.metadata()?);
+        if metadata.gid() != self.group {
             chown(&path, None, Some(self.group))?;
         }
-        // A change of owner may have taken bits away.
-        let mode = found.mode() & 0o7777 | self.bits(&found);
+        // `chown` may have cleared the setuid and setgid bits.
+        let mode = metadata.mode() & 0o7777 | self.required_bits(&metadata);
         if file.metadata()?.mode() & 0o7777 != mode {
             set_permissions(&path, Permissions::from_mode(mode))?;
         }

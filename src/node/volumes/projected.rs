@@ -1,20 +1,28 @@
 //! `projected`: several sources in one directory.
 
 use super::content::project;
-use super::empty_dir::tmpfs;
-use super::{Content, Context, Volume, VolumeError, atomic, certificate, config_map, downward, secret, token, trust};
-use crate::world::World;
+use super::empty_dir::ensure_tmpfs;
+use super::{
+    Content, Volume, VolumeContext, VolumeError, atomic_writer, certificate, config_map, downward, secret, token,
+    trust_bundle,
+};
+use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{ProjectedVolumeSource, VolumeProjection};
 use std::path::PathBuf;
 
 pub(super) struct ProjectedVolume(pub ProjectedVolumeSource);
 
 impl ProjectedVolume {
-    fn one(&self, source: &VolumeProjection, context: &Context, world: &World) -> Result<Content, VolumeError> {
+    fn source_content(
+        &self,
+        source: &VolumeProjection,
+        context: &VolumeContext,
+        cache: &ObjectCache,
+    ) -> Result<Content, VolumeError> {
         let default = self.0.default_mode;
         if let Some(source) = &source.config_map {
             let optional = source.optional.unwrap_or(false);
-            return match world.config_map(context.namespace(), &source.name) {
+            return match cache.config_map(context.namespace(), &source.name) {
                 Some(map) => project("configmap", &config_map::bytes(map), source.items.as_ref(), default, optional),
                 None if optional => Ok(Content::new()),
                 None => Err(VolumeError(format!("configmap \"{}\" not found", source.name))),
@@ -22,7 +30,7 @@ impl ProjectedVolume {
         }
         if let Some(source) = &source.secret {
             let optional = source.optional.unwrap_or(false);
-            return match world.secret(context.namespace(), &source.name) {
+            return match cache.secret(context.namespace(), &source.name) {
                 Some(found) => project("secret", &secret::bytes(found), source.items.as_ref(), default, optional),
                 None if optional => Ok(Content::new()),
                 None => Err(VolumeError(format!("secret \"{}\" not found", source.name))),
@@ -35,7 +43,7 @@ impl ProjectedVolume {
             return token::file(source, default, context);
         }
         if let Some(source) = &source.cluster_trust_bundle {
-            return trust::file(source, default, world);
+            return trust_bundle::file(source, default, cache);
         }
         if let Some(source) = &source.pod_certificate {
             return certificate::files(source, default, context);
@@ -47,21 +55,21 @@ impl ProjectedVolume {
 }
 
 impl Volume for ProjectedVolume {
-    fn content(&self, context: &Context, world: &World) -> Result<Content, VolumeError> {
+    fn content(&self, context: &VolumeContext, cache: &ObjectCache) -> Result<Content, VolumeError> {
         let mut files = Content::new();
         for source in self.0.sources.iter().flatten() {
-            files.extend(self.one(source, context, world)?);
+            files.extend(self.source_content(source, context, cache)?);
         }
         Ok(files)
     }
 
-    fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError> {
-        tmpfs(&context.dir, None)?;
-        atomic::write(&context.dir, content, context.fs_group)?;
+    fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError> {
+        ensure_tmpfs(&context.dir, None)?;
+        atomic_writer::write(&context.dir, content, context.fs_group)?;
         Ok(context.dir.clone())
     }
 
-    fn live(&self) -> bool {
+    fn is_live(&self) -> bool {
         true
     }
 }

@@ -1,41 +1,44 @@
 //! `serviceAccountToken` of a projected volume.
 
-use super::content::{checked, mode};
-use super::{Content, Context, File, VolumeError};
-use crate::tokens::Ask;
+use super::content::{mode, validate_path};
+use super::{Content, File, VolumeContext, VolumeError};
+use crate::tokens::TokenRequest;
 use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
 
-/// Who may read it where only one user or group is to.
-const PRIVATE: u32 = 0o600;
+/// Used when the file is meant for a single user or group.
+const PRIVATE_MODE: u32 = 0o600;
 
 pub(super) fn file(
     source: &ServiceAccountTokenProjection,
     default: Option<i32>,
-    context: &Context,
+    context: &VolumeContext,
 ) -> Result<Content, VolumeError> {
-    let token = match context.tokens.tokens.get(&Ask::of(source)) {
+    let token = match context.tokens.tokens.get(&TokenRequest::from_projection(source)) {
         Some(Ok(token)) => token,
         Some(Err(error)) => return Err(VolumeError(format!("failed to fetch token: {error}"))),
-        None => return Err(VolumeError("failed to fetch token: it was not asked for".to_owned())),
+        None => return Err(VolumeError("failed to fetch token: it was not requested".to_owned())),
     };
-    Ok(Content::from([(checked(&source.path)?.to_owned(), guarded(token.text.clone(), default, context))]))
+    Ok(Content::from([(
+        validate_path(&source.path)?.to_owned(),
+        credential_file(token.text.clone(), default, context),
+    )]))
 }
 
-/// A file with credentials of the pod.
-pub(super) fn guarded(text: String, default: Option<i32>, context: &Context) -> File {
-    let user = only_user(&context.pod);
+/// Builds a credential file, restricted to the pod's user or group if it has one.
+pub(super) fn credential_file(text: String, default: Option<i32>, context: &VolumeContext) -> File {
+    let user = common_user(&context.pod);
     let private = user.is_some() || context.fs_group.is_some();
-    let mode = if private { PRIVATE } else { mode(None, default) };
+    let mode = if private { PRIVATE_MODE } else { mode(None, default) };
     File { data: text.into_bytes(), mode, user }
 }
 
-/// The user that all containers of the pod run as, if the pod says so of each.
-fn only_user(pod: &Pod) -> Option<u32> {
+/// Returns the `runAsUser` that all containers share, if any.
+fn common_user(pod: &Pod) -> Option<u32> {
     let spec = pod.spec.as_ref()?;
-    let whole = spec.security_context.as_ref().and_then(|context| context.run_as_user);
-    let containers = spec.init_containers.iter().flatten().chain(crate::plan::mains(spec));
+    let pod_user = spec.security_context.as_ref().and_then(|context| context.run_as_user);
+    let containers = spec.init_containers.iter().flatten().chain(crate::plan::main_containers(spec));
     let mut users = containers
-        .map(|container| container.security_context.as_ref().and_then(|context| context.run_as_user).or(whole));
+        .map(|container| container.security_context.as_ref().and_then(|context| context.run_as_user).or(pod_user));
     let first = users.next()??;
     users.all(|user| user == Some(first)).then(|| u32::try_from(first).ok())?
 }

@@ -1,4 +1,4 @@
-//! How much of a disk a directory takes.
+//! Measures a directory's disk usage, like `du`.
 
 use std::collections::HashSet;
 use std::fs;
@@ -6,53 +6,53 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// What was found of a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
-    /// Bytes on disk, of what was looked at.
+    /// Bytes on disk of the visited entries.
     pub bytes: u64,
-    /// Files and directories that were looked at.
+    /// The number of files and directories visited.
     pub entries: u64,
-    /// That is all of it.
-    pub whole: bool,
+    /// False if the walk stopped early.
+    pub complete: bool,
 }
 
-/// Adds up the blocks of everything below `dir` on its own file system, until that is more than `enough` or `most` entries
-/// were looked at. Links are not followed; a file with several names counts once. Blocks.
+/// Sums the blocks under `dir` on its own file system, stopping once `max_bytes` is exceeded or `max_entries` were
+/// visited. Symlinks are not followed, and hard links count once. Blocks.
 ///
 /// # Errors
-/// The directory itself cannot be read; what vanishes meanwhile is passed over.
-pub fn usage(dir: &Path, enough: u64, most: usize) -> io::Result<Usage> {
+///
+/// `dir` itself cannot be read. Entries that vanish during the walk are skipped.
+pub fn usage(dir: &Path, max_bytes: u64, max_entries: usize) -> io::Result<Usage> {
     let root = fs::symlink_metadata(dir)?;
-    let mut found = Usage { bytes: blocks(&root), entries: 1, whole: true };
+    let mut found = Usage { bytes: allocated_bytes(&root), entries: 1, complete: true };
     let mut seen = HashSet::new();
-    let mut left = most;
-    let mut open = vec![fs::read_dir(dir)?];
-    while let Some(entries) = open.last_mut() {
+    let mut remaining = max_entries;
+    let mut stack = vec![fs::read_dir(dir)?];
+    while let Some(entries) = stack.last_mut() {
         let Some(entry) = entries.next() else {
-            open.pop();
+            stack.pop();
             continue;
         };
-        if left == 0 || found.bytes > enough {
-            return Ok(Usage { whole: false, ..found });
+        if remaining == 0 || found.bytes > max_bytes {
+            return Ok(Usage { complete: false, ..found });
         }
-        left -= 1;
+        remaining -= 1;
         let Ok(entry) = entry else { continue };
         let Ok(metadata) = entry.metadata() else { continue };
         if metadata.dev() != root.dev() || (metadata.nlink() > 1 && !metadata.is_dir() && !seen.insert(metadata.ino()))
         {
             continue;
         }
-        found.bytes = found.bytes.saturating_add(blocks(&metadata));
+        found.bytes = found.bytes.saturating_add(allocated_bytes(&metadata));
         found.entries += 1;
         if metadata.is_dir() {
-            open.extend(fs::read_dir(entry.path()).ok());
+            stack.extend(fs::read_dir(entry.path()).ok());
         }
     }
     Ok(found)
 }
 
-/// A block is 512 bytes whatever the file system's own are (stat(2)).
-fn blocks(metadata: &fs::Metadata) -> u64 {
+/// `st_blocks` counts 512-byte units regardless of the file system's block size (stat(2)).
+fn allocated_bytes(metadata: &fs::Metadata) -> u64 {
     metadata.blocks().saturating_mul(512)
 }

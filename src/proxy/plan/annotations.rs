@@ -1,5 +1,5 @@
-//! Annotations of other ingress controllers. None is implemented here, so each is reported, and those that restrict access close
-//! their Ingress: serving it without them would open it to everybody.
+//! Annotations of other ingress controllers. None is implemented, so each is reported. Those that restrict access
+//! disable their Ingress, because serving it without them would expose it to everyone.
 
 use regex::Regex;
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 /// Annotation prefixes of well-known controllers. Subdomains count: `ingress.kubernetes.io` covers those of ingress-nginx, Traefik,
 /// AWS's ALB and Azure's Application Gateway.
-const FAMILIES: [&str; 15] = [
+const CONTROLLER_PREFIXES: [&str; 15] = [
     "ingress.kubernetes.io",
     "nginx.org",
     "nginx.com",
@@ -24,9 +24,9 @@ const FAMILIES: [&str; 15] = [
     "zalando.org",
     "networking.gke.io",
 ];
-/// Parts of the names of annotations that list the only clients admitted.
+/// Substrings of annotation names that hold a client allowlist.
 const ALLOW_LISTS: [&str; 4] = ["whitelist", "allowlist", "allow-list", "inbound-cidrs"];
-/// Parts of the names of other annotations that restrict access, or name extensions that may.
+/// Substrings of other annotation names that restrict access, or refer to extensions that may.
 const RESTRICTIONS: [&str; 24] = [
     "conditions.",
     "auth",
@@ -65,9 +65,11 @@ const HARMLESS: [&str; 9] = [
     "traffic-policy",
     "limit-whitelist",
 ];
-/// Words of nginx and HAProxy configuration that turn clients away.
-const SNIPPET_WORDS: [&str; 7] = ["deny", "allow", "auth", "internal", "reject", "limit_except", "ssl_verify_client"];
-/// Comment lines, and one-line directives that only set a header: their words mean nothing (`X-Frame-Options DENY`).
+/// Keywords of nginx and HAProxy configuration that reject clients.
+const SNIPPET_DENY_WORDS: [&str; 7] =
+    ["deny", "allow", "auth", "internal", "reject", "limit_except", "ssl_verify_client"];
+/// Comment lines, and one-line directives that only set a header. Keywords in them are ignored (`X-Frame-Options
+/// DENY`).
 static INERT_TEXT: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let comment = r"^[ \t]*#.*$";
     let nginx = r#"\b(?:add_header|more_set_headers|proxy_set_header)(?:[ \t]+(?:"[^"\\\n]*"|'[^'\\\n]*'|[^\s;"'\\]+))+[ \t]*;"#;
@@ -78,21 +80,19 @@ static INERT_TEXT: LazyLock<Option<Regex>> = LazyLock::new(|| {
 /// The unsupported annotations of one Ingress, by name.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Unsupported<'a> {
-    /// Those that restrict access.
+    /// Annotations that restrict access.
     pub restricting: Vec<&'a str>,
-    /// The others.
     pub ignored: Vec<&'a str>,
 }
 
 impl<'a> Unsupported<'a> {
-    /// Picks them from all annotations.
     pub fn find(annotations: Option<&'a BTreeMap<String, String>>) -> Self {
         let mut found = Self::default();
         for (key, value) in annotations.into_iter().flatten() {
             let Some((prefix, name)) = key.split_once('/') else { continue };
-            let in_family =
-                |family: &&str| prefix.strip_suffix(*family).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-            if FAMILIES.iter().any(in_family) {
+            let has_prefix =
+                |known: &&str| prefix.strip_suffix(*known).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+            if CONTROLLER_PREFIXES.iter().any(has_prefix) {
                 let restricts = restricts(&name.to_ascii_lowercase(), &value.trim().to_ascii_lowercase());
                 if restricts { &mut found.restricting } else { &mut found.ignored }.push(key.as_str());
             } else if prefix == "kubernetes.io" && name.starts_with("ingress.") && name != "ingress.class" {
@@ -125,8 +125,9 @@ fn snippet_restricts(snippet: &str) -> bool {
     // Hyphens stay in words, so `Access-Control-Allow-Origin` is not `allow`.
     let is_separator = |character: char| !character.is_ascii_alphanumeric() && !matches!(character, '_' | '-');
     let words: Vec<&str> = snippet.split(is_separator).filter(|word| !word.is_empty()).collect();
-    let denies =
-        |word: &&str| SNIPPET_WORDS.contains(word) || word.starts_with("auth_") || word.starts_with("access_by_lua");
+    let denies = |word: &&str| {
+        SNIPPET_DENY_WORDS.contains(word) || word.starts_with("auth_") || word.starts_with("access_by_lua")
+    };
     words.iter().any(denies) || words.windows(2).any(|pair| matches!(pair, ["return", code] if code.starts_with('4')))
 }
 
@@ -135,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn annotations_are_told_apart_by_name_and_value() {
+    fn classifies_annotations_by_name_and_value() {
         const NGINX: &str = "nginx.ingress.kubernetes.io/";
         let (restricting, ignored, foreign) = ((1, 0), (0, 1), (0, 0));
         for (prefix, name, value, expected) in [

@@ -1,4 +1,4 @@
-//! What an HTTPRoute's rule says, in the table's terms. What is not understood is an error, and never left out.
+//! Translates HTTPRoute matches and filters for the routing table. Anything unsupported is an error, never skipped.
 
 use crate::plan::gateway_api::{Filter, HeaderModifier, HttpRouteMatch, PathModifier, ValueMatch};
 use crate::plan::matching::{Conditions, TextMatch};
@@ -8,118 +8,122 @@ use crate::plan::route::{HeaderChange, PathChange, Redirect, Rewrite};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use regex::{Regex, RegexBuilder};
 
-/// Compiled patterns may take so much memory each.
-pub const MOST_PATTERN: usize = 1 << 20;
+/// Memory limit for one compiled regular expression, in bytes.
+pub const MAX_REGEX_BYTES: usize = 1 << 20;
 
-/// A pattern for a whole text.
+/// Compiles a regular expression anchored at both ends.
 pub fn pattern(text: &str) -> Result<Regex, String> {
-    compile(text, MOST_PATTERN).map_err(|error| format!("the regular expression {text:?} cannot be used: {error}"))
+    compile(text, MAX_REGEX_BYTES).map_err(|error| format!("invalid regular expression {text:?}: {error}"))
 }
 
-/// A pattern for a whole text, of at most `size_limit` bytes.
+/// Like [`pattern`], with a memory limit of `size_limit` bytes.
 pub fn compile(text: &str, size_limit: usize) -> Result<Regex, regex::Error> {
     RegexBuilder::new(&format!("^(?:{text})$")).size_limit(size_limit).build()
 }
 
-/// The path of a match; without one, all. A pattern is compiled again for each of the route's `places`.
-pub fn path(wanted: &HttpRouteMatch, places: usize, budget: &mut RegexBudget) -> Result<PathMatch, String> {
-    let path = wanted.path.clone().unwrap_or_default();
+/// Translates the path of a match; the default matches every path. A regular expression is compiled `copies` times,
+/// once for each table entry of the route.
+pub fn path(spec: &HttpRouteMatch, copies: usize, budget: &mut RegexBudget) -> Result<PathMatch, String> {
+    let path = spec.path.clone().unwrap_or_default();
     let value = path.value.unwrap_or_else(|| "/".to_owned());
     match path.how.as_deref() {
         None | Some("PathPrefix") => Ok(PathMatch::Prefix(value)),
         Some("Exact") => Ok(PathMatch::Exact(value)),
-        Some("RegularExpression") => budget.compile(&value, places).map(|_| PathMatch::Pattern(value)),
-        Some(other) => Err(format!("paths are not compared by {other:?} here")),
+        Some("RegularExpression") => budget.compile(&value, copies).map(|_| PathMatch::Pattern(value)),
+        Some(other) => Err(format!("unsupported path type {other:?}; use PathPrefix, Exact or RegularExpression")),
     }
 }
 
-fn text(wanted: &ValueMatch, budget: &mut RegexBudget) -> Result<TextMatch, String> {
-    let value = wanted.value.clone().unwrap_or_default();
-    match wanted.how.as_deref() {
+fn text_match(spec: &ValueMatch, budget: &mut RegexBudget) -> Result<TextMatch, String> {
+    let value = spec.value.clone().unwrap_or_default();
+    match spec.how.as_deref() {
         None | Some("Exact") => Ok(TextMatch::Exact(value)),
         Some("RegularExpression") => budget.compile(&value, 1).map(TextMatch::Pattern),
-        Some(other) => Err(format!("{:?} is not compared by {other:?} here", wanted.name)),
+        Some(other) => {
+            Err(format!("unsupported match type {other:?} for {:?}; use Exact or RegularExpression", spec.name))
+        }
     }
 }
 
-/// All else of a match.
-pub fn conditions(wanted: &HttpRouteMatch, budget: &mut RegexBudget) -> Result<Conditions, String> {
-    let method = wanted.method.as_ref().map(|method| method.parse::<Method>());
+/// Translates the method, header and query conditions of a match.
+pub fn conditions(spec: &HttpRouteMatch, budget: &mut RegexBudget) -> Result<Conditions, String> {
+    let method = spec.method.as_ref().map(|method| method.parse::<Method>());
     let mut found = Conditions { method: method.transpose().map_err(|error| error.to_string())?, ..Default::default() };
-    for header in &wanted.headers {
-        let name = name(&header.name)?;
-        // Of several for one header the first counts.
+    for header in &spec.headers {
+        let name = header_name(&header.name)?;
+        // Only the first match for a header name applies.
         if found.headers.iter().all(|(other, _)| *other != name) {
-            found.headers.push((name, text(header, budget)?));
+            found.headers.push((name, text_match(header, budget)?));
         }
     }
-    for query in &wanted.query_params {
+    for query in &spec.query_params {
         if found.queries.iter().all(|(other, _)| *other != query.name) {
-            found.queries.push((query.name.clone(), text(query, budget)?));
+            found.queries.push((query.name.clone(), text_match(query, budget)?));
         }
     }
     Ok(found)
 }
 
-fn name(text: &str) -> Result<HeaderName, String> {
-    text.parse().map_err(|_| format!("{text:?} is no name of a header"))
+fn header_name(text: &str) -> Result<HeaderName, String> {
+    text.parse().map_err(|_| format!("invalid header name {text:?}"))
 }
 
-fn value(text: &str) -> Result<HeaderValue, String> {
-    text.parse().map_err(|_| format!("{text:?} is no value of a header"))
+fn header_value(text: &str) -> Result<HeaderValue, String> {
+    text.parse().map_err(|_| format!("invalid header value {text:?}"))
 }
 
-fn changes(modifier: &HeaderModifier) -> Result<Vec<HeaderChange>, String> {
+fn header_changes(modifier: &HeaderModifier) -> Result<Vec<HeaderChange>, String> {
     let mut changes = Vec::new();
     for header in &modifier.set {
-        changes.push(HeaderChange::Set(name(&header.name)?, value(header.value.as_deref().unwrap_or_default())?));
+        changes.push(HeaderChange::Set(
+            header_name(&header.name)?,
+            header_value(header.value.as_deref().unwrap_or_default())?,
+        ));
     }
     for header in &modifier.add {
-        changes.push(HeaderChange::Add(name(&header.name)?, value(header.value.as_deref().unwrap_or_default())?));
+        changes.push(HeaderChange::Add(
+            header_name(&header.name)?,
+            header_value(header.value.as_deref().unwrap_or_default())?,
+        ));
     }
     for header in &modifier.remove {
-        changes.push(HeaderChange::Remove(name(header)?));
+        changes.push(HeaderChange::Remove(header_name(header)?));
     }
     Ok(changes)
 }
 
-fn new_path(modifier: &PathModifier) -> Result<PathChange, String> {
+fn path_change(modifier: &PathModifier) -> Result<PathChange, String> {
     match (modifier.kind.as_str(), &modifier.replace_full_path, &modifier.replace_prefix_match) {
         ("ReplaceFullPath", Some(path), _) => Ok(PathChange::Full(path.clone())),
         ("ReplacePrefixMatch", _, Some(prefix)) => Ok(PathChange::Prefix(prefix.clone())),
-        (other, ..) => Err(format!("a path is not changed by {other:?} here")),
+        (other, ..) => Err(format!("unsupported or incomplete path modifier {other:?}")),
     }
 }
 
-/// Filters in the table's terms.
+/// The parsed filters of a rule or backend.
 #[derive(Debug, Clone, Default)]
 pub struct Filters {
-    /// On the way to backends.
     pub request_headers: Vec<HeaderChange>,
-    /// On the way back.
     pub response_headers: Vec<HeaderChange>,
-    /// The client asks elsewhere.
     pub redirect: Option<Redirect>,
-    /// The backend sees another URL.
     pub rewrite: Rewrite,
-    /// Backends that get a copy.
+    /// Backends that receive a copy of each request.
     pub mirrors: Vec<crate::plan::gateway_api::ObjectReference>,
 }
 
 impl Filters {
-    /// Reads them.
-    pub fn read(filters: &[Filter]) -> Result<Self, String> {
+    pub fn parse(filters: &[Filter]) -> Result<Self, String> {
         let mut found = Self::default();
         for filter in filters {
-            let empty = || format!("the filter {} says nothing", filter.kind);
+            let empty = || format!("filter {} has no configuration", filter.kind);
             match filter.kind.as_str() {
                 "RequestHeaderModifier" => {
                     let modifier = filter.request_header_modifier.as_ref().ok_or_else(empty)?;
-                    found.request_headers.extend(changes(modifier)?);
+                    found.request_headers.extend(header_changes(modifier)?);
                 }
                 "ResponseHeaderModifier" => {
                     let modifier = filter.response_header_modifier.as_ref().ok_or_else(empty)?;
-                    found.response_headers.extend(changes(modifier)?);
+                    found.response_headers.extend(header_changes(modifier)?);
                 }
                 "RequestRedirect" => {
                     let redirect = filter.request_redirect.as_ref().ok_or_else(empty)?;
@@ -128,27 +132,25 @@ impl Filters {
                         scheme: redirect.scheme.clone(),
                         host: redirect.hostname.clone(),
                         port: redirect.port,
-                        path: redirect.path.as_ref().map(new_path).transpose()?,
+                        path: redirect.path.as_ref().map(path_change).transpose()?,
                         status: StatusCode::from_u16(status).map_err(|error| error.to_string())?,
                     });
                 }
                 "URLRewrite" => {
                     let rewrite = filter.url_rewrite.as_ref().ok_or_else(empty)?;
                     found.rewrite = Rewrite {
-                        host: rewrite.hostname.as_deref().map(value).transpose()?,
-                        path: rewrite.path.as_ref().map(new_path).transpose()?,
+                        host: rewrite.hostname.as_deref().map(header_value).transpose()?,
+                        path: rewrite.path.as_ref().map(path_change).transpose()?,
                     };
                 }
                 "RequestMirror" => {
                     let mirror = filter.request_mirror.as_ref().ok_or_else(empty)?;
                     if mirror.percent.is_some_and(|percent| percent != 100) || mirror.fraction.is_some() {
-                        return Err(
-                            "RequestMirror: a part of the requests cannot be mirrored here, only all".to_owned()
-                        );
+                        return Err("RequestMirror: mirroring only a fraction of requests is not supported".to_owned());
                     }
                     found.mirrors.push(mirror.backend_ref.clone());
                 }
-                other => return Err(format!("there is no filter {other} here")),
+                other => return Err(format!("unsupported filter {other}")),
             }
         }
         Ok(found)

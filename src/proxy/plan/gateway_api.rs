@@ -1,64 +1,51 @@
-//! The Gateway API's objects (`gateway.networking.k8s.io/v1`), as far as they are read here.
+//! The subset of the Gateway API types (`gateway.networking.k8s.io/v1`) that the proxy reads.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The API's group.
 pub const GROUP: &str = "gateway.networking.k8s.io";
 
-/// Who serves Gateways.
 #[derive(Debug, Clone, Deserialize)]
 pub struct GatewayClass {
-    /// Metadata.
     pub metadata: ObjectMeta,
-    /// What is wanted.
     pub spec: GatewayClassSpec,
-    /// What was said of it.
     #[serde(default)]
     pub status: Value,
 }
 
-/// Its `spec`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GatewayClassSpec {
-    /// Whose it is.
     pub controller_name: String,
     /// Not supported.
     #[serde(default)]
     pub parameters_ref: Option<Value>,
 }
 
-/// Where requests come in.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Gateway {
-    /// Metadata.
     pub metadata: ObjectMeta,
-    /// What is wanted.
     pub spec: GatewaySpec,
-    /// What was said of it.
     #[serde(default)]
     pub status: Value,
 }
 
-/// Its `spec`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GatewaySpec {
-    /// Its class.
     pub gateway_class_name: String,
-    /// Its listeners.
     #[serde(default)]
     pub listeners: Vec<Listener>,
-    /// The addresses that it must have.
+    /// Requested addresses.
     #[serde(default)]
     pub addresses: Vec<GatewayAddress>,
-    /// `frontend` asks for client certificates, `backend` names one for backends. Neither is supported.
+    /// `frontend` configures client certificate validation, `backend` a client certificate for backends. Neither is
+    /// supported.
     #[serde(default)]
     pub tls: Value,
-    /// Fields without an effect here, such as `infrastructure`.
+    /// Ignored fields, such as `infrastructure`.
     #[serde(flatten)]
     pub other: BTreeMap<String, Value>,
 }
@@ -74,41 +61,34 @@ pub struct GatewayAddress {
     pub value: String,
 }
 
-/// One listener.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Listener {
-    /// Unique in its Gateway.
+    /// Unique within the Gateway.
     pub name: String,
-    /// For which hosts.
     #[serde(default)]
     pub hostname: Option<String>,
-    /// The port.
     pub port: u16,
     /// `HTTP`, `HTTPS`, …
     pub protocol: String,
-    /// Its certificates.
     #[serde(default)]
     pub tls: Option<ListenerTls>,
-    /// Who may use it.
     #[serde(default)]
     pub allowed_routes: Option<AllowedRoutes>,
 }
 
-/// A listener's TLS.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerTls {
-    /// `Terminate`, unless it says otherwise.
+    /// Defaults to `Terminate`.
     #[serde(default)]
     pub mode: Option<String>,
-    /// Secrets.
     #[serde(default)]
     pub certificate_refs: Vec<ObjectReference>,
-    /// Asks for client certificates, in releases before `spec.tls.frontend`. Not supported.
+    /// Client certificate validation in releases before `spec.tls.frontend`. Not supported.
     #[serde(default)]
     pub frontend_validation: Option<Value>,
-    /// Settings for particular implementations. Not supported.
+    /// Implementation-specific options. Not supported.
     #[serde(default)]
     pub options: BTreeMap<String, Value>,
 }
@@ -117,29 +97,24 @@ pub struct ListenerTls {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct AllowedRoutes {
-    /// Where they are.
     pub namespaces: Option<RouteNamespaces>,
-    /// What they are.
     pub kinds: Vec<RouteKind>,
 }
 
-/// Namespaces of routes.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct RouteNamespaces {
     /// `All`, `Same` or `Selector`.
     pub from: Option<String>,
-    /// For the last.
+    /// Used if `from` is `Selector`.
     pub selector: Option<LabelSelector>,
 }
 
-/// A kind of route.
 #[derive(Debug, Clone, Deserialize)]
 pub struct RouteKind {
-    /// Its group, if it is another one.
+    /// Defaults to the Gateway API group.
     #[serde(default)]
     pub group: Option<String>,
-    /// `HTTPRoute`.
     pub kind: String,
 }
 
@@ -147,230 +122,183 @@ pub struct RouteKind {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ObjectReference {
-    /// Group.
     pub group: Option<String>,
-    /// Kind.
     pub kind: Option<String>,
-    /// Namespace, if it is another one.
+    /// Defaults to the namespace of the referrer.
     pub namespace: Option<String>,
-    /// Name.
     pub name: String,
-    /// Of a parent: one of its listeners.
+    /// For a parent reference: the name of a listener.
     pub section_name: Option<String>,
-    /// The port.
     pub port: Option<u16>,
 }
 
-/// Where requests go.
 #[derive(Debug, Clone, Deserialize)]
 pub struct HttpRoute {
-    /// Metadata.
     pub metadata: ObjectMeta,
-    /// What is wanted.
     #[serde(default)]
     pub spec: HttpRouteSpec,
-    /// What was said of it.
     #[serde(default)]
     pub status: Value,
 }
 
-/// Its `spec`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct HttpRouteSpec {
-    /// The Gateways, as they are written: the status repeats them.
+    /// Kept as raw JSON, because the status echoes each reference.
     pub parent_refs: Vec<Value>,
-    /// For which hosts.
     pub hostnames: Vec<String>,
-    /// What is done.
     pub rules: Vec<HttpRouteRule>,
 }
 
-/// One rule.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct HttpRouteRule {
-    /// Any of these.
+    /// The rule applies if any of these matches.
     pub matches: Vec<HttpRouteMatch>,
-    /// For all backends.
+    /// Applied to all backends.
     pub filters: Vec<Filter>,
-    /// Where it goes.
     pub backend_refs: Vec<BackendRef>,
-    /// How long it may take.
     pub timeouts: Option<Timeouts>,
-    /// Fields that are not read here, misspelled ones too if the CRD lets them through.
+    /// Fields that the proxy does not read, including misspelled ones if the CRD preserves them.
     #[serde(flatten)]
     pub other: BTreeMap<String, Value>,
 }
 
-/// Limits of a rule, as durations (`10s`).
+/// Timeouts of a rule, as durations (`10s`).
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Timeouts {
-    /// For the answer.
+    /// For the whole request.
     pub request: Option<String>,
-    /// For one attempt.
+    /// For one attempt at a backend.
     pub backend_request: Option<String>,
 }
 
-/// All of these.
+/// Matches a request that meets all of its conditions.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct HttpRouteMatch {
-    /// The path.
     pub path: Option<ValueMatch>,
-    /// Headers.
     pub headers: Vec<ValueMatch>,
-    /// Query parameters.
     pub query_params: Vec<ValueMatch>,
-    /// The method.
     pub method: Option<String>,
-    /// Unknown fields, if the CRD lets them through.
+    /// Unknown fields, if the CRD preserves them.
     #[serde(flatten)]
     pub other: BTreeMap<String, Value>,
 }
 
-/// A path, header or query parameter.
+/// A match on a path, header or query parameter.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct ValueMatch {
-    /// How it is compared.
+    /// The match type, such as `Exact`.
     #[serde(rename = "type")]
     pub how: Option<String>,
-    /// Of the header or parameter.
+    /// Name of the header or query parameter.
     pub name: String,
-    /// With what.
     pub value: Option<String>,
 }
 
-/// A backend.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackendRef {
-    /// What it is.
     #[serde(flatten)]
     pub object: ObjectReference,
-    /// Its share; 1 if it says nothing.
+    /// Defaults to 1.
     #[serde(default)]
     pub weight: Option<u32>,
-    /// For this one.
+    /// Applied to this backend only.
     #[serde(default)]
     pub filters: Vec<Filter>,
 }
 
-/// A filter; the one that its type names is there.
+/// A filter. Only the field selected by `type` is set.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Filter {
-    /// Its type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `RequestHeaderModifier`.
     pub request_header_modifier: Option<HeaderModifier>,
-    /// `ResponseHeaderModifier`.
     pub response_header_modifier: Option<HeaderModifier>,
-    /// `RequestRedirect`.
     pub request_redirect: Option<RequestRedirect>,
-    /// `URLRewrite`.
     #[serde(rename = "urlRewrite")]
     pub url_rewrite: Option<UrlRewrite>,
-    /// `RequestMirror`.
     pub request_mirror: Option<RequestMirror>,
 }
 
-/// Changes of headers.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct HeaderModifier {
-    /// Instead of what there is.
+    /// Replaces existing values.
     pub set: Vec<ValueMatch>,
-    /// Beside it.
+    /// Appends to existing values.
     pub add: Vec<ValueMatch>,
-    /// Away with these.
     pub remove: Vec<String>,
 }
 
-/// A new path.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PathModifier {
-    /// Which of the two.
+    /// `ReplaceFullPath` or `ReplacePrefixMatch`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `ReplaceFullPath`.
     pub replace_full_path: Option<String>,
-    /// `ReplacePrefixMatch`.
     pub replace_prefix_match: Option<String>,
 }
 
-/// The client asks elsewhere.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RequestRedirect {
     /// `http` or `https`.
     pub scheme: Option<String>,
-    /// Another host.
     pub hostname: Option<String>,
-    /// Another path.
     pub path: Option<PathModifier>,
-    /// Another port.
     pub port: Option<u16>,
-    /// 302 if it says nothing.
+    /// Defaults to 302.
     pub status_code: Option<u16>,
 }
 
-/// The backend sees another URL.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct UrlRewrite {
-    /// Its host.
     pub hostname: Option<String>,
-    /// Its path.
     pub path: Option<PathModifier>,
 }
 
-/// A second backend gets a copy.
+/// Sends a copy of each request to a second backend.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RequestMirror {
-    /// Which.
     pub backend_ref: ObjectReference,
-    /// So many of a hundred.
+    /// Percentage of requests to mirror.
     pub percent: Option<u32>,
-    /// So many of so many.
+    /// Fraction of requests to mirror.
     pub fraction: Option<Value>,
 }
 
-/// Who may refer to what in another namespace.
+/// Permits references from other namespaces.
 #[derive(Debug, Clone, Deserialize)]
 pub struct ReferenceGrant {
-    /// Metadata.
     pub metadata: ObjectMeta,
-    /// What is granted.
     #[serde(default)]
     pub spec: ReferenceGrantSpec,
 }
 
-/// Its `spec`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct ReferenceGrantSpec {
-    /// To any of these.
     pub from: Vec<GrantSide>,
-    /// For any of these.
     pub to: Vec<GrantSide>,
 }
 
-/// Objects on one side of a grant.
+/// An entry of a ReferenceGrant's `from` or `to`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct GrantSide {
-    /// Group.
     pub group: String,
-    /// Kind.
     pub kind: String,
-    /// Of those that refer.
+    /// In `from`: the namespace of the referrer.
     pub namespace: String,
-    /// Of what is referred to: this one alone.
+    /// In `to`: restricts the grant to one object.
     pub name: Option<String>,
 }

@@ -1,8 +1,8 @@
-//! What the Gateway API says, as requests and where they go, and as statuses.
+//! Tests of Gateway API routing and status.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::plan::Plan;
-use crate::plan::testing::{GIVEN, ask, ask_at, now, plan, settings, world};
+use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml, lookup, lookup_at, now, plan, settings};
 use serde_json::Value;
 
 const GATEWAY: &str = "
@@ -15,31 +15,30 @@ spec:
 ---
 ";
 
-/// A route of `default` with this in its `spec`.
+/// Builds an HTTPRoute in `default` with the given `spec` fields.
 fn route(name: &str, spec: &str) -> String {
     format!(
         "kind: HTTPRoute\nmetadata: {{ name: {name}, namespace: default }}\nspec:\n  parentRefs: [{{ name: gate }}]\n{spec}\n"
     )
 }
 
-fn planned(objects: &str) -> Plan {
-    plan(&format!("{GIVEN}{GATEWAY}{objects}"))
+fn plan_with_gateway(objects: &str) -> Plan {
+    plan(&format!("{BASE_OBJECTS}{GATEWAY}{objects}"))
 }
 
-/// `REASON` of a condition that holds, `!REASON` of one that does not.
-fn said(conditions: &Value, kind: &str) -> String {
+/// Returns `REASON` for a true condition and `!REASON` for a false one.
+fn condition(conditions: &Value, kind: &str) -> String {
     let found = conditions.as_array().unwrap().iter().find(|condition| condition["type"] == kind).unwrap();
     format!("{}{}", if found["status"] == "True" { "" } else { "!" }, found["reason"].as_str().unwrap())
 }
 
-/// What is said of the route.
-fn route_said(plan: &Plan, kind: &str) -> String {
+fn route_condition(plan: &Plan, kind: &str) -> String {
     let change = plan.statuses.iter().find(|change| change.plural == "httproutes").unwrap();
-    said(&change.status["parents"][0]["conditions"], kind)
+    condition(&change.status["parents"][0]["conditions"], kind)
 }
 
 #[test]
-fn matches_are_weighed_as_the_gateway_api_says() {
+fn match_precedence_follows_gateway_api() {
     let spec = "
   rules:
   - matches: [{ path: { type: PathPrefix, value: / } }]
@@ -50,7 +49,7 @@ fn matches_are_weighed_as_the_gateway_api_says() {
     backendRefs: [{ name: web, port: 3 }]
   - matches: [{ path: { type: RegularExpression, value: '/[0-9]+/x' } }, { queryParams: [{ name: a, value: b }] }]
     backendRefs: [{ name: web, port: 4 }]";
-    let plan = planned(&route("a", spec));
+    let plan = plan_with_gateway(&route("a", spec));
     let table = [
         ("x/", "1"),
         ("x/v2/y", "2"),
@@ -63,11 +62,11 @@ fn matches_are_weighed_as_the_gateway_api_says() {
         ("x/?a=b", "4"),
         ("x/?a=b version=two", "2"),
     ];
-    for (request, wanted) in table {
-        assert_eq!(ask(&plan, request), wanted, "{request}");
+    for (request, expected) in table {
+        assert_eq!(lookup(&plan, request), expected, "{request}");
     }
-    assert_eq!(route_said(&plan, "Accepted"), "Accepted");
-    assert_eq!(route_said(&plan, "ResolvedRefs"), "ResolvedRefs");
+    assert_eq!(route_condition(&plan, "Accepted"), "Accepted");
+    assert_eq!(route_condition(&plan, "ResolvedRefs"), "ResolvedRefs");
 }
 
 #[test]
@@ -91,7 +90,7 @@ spec:
         )
     };
     let routes = route("any", 1) + &route("wild", 2) + &route("one", 3);
-    let plan = plan(&format!("{GIVEN}{gateway}{}", routes.trim_end_matches("---\n")));
+    let plan = plan(&format!("{BASE_OBJECTS}{gateway}{}", routes.trim_end_matches("---\n")));
     let table = [
         ("a.com/any", "1"),
         ("a.com/wild", ""),
@@ -101,8 +100,8 @@ spec:
         ("one.example.com/wild", ""),
         ("one.example.com/any", ""),
     ];
-    for (request, wanted) in table {
-        assert_eq!(ask(&plan, request), wanted, "{request}");
+    for (request, expected) in table {
+        assert_eq!(lookup(&plan, request), expected, "{request}");
     }
     let gateway = plan.statuses.iter().find(|change| change.plural == "gateways").unwrap();
     let listeners = gateway.status["listeners"].as_array().unwrap();
@@ -111,16 +110,16 @@ spec:
 }
 
 #[test]
-fn a_route_is_served_at_the_hosts_that_it_has_in_common_with_a_listener() {
+fn route_hostnames_intersect_with_listener() {
     let gateway = GATEWAY.replace("protocol: HTTP,", "protocol: HTTP, hostname: '*.example.com',");
     let with = |hosts: &str| {
         let rules = format!("  hostnames: [{hosts}]\n  rules: [{{ backendRefs: [{{ name: web, port: 1 }}] }}]");
-        plan(&format!("{GIVEN}{gateway}{}", route("a", &rules)))
+        plan(&format!("{BASE_OBJECTS}{gateway}{}", route("a", &rules)))
     };
     let plan = with("a.example.com, b.org");
-    assert_eq!(["a.example.com/", "b.example.com/", "b.org/"].map(|host| ask(&plan, host)), ["1", "", ""]);
+    assert_eq!(["a.example.com/", "b.example.com/", "b.org/"].map(|host| lookup(&plan, host)), ["1", "", ""]);
     let plan = with("b.org");
-    assert_eq!(route_said(&plan, "Accepted"), "!NoMatchingListenerHostname");
+    assert_eq!(route_condition(&plan, "Accepted"), "!NoMatchingListenerHostname");
 }
 
 #[test]
@@ -132,22 +131,28 @@ fn other_namespaces_need_a_grant() {
              gateway.networking.k8s.io, kind: HTTPRoute, namespace: {from} }}]\n  to: [{{ group: '', kind: Service }}]\n"
         )
     };
-    let plan = planned(&route("a", spec));
-    assert_eq!((ask(&plan, "x/"), route_said(&plan, "ResolvedRefs")), ("-".to_owned(), "!RefNotPermitted".to_owned()));
-    let plan = planned(&(route("a", spec) + &grant("other")));
-    assert_eq!(ask(&plan, "x/"), "-");
-    let plan = planned(&(route("a", spec) + &grant("default")));
-    assert_eq!((ask(&plan, "x/"), route_said(&plan, "ResolvedRefs")), ("11".to_owned(), "ResolvedRefs".to_owned()));
+    let plan = plan_with_gateway(&route("a", spec));
+    assert_eq!(
+        (lookup(&plan, "x/"), route_condition(&plan, "ResolvedRefs")),
+        ("-".to_owned(), "!RefNotPermitted".to_owned())
+    );
+    let plan = plan_with_gateway(&(route("a", spec) + &grant("other")));
+    assert_eq!(lookup(&plan, "x/"), "-");
+    let plan = plan_with_gateway(&(route("a", spec) + &grant("default")));
+    assert_eq!(
+        (lookup(&plan, "x/"), route_condition(&plan, "ResolvedRefs")),
+        ("11".to_owned(), "ResolvedRefs".to_owned())
+    );
 }
 
 #[test]
-fn listeners_say_whose_routes_they_take() {
+fn listeners_restrict_route_namespaces() {
     let from_shop = "kind: HTTPRoute\nmetadata: { name: a, namespace: shop }\nspec:\n  parentRefs: [{ name: gate, \
                      namespace: default }]\n  rules: [{ backendRefs: [{ name: web, port: 12 }] }]\n";
     let with = |allowed: &str| {
         let gateway = GATEWAY.replace("{ from: All }", allowed);
-        let plan = plan(&format!("{GIVEN}{gateway}{from_shop}"));
-        (ask(&plan, "x/"), route_said(&plan, "Accepted"))
+        let plan = plan(&format!("{BASE_OBJECTS}{gateway}{from_shop}"));
+        (lookup(&plan, "x/"), route_condition(&plan, "Accepted"))
     };
     let yes = ("12".to_owned(), "Accepted".to_owned());
     let no = (String::new(), "!NotAllowedByListeners".to_owned());
@@ -159,7 +164,7 @@ fn listeners_say_whose_routes_they_take() {
 }
 
 #[test]
-fn what_is_not_understood_is_said_and_not_left_out() {
+fn reports_unsupported_values() {
     let spec = "
   rules:
   - matches: [{ path: { value: /a } }]
@@ -167,13 +172,13 @@ fn what_is_not_understood_is_said_and_not_left_out() {
     backendRefs: [{ name: web, port: 1 }]
   - matches: [{ path: { value: /b } }]
     backendRefs: [{ name: web, port: 2 }]";
-    let plan = planned(&route("a", spec));
-    assert_eq!(["x/a", "x/b"].map(|request| ask(&plan, request)), ["-", "2"]);
-    assert_eq!(route_said(&plan, "PartiallyInvalid"), "UnsupportedValue");
+    let plan = plan_with_gateway(&route("a", spec));
+    assert_eq!(["x/a", "x/b"].map(|request| lookup(&plan, request)), ["-", "2"]);
+    assert_eq!(route_condition(&plan, "PartiallyInvalid"), "UnsupportedValue");
     let bad = "  rules: [{ matches: [{ path: { type: RegularExpression, value: '(' } }] }]";
-    assert_eq!(route_said(&planned(&route("a", bad)), "Accepted"), "!UnsupportedValue");
+    assert_eq!(route_condition(&plan_with_gateway(&route("a", bad)), "Accepted"), "!UnsupportedValue");
     let gone = "  rules: [{ backendRefs: [{ name: nobody, port: 1 }] }]";
-    assert_eq!(route_said(&planned(&route("a", gone)), "ResolvedRefs"), "!BackendNotFound");
+    assert_eq!(route_condition(&plan_with_gateway(&route("a", gone)), "ResolvedRefs"), "!BackendNotFound");
 }
 
 #[test]
@@ -190,21 +195,21 @@ fn regular_expressions_of_a_namespace_have_a_memory_budget() {
                  parentRefs: [{ name: gate, namespace: default }]\n  \
                  rules: [{ matches: [{ path: { type: RegularExpression, value: '/[0-9]+' } }], \
                  backendRefs: [{ name: web, port: 12 }] }]\n";
-    let plan = planned(&format!("{}{other}", route("a", &spec)));
-    assert_eq!(route_said(&plan, "PartiallyInvalid"), "UnsupportedValue");
+    let plan = plan_with_gateway(&format!("{}{other}", route("a", &spec)));
+    assert_eq!(route_condition(&plan, "PartiallyInvalid"), "UnsupportedValue");
     assert!(plan.statuses.iter().any(|change| change.status.to_string().contains("exceed 256 MiB")));
-    assert_eq!(["h0/b", "x/7"].map(|request| ask(&plan, request)), ["2", "12"]);
+    assert_eq!(["h0/b", "x/7"].map(|request| lookup(&plan, request)), ["2", "12"]);
 }
 
 #[test]
-fn tls_needs_a_certificate_that_may_be_used() {
+fn tls_requires_permitted_certificate() {
     let with = |tls: &str, more: &str| {
         let gateway = GATEWAY.replace("port: 80, protocol: HTTP,", &format!("port: 443, protocol: HTTPS, tls: {tls},"));
         let rules = "  rules: [{ backendRefs: [{ name: web, port: 1 }] }]";
-        let plan = plan(&format!("{GIVEN}{gateway}{}{more}", route("a", rules)));
+        let plan = plan(&format!("{BASE_OBJECTS}{gateway}{}{more}", route("a", rules)));
         let gateway = plan.statuses.iter().find(|change| change.plural == "gateways").unwrap();
-        let resolved = said(&gateway.status["listeners"][0]["conditions"], "ResolvedRefs");
-        (ask_at(&plan, 443, "x/"), resolved)
+        let resolved = condition(&gateway.status["listeners"][0]["conditions"], "ResolvedRefs");
+        (lookup_at(&plan, 443, "x/"), resolved)
     };
     let secret = "---\nkind: Secret\nmetadata: { name: x, namespace: default }\n";
     let names = "{ certificateRefs: [{ name: x }] }";
@@ -215,21 +220,21 @@ fn tls_needs_a_certificate_that_may_be_used() {
 }
 
 #[test]
-fn what_is_said_already_is_not_written_again() {
-    let yaml = format!("{GIVEN}{GATEWAY}{}", route("a", "  rules: [{ backendRefs: [{ name: web, port: 1 }] }]"));
-    let mut world = world(&yaml);
-    let plan = Plan::of(&world, &settings(), now());
+fn skips_unchanged_status() {
+    let yaml = format!("{BASE_OBJECTS}{GATEWAY}{}", route("a", "  rules: [{ backendRefs: [{ name: web, port: 1 }] }]"));
+    let mut cache = cache_from_yaml(&yaml);
+    let plan = Plan::new(&cache, &settings(), now());
     assert_eq!(plan.statuses.len(), 3);
     for change in &plan.statuses {
         let status = change.status.clone();
         match change.plural {
-            "httproutes" => std::sync::Arc::make_mut(world.routes.get_mut(&change.name).unwrap()).status = status,
-            "gateways" => std::sync::Arc::make_mut(world.gateways.get_mut(&change.name).unwrap()).status = status,
-            _ => std::sync::Arc::make_mut(world.gateway_classes.get_mut(&change.name).unwrap()).status = status,
+            "httproutes" => std::sync::Arc::make_mut(cache.routes.get_mut(&change.name).unwrap()).status = status,
+            "gateways" => std::sync::Arc::make_mut(cache.gateways.get_mut(&change.name).unwrap()).status = status,
+            _ => std::sync::Arc::make_mut(cache.gateway_classes.get_mut(&change.name).unwrap()).status = status,
         }
     }
     let later = "2026-01-02T00:00:00Z".parse().unwrap();
-    let again = Plan::of(&world, &settings(), later).statuses;
+    let again = Plan::new(&cache, &settings(), later).statuses;
     assert!(again.is_empty(), "{again:?}");
 }
 
@@ -240,7 +245,7 @@ fn gateway_status(plan: &Plan) -> &Value {
 const TO_WEB: &str = "  rules: [{ backendRefs: [{ name: web, port: 1 }] }]";
 
 #[test]
-fn a_listener_that_wants_client_certificates_is_not_served() {
+fn listener_requiring_client_certificates_is_not_served() {
     let with = |gateway_tls: &str, listener_tls: &str| {
         let gateway = format!(
             "
@@ -260,10 +265,10 @@ spec:
 "
         );
         let hosts = format!("  hostnames: [admin.com, '*.com']\n{TO_WEB}");
-        let plan = plan(&format!("{GIVEN}{gateway}{}", route("a", &hosts)));
-        assert_eq!(ask(&plan, "other.com/"), "1");
-        let accepted = said(&gateway_status(&plan)["listeners"][0]["conditions"], "Accepted");
-        format!("{:?} {accepted}", ["admin.com/", "other.com/"].map(|request| ask_at(&plan, 443, request)))
+        let plan = plan(&format!("{BASE_OBJECTS}{gateway}{}", route("a", &hosts)));
+        assert_eq!(lookup(&plan, "other.com/"), "1");
+        let accepted = condition(&gateway_status(&plan)["listeners"][0]["conditions"], "Accepted");
+        format!("{:?} {accepted}", ["admin.com/", "other.com/"].map(|request| lookup_at(&plan, 443, request)))
     };
     let validation = "{ validation: { caCertificateRefs: [{ kind: ConfigMap, name: ca }] } }";
     assert_eq!(with("", ""), r#"["1", "1"] Accepted"#);
@@ -277,7 +282,7 @@ spec:
 }
 
 #[test]
-fn a_gateway_is_served_only_at_the_address_it_asks_for() {
+fn gateway_is_served_only_at_requested_address() {
     for (address, served, accepted, programmed) in [
         ("{ value: 192.0.2.1 }", "1", "Accepted", "Programmed"),
         ("{ type: IPAddress }", "1", "Accepted", "Programmed"),
@@ -285,30 +290,34 @@ fn a_gateway_is_served_only_at_the_address_it_asks_for() {
         ("{ type: NamedAddress, value: inner }", "", "!UnsupportedAddress", "!Invalid"),
     ] {
         let gateway = GATEWAY.replace("  listeners:", &format!("  addresses: [{address}]\n  listeners:"));
-        let plan = plan(&format!("{GIVEN}{gateway}{}", route("a", TO_WEB)));
+        let plan = plan(&format!("{BASE_OBJECTS}{gateway}{}", route("a", TO_WEB)));
         let conditions = &gateway_status(&plan)["conditions"];
-        let found = [ask(&plan, "x/"), said(conditions, "Accepted"), said(conditions, "Programmed")];
+        let found = [lookup(&plan, "x/"), condition(conditions, "Accepted"), condition(conditions, "Programmed")];
         assert_eq!(found, [served, accepted, programmed], "{address}");
     }
 }
 
 #[test]
-fn a_misspelled_field_closes_its_rule_and_an_ignored_one_is_named() {
+fn misspelled_field_disables_rule_and_ignored_field_is_reported() {
     let with = |fields: &str| {
-        planned(&route("a", &format!("  rules: [{{ {fields}, backendRefs: [{{ name: web, port: 1 }}] }}]")))
+        plan_with_gateway(&route("a", &format!("  rules: [{{ {fields}, backendRefs: [{{ name: web, port: 1 }}] }}]")))
     };
     for fields in ["match: [{ path: { value: /public } }]", "matches: [{ paths: { value: /public } }]"] {
         let plan = with(fields);
-        assert_eq!([ask(&plan, "x/admin"), route_said(&plan, "Accepted")], ["-", "!UnsupportedValue"], "{fields}");
+        assert_eq!(
+            [lookup(&plan, "x/admin"), route_condition(&plan, "Accepted")],
+            ["-", "!UnsupportedValue"],
+            "{fields}"
+        );
     }
     let plan = with("name: all, retry: { attempts: 2 }");
-    assert_eq!(ask(&plan, "x/"), "1");
+    assert_eq!(lookup(&plan, "x/"), "1");
     let status = &plan.statuses.iter().find(|change| change.plural == "httproutes").unwrap().status;
     assert!(status.to_string().contains("ignored: spec.rules[0].retry"), "{status}");
 }
 
 #[test]
-fn a_parent_of_another_group_is_not_ours() {
+fn ignores_parent_of_another_group() {
     let route = route("a", TO_WEB).replace("{ name: gate }", "{ name: gate, group: networking.istio.io }");
-    assert_eq!(ask(&planned(&route), "x/"), "");
+    assert_eq!(lookup(&plan_with_gateway(&route), "x/"), "");
 }

@@ -1,20 +1,20 @@
-//! References into other namespaces, which somebody there must have granted.
+//! ReferenceGrant checks for cross-namespace references.
 
+use crate::plan::cache::{NamespacedName, ObjectCache};
 use crate::plan::gateway_api::{GROUP, GrantSide};
-use crate::plan::world::{Name, World};
 
-/// Whether `kind` of the Gateway API in a namespace may refer to an object of the core API.
-pub fn may_refer(world: &World, kind: &str, namespace: &str, to_kind: &str, to: &Name) -> bool {
-    let from = |side: &GrantSide| side.group == GROUP && side.kind == kind && side.namespace == namespace;
-    let meant = |side: &GrantSide| {
+/// Whether a Gateway API object of `kind` in `namespace` may refer to the core API object `to`.
+pub fn may_refer(cache: &ObjectCache, kind: &str, namespace: &str, to_kind: &str, to: &NamespacedName) -> bool {
+    let matches_from = |side: &GrantSide| side.group == GROUP && side.kind == kind && side.namespace == namespace;
+    let matches_to = |side: &GrantSide| {
         matches!(side.group.as_str(), "" | "core")
             && side.kind == to_kind
             && side.name.as_ref().is_none_or(|name| name.is_empty() || *name == to.name)
     };
     namespace == to.namespace
-        || world
+        || cache
             .grants
             .iter()
             .filter(|(name, _)| name.namespace == to.namespace)
-            .any(|(_, grant)| grant.spec.from.iter().any(from) && grant.spec.to.iter().any(meant))
+            .any(|(_, grant)| grant.spec.from.iter().any(matches_from) && grant.spec.to.iter().any(matches_to))
 }

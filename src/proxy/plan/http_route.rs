@@ -1,17 +1,17 @@
-//! HTTPRoutes: to which listeners they belong, their rules, and what their status says.
+//! Attaches HTTPRoutes to listeners, adds their rules to the table, and computes their status.
 
-use crate::plan::backends::{PortName, backend, is_external_name};
+use crate::plan::backends::{PortRef, backend, is_external_name};
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings, created};
 use crate::plan::filters::{self, Filters};
-use crate::plan::gateway::{API, FoundGateway, Problem};
+use crate::plan::gateway::{API, GatewayState, Problem};
 use crate::plan::gateway_api::{GROUP, HttpRoute, HttpRouteMatch, HttpRouteRule, ObjectReference};
 use crate::plan::grants::may_refer;
 use crate::plan::hosts::HostPattern;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RegexBudget;
-use crate::plan::route::{Route, Weighted};
+use crate::plan::route::{Route, WeightedBackend};
 use crate::plan::status::{Condition, StatusChange, conditions};
-use crate::plan::table::{Draft, Entry, Rank};
-use crate::plan::world::{Name, Settings, World, created};
+use crate::plan::table::{Entry, Rank, TableBuilder};
 use raftsman_api::duration;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -19,68 +19,76 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Fields of a rule that the Gateway API has, and without which the rule can safely be served.
+/// Gateway API rule fields that are unsupported but safe to ignore.
 const IGNORED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
 
-/// A place where a route is reached: port, hosts and Gateway.
-struct Place {
+/// A port, host pattern and Gateway at which a route is served.
+struct Attachment {
     port: u16,
     host: HostPattern,
     gateway: usize,
 }
 
-/// Puts the rules of all routes into the table and counts them at their listeners. Gives what is to be said of them.
+/// Adds the rules of all routes to the table, counts attached routes per listener, and returns the routes' status
+/// updates.
 pub fn plan(
-    world: &World,
+    cache: &ObjectCache,
     settings: &Settings,
-    gateways: &mut [FoundGateway<'_>],
-    draft: &mut Draft,
+    gateways: &mut [GatewayState<'_>],
+    draft: &mut TableBuilder,
     now: jiff::Timestamp,
 ) -> Vec<StatusChange> {
     let mut budgets: BTreeMap<String, RegexBudget> = BTreeMap::new();
-    let planned = world.routes.iter().filter_map(|(name, route)| {
-        let mut places = Vec::new();
+    let planned = cache.routes.iter().filter_map(|(name, route)| {
+        let mut attachments = Vec::new();
         let mut parents = Vec::new();
         for parent in &route.spec.parent_refs {
             let Ok(reference) = serde_json::from_value::<ObjectReference>(parent.clone()) else { continue };
-            if let Some(accepted) = attach(world, gateways, name, route, &reference, &mut places) {
+            if let Some(accepted) = attach(cache, gateways, name, route, &reference, &mut attachments) {
                 parents.push((parent, accepted));
             }
         }
         if parents.is_empty() {
-            return status(settings, name, route, &[], &FoundRules::default(), now);
+            return status(settings, name, route, &[], &RuleProblems::default(), now);
         }
         let budget = budgets.entry(name.namespace.clone()).or_default();
-        let found =
-            Rules { world, name, route, places: &places, draft: &mut *draft, budget, problems: Vec::new() }.plan();
+        let found = RulePlanner {
+            cache,
+            name,
+            route,
+            attachments: &attachments,
+            draft: &mut *draft,
+            budget,
+            problems: Vec::new(),
+        }
+        .plan();
         status(settings, name, route, &parents, &found, now)
     });
     planned.collect()
 }
 
-/// Looks for a parent's listeners. `None`: the parent is not one of this proxy's.
+/// Attaches a route to the matching listeners of a parent. Returns `None` if this proxy does not serve the parent.
 fn attach(
-    world: &World,
-    gateways: &mut [FoundGateway<'_>],
-    name: &Name,
+    cache: &ObjectCache,
+    gateways: &mut [GatewayState<'_>],
+    name: &NamespacedName,
     route: &HttpRoute,
     parent: &ObjectReference,
-    places: &mut Vec<Place>,
+    attachments: &mut Vec<Attachment>,
 ) -> Option<Result<(), Problem>> {
     if parent.group.as_deref().is_some_and(|group| group != GROUP) {
         return None;
     }
     let namespace = parent.namespace.as_deref().unwrap_or(&name.namespace);
-    let wanted = Name::new(namespace, &parent.name);
-    let (index, gateway) = gateways
-        .iter_mut()
-        .enumerate()
-        .find(|(_, gateway)| parent.kind.as_deref().is_none_or(|kind| kind == "Gateway") && *gateway.name == wanted)?;
+    let gateway_name = NamespacedName::new(namespace, &parent.name);
+    let (index, gateway) = gateways.iter_mut().enumerate().find(|(_, gateway)| {
+        parent.kind.as_deref().is_none_or(|kind| kind == "Gateway") && *gateway.name == gateway_name
+    })?;
     let hosts: Vec<HostPattern> = match route.spec.hostnames.as_slice() {
         [] => vec![HostPattern::Any],
         names => names.iter().map(|host| HostPattern::parse(host)).collect(),
     };
-    let mut problem = ("NoMatchingParent", format!("Gateway {wanted} has no such listener"));
+    let mut problem = ("NoMatchingParent", format!("Gateway {gateway_name} has no such listener"));
     let mut attached = false;
     for position in 0..gateway.listeners.len() {
         let Some(found) = gateway.listeners.get(position) else { break };
@@ -90,92 +98,92 @@ fn attach(
         {
             continue;
         }
-        if !gateway.admits(world, found, &name.namespace) {
+        if !gateway.allows_namespace(cache, found, &name.namespace) {
             if !attached && problem.0 == "NoMatchingParent" {
-                problem = ("NotAllowedByListeners", format!("no listener of Gateway {wanted} allows this route"));
+                problem = ("NotAllowedByListeners", format!("no listener of Gateway {gateway_name} allows this route"));
             }
             continue;
         }
-        let common: Vec<HostPattern> = hosts.iter().filter_map(|host| host.common(&found.host)).collect();
+        let common: Vec<HostPattern> = hosts.iter().filter_map(|host| host.intersect(&found.host)).collect();
         if common.is_empty() {
-            problem =
-                ("NoMatchingListenerHostname", format!("no listener of Gateway {wanted} has one of these hostnames"));
+            problem = (
+                "NoMatchingListenerHostname",
+                format!("no listener of Gateway {gateway_name} has one of these hostnames"),
+            );
             continue;
         }
         attached = true;
         if found.is_served() {
-            // A listener for fewer hosts takes them from this one.
-            let others = gateway
-                .listeners
-                .iter()
-                .filter(|other| other.holds_its_hosts() && other.listener.port == listener.port);
+            // A more specific listener takes its hosts away from this one.
+            let others =
+                gateway.listeners.iter().filter(|other| other.reserves_hosts() && other.listener.port == listener.port);
             let narrower: Vec<&HostPattern> = others
                 .map(|other| &other.host)
                 .filter(|other| **other != found.host && found.host.covers(other))
                 .collect();
             let own = common.into_iter().filter(|host| !narrower.iter().any(|narrower| narrower.covers(host)));
-            places.extend(own.map(|host| Place { port: listener.port, host, gateway: index }));
+            attachments.extend(own.map(|host| Attachment { port: listener.port, host, gateway: index }));
         }
         if let Some(found) = gateway.listeners.get_mut(position) {
-            found.attached += 1;
+            found.attached_routes += 1;
         }
     }
     Some(if attached { Ok(()) } else { Err(problem) })
 }
 
-/// What was found out about a route's rules.
+/// Problems found in a route's rules.
 #[derive(Default)]
-struct FoundRules {
-    /// What could not be read; with whether all rules have such.
+struct RuleProblems {
+    /// The error message, and whether every rule is invalid.
     unsupported: Option<(String, bool)>,
-    /// References that lead nowhere.
+    /// The first unresolved reference.
     unresolved: Option<Problem>,
 }
 
-struct Rules<'a> {
-    world: &'a World,
-    name: &'a Name,
+struct RulePlanner<'a> {
+    cache: &'a ObjectCache,
+    name: &'a NamespacedName,
     route: &'a Arc<HttpRoute>,
-    places: &'a [Place],
-    draft: &'a mut Draft,
+    attachments: &'a [Attachment],
+    draft: &'a mut TableBuilder,
     budget: &'a mut RegexBudget,
     problems: Vec<Problem>,
 }
 
-impl Rules<'_> {
-    fn plan(mut self) -> FoundRules {
-        let (mut wrong, mut good) = (Vec::new(), 0);
+impl RulePlanner<'_> {
+    fn plan(mut self) -> RuleProblems {
+        let (mut errors, mut valid) = (Vec::new(), 0);
         let route = self.route;
         for (index, rule) in route.spec.rules.iter().enumerate() {
-            match self.rule(index, rule) {
-                Ok(()) => good += 1,
-                Err(why) => wrong.push(format!("spec.rules[{index}]: {why}")),
+            match self.add_rule(index, rule) {
+                Ok(()) => valid += 1,
+                Err(error) => errors.push(format!("spec.rules[{index}]: {error}")),
             }
         }
-        FoundRules {
-            unsupported: (!wrong.is_empty()).then(|| (wrong.join("; "), good == 0)),
+        RuleProblems {
+            unsupported: (!errors.is_empty()).then(|| (errors.join("; "), valid == 0)),
             unresolved: self.problems.into_iter().next(),
         }
     }
 
-    /// Adds a rule. One whose filters are not understood answers with an error, for it must not be served without them.
-    fn rule(&mut self, index: usize, rule: &HttpRouteRule) -> Result<(), String> {
-        let read = check_fields(rule).and_then(|()| Filters::read(&rule.filters));
-        let (filters, problem) = match read {
+    /// Adds a rule. A rule with unsupported filters responds with an error, because it must not be served without them.
+    fn add_rule(&mut self, index: usize, rule: &HttpRouteRule) -> Result<(), String> {
+        let parsed = check_fields(rule).and_then(|()| Filters::parse(&rule.filters));
+        let (filters, problem) = match parsed {
             Ok(filters) => (filters, None),
-            Err(why) => (Filters::default(), Some(why)),
+            Err(error) => (Filters::default(), Some(error)),
         };
-        let backends: Result<Vec<Weighted>, String> = match &problem {
+        let backends: Result<Vec<WeightedBackend>, String> = match &problem {
             Some(_) => Ok(Vec::new()),
             None => rule.backend_refs.iter().map(|backend| self.weighted(backend)).collect(),
         };
         let (backends, problem) = match backends {
             Ok(backends) => (backends, problem),
-            Err(why) => (Vec::new(), problem.or(Some(why))),
+            Err(error) => (Vec::new(), problem.or(Some(error))),
         };
         let timeouts = rule.timeouts.clone().unwrap_or_default();
         let mirrors = filters.mirrors.iter().filter_map(|mirror| self.resolve(mirror)).collect();
-        let route = self.draft.route(Route {
+        let route = self.draft.add_route(Route {
             name: format!("HTTPRoute {}", self.name),
             denied: false,
             redirect: filters.redirect,
@@ -184,20 +192,20 @@ impl Rules<'_> {
             response_headers: filters.response_headers,
             backends,
             mirrors,
-            timeout: limit(timeouts.request.as_deref()),
-            attempt_timeout: limit(timeouts.backend_request.as_deref()),
+            timeout: parse_timeout(timeouts.request.as_deref()),
+            attempt_timeout: parse_timeout(timeouts.backend_request.as_deref()),
         });
         let all = [HttpRouteMatch::default()];
         let matches = if rule.matches.is_empty() { all.as_slice() } else { &rule.matches };
-        for (number, wanted) in matches.iter().enumerate() {
-            self.add(wanted, route, (index, number))?;
+        for (number, spec) in matches.iter().enumerate() {
+            self.add_match(spec, route, (index, number))?;
         }
         problem.map_or(Ok(()), Err)
     }
 
-    fn add(&mut self, wanted: &HttpRouteMatch, route: usize, index: (usize, usize)) -> Result<(), String> {
-        let path = filters::path(wanted, self.places.len(), self.budget)?;
-        let when = filters::conditions(wanted, self.budget)?;
+    fn add_match(&mut self, spec: &HttpRouteMatch, route: usize, index: (usize, usize)) -> Result<(), String> {
+        let path = filters::path(spec, self.attachments.len(), self.budget)?;
+        let when = filters::conditions(spec, self.budget)?;
         let rank = Rank {
             default: false,
             pattern: Reverse(if let PathMatch::Pattern(pattern) = &path { pattern.len() } else { 0 }),
@@ -208,19 +216,20 @@ impl Rules<'_> {
             name: self.name.clone(),
             index,
         };
-        for Place { port, host, gateway } in self.places {
-            let rule = Rule { when: when.clone(), route, matched: 0, yields_above: None, gateway: Some(*gateway) };
+        for Attachment { port, host, gateway } in self.attachments {
+            let rule =
+                Rule { conditions: when.clone(), route, prefix_len: 0, yields_above: None, gateway: Some(*gateway) };
             self.draft.add(Entry { port: *port, host: host.clone(), path: path.clone(), rank: rank.clone(), rule });
         }
         Ok(())
     }
 
-    fn weighted(&mut self, reference: &crate::plan::gateway_api::BackendRef) -> Result<Weighted, String> {
-        let filters = Filters::read(&reference.filters)?;
+    fn weighted(&mut self, reference: &crate::plan::gateway_api::BackendRef) -> Result<WeightedBackend, String> {
+        let filters = Filters::parse(&reference.filters)?;
         if filters.redirect.is_some() || filters.rewrite != Default::default() || !filters.mirrors.is_empty() {
-            return Err("a single backend can have filters for headers only here".to_owned());
+            return Err("only header filters are supported on a backendRef".to_owned());
         }
-        Ok(Weighted {
+        Ok(WeightedBackend {
             backend: self.resolve(&reference.object),
             weight: reference.weight.unwrap_or(1),
             request_headers: filters.request_headers,
@@ -228,58 +237,60 @@ impl Rules<'_> {
         })
     }
 
-    /// The number of a backend. What leads nowhere is remembered.
+    /// Returns the backend's index in the table, or records why the reference cannot be resolved.
     fn resolve(&mut self, reference: &ObjectReference) -> Option<usize> {
-        let service = Name::new(reference.namespace.as_deref().unwrap_or(&self.name.namespace), &reference.name);
+        let service =
+            NamespacedName::new(reference.namespace.as_deref().unwrap_or(&self.name.namespace), &reference.name);
         let kind = reference.kind.as_deref().unwrap_or("Service");
         if kind != "Service" || reference.group.as_deref().is_some_and(|group| !matches!(group, "" | "core")) {
-            self.problems.push(("InvalidKind", format!("{kind} {service} is no Service")));
+            self.problems.push(("InvalidKind", format!("{kind} {service} is not a Service")));
             return None;
         }
-        if !may_refer(self.world, "HTTPRoute", &self.name.namespace, "Service", &service) {
-            self.problems.push(("RefNotPermitted", format!("no ReferenceGrant there allows Service {service}")));
+        if !may_refer(self.cache, "HTTPRoute", &self.name.namespace, "Service", &service) {
+            self.problems
+                .push(("RefNotPermitted", format!("no ReferenceGrant permits the reference to Service {service}")));
             return None;
         }
-        if is_external_name(self.world, &service) {
+        if is_external_name(self.cache, &service) {
             let message = format!("Service {service} is of type ExternalName, which is not supported");
             self.problems.push(("InvalidKind", message));
             return None;
         }
         let port = reference.port.unwrap_or(0);
-        let found = backend(self.world, service.clone(), PortName::Number(port.into()));
+        let found = backend(self.cache, service.clone(), PortRef::Number(port.into()));
         if found.is_none() {
-            self.problems.push(("BackendNotFound", format!("there is no Service {service} with port {port}")));
+            self.problems.push(("BackendNotFound", format!("Service {service} does not exist or has no port {port}")));
         }
-        found.map(|found| self.draft.backend(found))
+        found.map(|found| self.draft.add_backend(found))
     }
 }
 
-/// A rule without its misspelled `match:` or `filter:` would serve more than its author meant.
+/// Rejects unknown fields: ignoring a misspelled `match:` or `filter:` would expose more than the author intended.
 fn check_fields(rule: &HttpRouteRule) -> Result<(), String> {
     let in_rule = rule.other.keys().filter(|field| *field != "name" && !IGNORED_FIELDS.contains(&field.as_str()));
-    let mut unknown = in_rule.chain(rule.matches.iter().flat_map(|wanted| wanted.other.keys()));
+    let mut unknown = in_rule.chain(rule.matches.iter().flat_map(|spec| spec.other.keys()));
     unknown.next().map_or(Ok(()), |field| Err(format!("unknown field {field:?}")))
 }
 
 fn ignored_fields(route: &HttpRoute) -> Vec<String> {
-    let of_rule = |(index, rule): (usize, &HttpRouteRule)| {
+    let rule_fields = |(index, rule): (usize, &HttpRouteRule)| {
         let present = IGNORED_FIELDS.iter().filter(|field| rule.other.contains_key(**field));
         present.map(|field| format!("spec.rules[{index}].{field}")).collect::<Vec<_>>()
     };
-    route.spec.rules.iter().enumerate().flat_map(of_rule).collect()
+    route.spec.rules.iter().enumerate().flat_map(rule_fields).collect()
 }
 
-/// Zero means none.
-fn limit(text: Option<&str>) -> Option<Duration> {
-    text.and_then(duration::parse).filter(|limit| !limit.is_zero())
+/// Zero disables the timeout.
+fn parse_timeout(text: Option<&str>) -> Option<Duration> {
+    text.and_then(duration::parse).filter(|timeout| !timeout.is_zero())
 }
 
 fn status(
     settings: &Settings,
-    name: &Name,
+    name: &NamespacedName,
     route: &HttpRoute,
     parents: &[(&Value, Result<(), Problem>)],
-    found: &FoundRules,
+    found: &RuleProblems,
     now: jiff::Timestamp,
 ) -> Option<StatusChange> {
     let generation = route.metadata.generation;
@@ -287,28 +298,28 @@ fn status(
     let ours = |entry: &&Value| entry["controllerName"] == settings.gateway_controller.as_str();
     let mut all: Vec<Value> = old.iter().filter(|entry| !ours(entry)).cloned().collect();
     if parents.is_empty() && all.len() == old.len() {
-        // It has never been this proxy's.
+        // The route has never been attached to this proxy.
         return None;
     }
     let resolved = match &found.unresolved {
-        None => Condition::yes("ResolvedRefs", "ResolvedRefs"),
-        Some((reason, message)) => Condition::no("ResolvedRefs", reason, message.clone()),
+        None => Condition::new_true("ResolvedRefs", "ResolvedRefs"),
+        Some((reason, message)) => Condition::new_false("ResolvedRefs", reason, message.clone()),
     };
     for (parent, accepted) in parents {
         let accepted = match (accepted, &found.unsupported) {
-            (Err((reason, message)), _) => Condition::no("Accepted", reason, message.clone()),
-            (Ok(()), Some((message, true))) => Condition::no("Accepted", "UnsupportedValue", message.clone()),
-            (Ok(()), _) => Condition::yes("Accepted", "Accepted").ignoring(&ignored_fields(route)),
+            (Err((reason, message)), _) => Condition::new_false("Accepted", reason, message.clone()),
+            (Ok(()), Some((message, true))) => Condition::new_false("Accepted", "UnsupportedValue", message.clone()),
+            (Ok(()), _) => Condition::new_true("Accepted", "Accepted").ignoring(&ignored_fields(route)),
         };
         let mut new = vec![accepted, resolved.clone()];
         if let Some((message, false)) = &found.unsupported {
-            let partly = Condition::yes("PartiallyInvalid", "UnsupportedValue");
+            let partly = Condition::new_true("PartiallyInvalid", "UnsupportedValue");
             new.push(Condition { message: message.clone(), ..partly });
         }
         let before = old.iter().filter(ours).find(|entry| entry["parentRef"] == **parent);
         let mut before = before.map(|entry| entry["conditions"].clone()).unwrap_or_default();
         if let Some(before) = before.as_array_mut() {
-            // It goes when it no longer holds.
+            // Drop `PartiallyInvalid` once it no longer applies.
             before.retain(|old| {
                 old["type"] != "PartiallyInvalid" || new.iter().any(|new| new.kind == "PartiallyInvalid")
             });

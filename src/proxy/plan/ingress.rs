@@ -1,35 +1,35 @@
-//! Ingresses: which are served here, by which rules, and what their status says.
+//! Selects the Ingresses that this proxy serves, and adds their rules and certificates to the table.
 
 use crate::plan::annotations::Unsupported;
-use crate::plan::backends::{PortName, backend, is_external_name};
+use crate::plan::backends::{PortRef, backend, is_external_name};
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings, created};
 use crate::plan::hosts::HostPattern;
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
-use crate::plan::route::{Route, Weighted};
-use crate::plan::table::{Backend, Draft, Entry, Rank};
-use crate::plan::world::{Name, Settings, World, created};
+use crate::plan::route::{Route, WeightedBackend};
+use crate::plan::table::{Backend, Entry, Rank, TableBuilder};
 use crate::plan::{Warning, filters};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressTLS};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// Names the class, as it was before there was a field for it.
-const CLASS: &str = "kubernetes.io/ingress.class";
-/// On the class of Ingresses that name none.
-const IS_DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
+/// The legacy annotation that preceded `spec.ingressClassName`.
+const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+/// Marks the IngressClass for Ingresses that specify none.
+const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 
-/// Ingresses that are served here, the oldest first.
-pub fn served<'a>(world: &'a World, settings: &Settings) -> Vec<(&'a Name, &'a Arc<Ingress>)> {
+/// Returns the Ingresses that this proxy serves, oldest first.
+pub fn served<'a>(cache: &'a ObjectCache, settings: &Settings) -> Vec<(&'a NamespacedName, &'a Arc<Ingress>)> {
     let mut served: Vec<_> =
-        world.ingresses.iter().filter(|(_, ingress)| is_served(world, settings, ingress)).collect();
+        cache.ingresses.iter().filter(|(_, ingress)| is_served(cache, settings, ingress)).collect();
     served.sort_by_key(|(name, ingress)| (created(&ingress.metadata), *name));
     served
 }
 
-fn is_served(world: &World, settings: &Settings, ingress: &Ingress) -> bool {
-    let annotation = ingress.metadata.annotations.as_ref().and_then(|annotations| annotations.get(CLASS));
+fn is_served(cache: &ObjectCache, settings: &Settings, ingress: &Ingress) -> bool {
+    let annotation = ingress.metadata.annotations.as_ref().and_then(|annotations| annotations.get(CLASS_ANNOTATION));
     let class = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref()).or(annotation);
-    let mut ours = world.ingress_classes.values().filter(|class| {
+    let mut ours = cache.ingress_classes.values().filter(|class| {
         let controller = class.spec.as_ref().and_then(|spec| spec.controller.as_ref());
         controller == Some(&settings.ingress_controller)
     });
@@ -37,32 +37,32 @@ fn is_served(world: &World, settings: &Settings, ingress: &Ingress) -> bool {
         Some(class) => ours.metadata.name.as_ref() == Some(class),
         None => {
             let annotations = ours.metadata.annotations.as_ref();
-            annotations.and_then(|all| all.get(IS_DEFAULT)).is_some_and(|value| value == "true")
+            annotations.and_then(|all| all.get(DEFAULT_CLASS_ANNOTATION)).is_some_and(|value| value == "true")
         }
     })
 }
 
-/// Puts the rules and certificates of all into the table. Returns their problems.
-pub fn plan(world: &World, settings: &Settings, draft: &mut Draft) -> Vec<Warning> {
+/// Adds the rules and certificates of all served Ingresses to the table, and returns warnings about them.
+pub fn plan(cache: &ObjectCache, settings: &Settings, draft: &mut TableBuilder) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    for (name, ingress) in served(world, settings) {
+    for (name, ingress) in served(cache, settings) {
         let mut planner =
-            Planner { world, settings, draft: &mut *draft, name, ingress, denied: false, warnings: Vec::new() };
-        planner.annotations();
-        planner.rules();
-        planner.certificates();
+            Planner { cache, settings, draft: &mut *draft, name, ingress, denied: false, warnings: Vec::new() };
+        planner.check_annotations();
+        planner.add_rules();
+        planner.add_certificates();
         warnings.append(&mut planner.warnings);
     }
     warnings
 }
 
 struct Planner<'a> {
-    world: &'a World,
+    cache: &'a ObjectCache,
     settings: &'a Settings,
-    draft: &'a mut Draft,
-    name: &'a Name,
+    draft: &'a mut TableBuilder,
+    name: &'a NamespacedName,
     ingress: &'a Ingress,
-    /// Its routes refuse every request. They stay in the table, or a catch-all rule would get their requests.
+    /// The Ingress's routes reject every request. They stay in the table, or a catch-all rule would get their requests.
     denied: bool,
     warnings: Vec<Warning>,
 }
@@ -75,7 +75,7 @@ impl Planner<'_> {
         }
     }
 
-    fn annotations(&mut self) {
+    fn check_annotations(&mut self) {
         let Unsupported { restricting, ignored } = Unsupported::find(self.ingress.metadata.annotations.as_ref());
         self.denied = !restricting.is_empty();
         if self.denied {
@@ -92,7 +92,7 @@ impl Planner<'_> {
         }
     }
 
-    fn rules(&mut self) {
+    fn add_rules(&mut self) {
         let ingress = self.ingress;
         let Some(spec) = &ingress.spec else { return };
         let rules = spec.rules.as_deref().unwrap_or_default();
@@ -111,39 +111,40 @@ impl Planner<'_> {
         }
         if let Some(default) = &spec.default_backend {
             let route = self.route(default);
-            let end = PathMatch::Prefix("/".to_owned());
-            // For what these hosts have no path for, and for hosts of nobody.
+            let catch_all = PathMatch::Prefix("/".to_owned());
+            // The default backend serves unmatched paths of these hosts, and all unknown hosts.
             for host in hosts.iter().chain([&HostPattern::Any]) {
-                self.add(host, &end, route, (rules.len(), 0), true, None);
+                self.add(host, &catch_all, route, (rules.len(), 0), true, None);
             }
         }
     }
 
-    fn resolve(&self, to: &IngressBackend) -> Result<Backend, String> {
-        let wanted = to.service.as_ref().ok_or("Resource backends are not supported")?;
-        let service = Name::new(&self.name.namespace, &wanted.name);
-        if is_external_name(self.world, &service) {
+    fn resolve(&self, target: &IngressBackend) -> Result<Backend, String> {
+        let reference = target.service.as_ref().ok_or("Resource backends are not supported")?;
+        let service = NamespacedName::new(&self.name.namespace, &reference.name);
+        if is_external_name(self.cache, &service) {
             return Err(format!("Service {service} is of type ExternalName, which is not supported"));
         }
-        if !self.world.services.contains_key(&service) {
+        if !self.cache.services.contains_key(&service) {
             return Err(format!("Service {service} does not exist"));
         }
-        let port = wanted.port.clone().unwrap_or_default();
+        let port = reference.port.clone().unwrap_or_default();
         let number = port.number.unwrap_or(0);
         let found =
-            backend(self.world, service.clone(), port.name.as_deref().map_or(PortName::Number(number), PortName::Name));
+            backend(self.cache, service.clone(), port.name.as_deref().map_or(PortRef::Number(number), PortRef::Name));
         found
             .ok_or_else(|| format!("Service {service} has no port {}", port.name.unwrap_or_else(|| number.to_string())))
     }
 
-    fn route(&mut self, to: &IngressBackend) -> usize {
-        let found =
-            self.resolve(to).map_err(|why| self.warn("BackendNotFound", format!("{why}, so its requests get 503")));
-        let backend = found.ok().map(|backend| self.draft.backend(backend));
-        self.draft.route(Route {
+    fn route(&mut self, target: &IngressBackend) -> usize {
+        let found = self
+            .resolve(target)
+            .map_err(|error| self.warn("BackendNotFound", format!("{error}, so its requests get 503")));
+        let backend = found.ok().map(|backend| self.draft.add_backend(backend));
+        self.draft.add_route(Route {
             name: format!("Ingress {}", self.name),
             denied: self.denied,
-            backends: vec![Weighted { backend, weight: 1, ..Weighted::default() }],
+            backends: vec![WeightedBackend { backend, weight: 1, ..WeightedBackend::default() }],
             ..Route::default()
         })
     }
@@ -167,50 +168,50 @@ impl Planner<'_> {
             name: self.name.clone(),
             index,
         };
-        let directly_below = match host {
-            HostPattern::Below(domain) => Some(domain.clone()),
+        let wildcard_domain = match host {
+            HostPattern::Wildcard(domain) => Some(domain.clone()),
             _ => None,
         };
-        let when = Conditions { directly_below, ..Conditions::default() };
-        let rule = Rule { when, route, matched: 0, yields_above, gateway: None };
-        for port in self.settings.plain.iter().chain(&self.settings.tls) {
+        let conditions = Conditions { wildcard_domain, ..Conditions::default() };
+        let rule = Rule { conditions, route, prefix_len: 0, yields_above, gateway: None };
+        for port in self.settings.http_ports.iter().chain(&self.settings.https_ports) {
             let (host, path, rank, rule) = (host.clone(), path.clone(), rank.clone(), rule.clone());
             self.draft.add(Entry { port: *port, host, path, rank, rule });
         }
     }
 
-    fn certificates(&mut self) {
+    fn add_certificates(&mut self) {
         let spec = self.ingress.spec.clone().unwrap_or_default();
         for tls in spec.tls.iter().flatten() {
-            let secret = Name::new(&self.name.namespace, tls.secret_name.as_deref().unwrap_or_default());
-            let world = self.world;
-            let key = match world.certificates.get(&secret).map(Arc::as_ref) {
+            let secret = NamespacedName::new(&self.name.namespace, tls.secret_name.as_deref().unwrap_or_default());
+            let cache = self.cache;
+            let key = match cache.certificates.get(&secret).map(Arc::as_ref) {
                 Some(Ok(key)) => key,
-                Some(Err(why)) => {
-                    self.warn("InvalidCertificate", format!("Secret {secret} cannot be used: {why}"));
+                Some(Err(error)) => {
+                    self.warn("InvalidCertificate", format!("Secret {secret} cannot be used: {error}"));
                     continue;
                 }
-                // Without a name it asks for the default certificate.
+                // An empty `secretName` selects the default certificate.
                 None if secret.name.is_empty() => continue,
                 None => {
                     let message = format!(
-                        "There is no Secret {secret} of type kubernetes.io/tls, so its hosts have no certificate"
+                        "Secret {secret} of type kubernetes.io/tls not found, so its hosts have no certificate"
                     );
                     self.warn("SecretNotFound", message);
                     continue;
                 }
             };
-            for host in hosts_of(tls) {
-                for port in &self.settings.tls {
-                    self.draft.certificate(*port, &host, key);
+            for host in tls_hosts(tls) {
+                for port in &self.settings.https_ports {
+                    self.draft.add_certificate(*port, &host, key);
                 }
             }
         }
     }
 }
 
-/// Without any, the certificate is for all that have none of their own.
-fn hosts_of(tls: &IngressTLS) -> Vec<HostPattern> {
+/// An entry without hosts applies to every host that has no certificate of its own.
+fn tls_hosts(tls: &IngressTLS) -> Vec<HostPattern> {
     let hosts: Vec<_> = tls.hosts.iter().flatten().map(|host| HostPattern::parse(host)).collect();
     if hosts.is_empty() { vec![HostPattern::Any] } else { hosts }
 }
@@ -219,13 +220,13 @@ fn path_match(path: &HTTPIngressPath) -> PathMatch {
     let text = path.path.clone().unwrap_or_default();
     match path.path_type.as_str() {
         "Exact" => PathMatch::Exact(text),
-        // What is left to the implementation is a prefix here.
+        // `ImplementationSpecific` is treated as `Prefix`.
         _ => PathMatch::Prefix(text),
     }
 }
 
-/// What ingress-nginx would match with a path that looks like a regular expression. Taken as a prefix it matches nothing, and the
-/// requests that it was to protect would go to another Ingress of the host.
+/// Interprets a path that looks like a regular expression as ingress-nginx does. As a prefix it would match nothing,
+/// and the requests that it should protect would go to another Ingress of the host.
 fn as_nginx_regex(path: &HTTPIngressPath) -> Option<PathMatch> {
     let text = path.path.as_deref().filter(|text| text.contains(['(', '[', '*', '+', '?', '$', '|']))?;
     let pattern = format!("(?i:{text}).*");

@@ -1,12 +1,12 @@
-//! What the documentation of Ingress says, as requests and where they go.
+//! Tests of Ingress routing against the Kubernetes documentation.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::plan::testing::{GIVEN, ask, ask_at, plan};
+use crate::plan::testing::{BASE_OBJECTS, lookup, lookup_at, plan};
 use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 
-fn planned(ingresses: &str) -> crate::plan::Plan {
-    plan(&format!("{GIVEN}{ingresses}"))
+fn plan_with(ingresses: &str) -> crate::plan::Plan {
+    plan(&format!("{BASE_OBJECTS}{ingresses}"))
 }
 
 const SHOP: &str = "
@@ -27,8 +27,8 @@ spec:
 ";
 
 #[test]
-fn hosts_and_paths_lead_to_their_services() {
-    let plan = planned(SHOP);
+fn routes_by_host_and_path() {
+    let plan = plan_with(SHOP);
     let table = [
         ("shop.example.com/", "1"),
         ("shop.example.com/cart", "3"),
@@ -40,31 +40,31 @@ fn hosts_and_paths_lead_to_their_services() {
         ("example.com/x", ""),
         ("nobody.com/", ""),
     ];
-    for (request, wanted) in table {
-        assert_eq!(ask(&plan, request), wanted, "{request}");
-        assert_eq!(ask_at(&plan, 443, request), wanted, "with TLS: {request}");
+    for (request, expected) in table {
+        assert_eq!(lookup(&plan, request), expected, "{request}");
+        assert_eq!(lookup_at(&plan, 443, request), expected, "with TLS: {request}");
     }
 }
 
 #[test]
 fn only_ingresses_of_the_proxys_classes_are_served() {
-    let one = |metadata: &str, class: &str| {
+    let backend_for = |metadata: &str, class: &str| {
         let backend = "{ service: { name: web, port: { number: 1 } } }";
         let ingress = format!(
             "kind: Ingress\nmetadata: {{ name: a, namespace: default{metadata} }}\nspec: {{ defaultBackend: {backend}{class} }}"
         );
-        ask(&planned(&ingress), "x/")
+        lookup(&plan_with(&ingress), "x/")
     };
-    assert_eq!(one("", ", ingressClassName: ours"), "1");
-    assert_eq!(one("", ", ingressClassName: other"), "");
-    assert_eq!(one("", ", ingressClassName: nobody"), "");
-    assert_eq!(one("", ""), "1", "the default class");
-    assert_eq!(one(", annotations: { kubernetes.io/ingress.class: ours }", ""), "1");
-    assert_eq!(one(", annotations: { kubernetes.io/ingress.class: nginx }", ""), "");
+    assert_eq!(backend_for("", ", ingressClassName: ours"), "1");
+    assert_eq!(backend_for("", ", ingressClassName: other"), "");
+    assert_eq!(backend_for("", ", ingressClassName: nobody"), "");
+    assert_eq!(backend_for("", ""), "1", "the default class");
+    assert_eq!(backend_for(", annotations: { kubernetes.io/ingress.class: ours }", ""), "1");
+    assert_eq!(backend_for(", annotations: { kubernetes.io/ingress.class: nginx }", ""), "");
 }
 
 #[test]
-fn a_default_backend_gets_what_its_ingress_has_no_path_for() {
+fn default_backend_serves_unmatched_requests() {
     let both = "
 kind: Ingress
 metadata: { name: b, namespace: default, creationTimestamp: '2025-01-02T00:00:00Z' }
@@ -81,13 +81,13 @@ spec:
   rules:
   - http: { paths: [{ path: /a, pathType: Prefix, backend: { service: { name: web, port: { number: 4 } } } }] }
 ";
-    let plan = planned(both);
-    let found = ["b.com/b", "b.com/x", "c.com/x", "c.com/a"].map(|request| ask(&plan, request));
+    let plan = plan_with(both);
+    let found = ["b.com/b", "b.com/x", "c.com/x", "c.com/a"].map(|request| lookup(&plan, request));
     assert_eq!(found, ["1", "2", "3", "4"]);
 }
 
 #[test]
-fn of_two_that_want_the_same_path_the_older_one_has_it() {
+fn older_ingress_wins_path_conflict() {
     let ingress = |name: &str, created: &str, port: u16| {
         let backend = format!("{{ service: {{ name: web, port: {{ number: {port} }} }} }}");
         format!(
@@ -96,12 +96,12 @@ fn of_two_that_want_the_same_path_the_older_one_has_it() {
         )
     };
     let two = ingress("a", "2025-02-01T00:00:00Z", 1) + &ingress("b", "2025-01-01T00:00:00Z", 2);
-    assert_eq!(ask(&planned(two.trim_end_matches("---\n")), "a.com/"), "2");
+    assert_eq!(lookup(&plan_with(two.trim_end_matches("---\n")), "a.com/"), "2");
 }
 
 #[test]
-fn certificates_are_found_by_the_name_that_clients_ask_for() {
-    let plan = planned(
+fn selects_certificate_by_sni() {
+    let plan = plan_with(
         "
 kind: Secret
 metadata: { name: one.com, namespace: default }
@@ -124,25 +124,25 @@ spec:
     let same = |a: Option<&str>, b: Option<&str>| Arc::<CertifiedKey>::ptr_eq(&find(a), &find(b));
     assert!(same(Some("ONE.com"), Some("a.one.com")));
     assert!(!same(Some("one.com"), Some("two.com")));
-    assert!(same(None, Some("one.com")), "the first one, for who says no name");
+    assert!(same(None, Some("one.com")), "the first certificate is used without SNI");
     assert!(same(Some("three.com"), Some("one.com")));
     assert!(plan.table.port(80).unwrap().certificate(None).is_none());
 }
 
 #[test]
 fn the_addresses_of_the_proxy_are_written_once() {
-    let plan = planned(SHOP);
+    let plan = plan_with(SHOP);
     let [change] = plan.statuses.iter().filter(|change| change.plural == "ingresses").collect::<Vec<_>>()[..] else {
         unreachable!("one Ingress");
     };
     assert_eq!(change.status.to_string(), r#"{"loadBalancer":{"ingress":[{"ip":"192.0.2.1"}]}}"#);
-    let said = format!("{SHOP}status: {{ loadBalancer: {{ ingress: [{{ ip: 192.0.2.1 }}] }} }}");
-    assert!(planned(&said).statuses.iter().all(|change| change.plural != "ingresses"));
+    let with_status = format!("{SHOP}status: {{ loadBalancer: {{ ingress: [{{ ip: 192.0.2.1 }}] }} }}");
+    assert!(plan_with(&with_status).statuses.iter().all(|change| change.plural != "ingresses"));
 }
 
 #[test]
-fn what_an_ingress_lacks_or_asks_for_in_vain_is_a_warning() {
-    let plan = planned(
+fn warns_about_missing_references_and_unsupported_features() {
+    let plan = plan_with(
         "
 kind: Service
 metadata: { name: alias, namespace: default }
@@ -194,7 +194,7 @@ fn a_host_shared_across_namespaces_is_served_and_reported() {
     let second = |namespace: &str, port: u16| {
         let backend = format!("{{ service: {{ name: web, port: {{ number: {port} }} }} }}");
         let path = format!("{{ path: /new, pathType: Prefix, backend: {backend} }}");
-        planned(&format!(
+        plan_with(&format!(
             "{SHOP}---\nkind: Ingress\nmetadata: {{ name: new, namespace: {namespace} }}\n\
              spec: {{ rules: [{{ host: shop.example.com, http: {{ paths: [{path}] }} }}] }}"
         ))
@@ -205,7 +205,7 @@ fn a_host_shared_across_namespaces_is_served_and_reported() {
     };
     assert!(reported(&second("default", 2)).is_empty(), "cert-manager does that");
     let plan = second("shop", 11);
-    assert_eq!(ask(&plan, "shop.example.com/new"), "11");
+    assert_eq!(lookup(&plan, "shop.example.com/new"), "11");
     let expected = [
         "shop/new: Host shop.example.com is also used by Ingress default/shop",
         "default/shop: Host shop.example.com is also used by Ingress shop/new",
@@ -221,12 +221,12 @@ metadata: { name: new, namespace: shop }
 spec: { parentRefs: [{ name: gate }], hostnames: [shop.example.com], rules: [{ backendRefs: [{ name: web, port: 11 }] }] }
 ";
     let expected = ["default/shop: Host shop.example.com is also used by HTTPRoute shop/new"];
-    assert_eq!(reported(&planned(&format!("{SHOP}{route}"))), expected);
+    assert_eq!(reported(&plan_with(&format!("{SHOP}{route}"))), expected);
 }
 
 #[test]
 fn a_restricted_pattern_leaves_longer_paths_of_other_ingresses_open() {
-    let plan = planned(
+    let plan = plan_with(
         "
 kind: Ingress
 metadata: { name: private, namespace: default, annotations: { nginx.ingress.kubernetes.io/auth-type: basic } }
@@ -249,5 +249,5 @@ spec:
       - { path: /public, pathType: Prefix, backend: { service: { name: web, port: { number: 2 } } } }
 ",
     );
-    assert_eq!(["a.com/x", "a.com/public/x", "a.com/public/7"].map(|request| ask(&plan, request)), ["1", "2", "3"]);
+    assert_eq!(["a.com/x", "a.com/public/x", "a.com/public/7"].map(|request| lookup(&plan, request)), ["1", "2", "3"]);
 }

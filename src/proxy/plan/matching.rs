@@ -1,68 +1,66 @@
-//! What a request must have, beside its host and path.
+//! Request matching on method, headers and query parameters.
 
 use http::{HeaderMap, HeaderName, Method};
 use regex::Regex;
 
-/// What routes look at.
+/// The parts of a request that routing uses.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked<'a> {
-    /// In lower case, without port.
+pub struct RequestInfo<'a> {
+    /// Lowercase, without the port.
     pub host: &'a str,
-    /// The path without dot segments, in its canonical form.
+    /// The canonical path, without dot segments.
     pub path: &'a str,
-    /// What follows `?`.
     pub query: Option<&'a str>,
-    /// The method.
     pub method: &'a Method,
-    /// The headers.
     pub headers: &'a HeaderMap,
 }
 
-/// How a value has to be.
+/// A match on a header or query parameter value.
 #[derive(Debug, Clone)]
 pub enum TextMatch {
-    /// This.
     Exact(String),
-    /// As a whole like this.
+    /// Must match the whole value.
     Pattern(Regex),
 }
 
 impl TextMatch {
-    fn is(&self, text: &str) -> bool {
+    fn matches(&self, text: &str) -> bool {
         match self {
-            Self::Exact(wanted) => wanted == text,
+            Self::Exact(expected) => expected == text,
             Self::Pattern(pattern) => pattern.is_match(text),
         }
     }
 }
 
-/// All of these.
+/// Conditions that a request must all meet.
 #[derive(Debug, Clone, Default)]
 pub struct Conditions {
-    /// The method.
     pub method: Option<Method>,
-    /// Headers, each of its own name.
+    /// At most one match per header name.
     pub headers: Vec<(HeaderName, TextMatch)>,
-    /// Query parameters, each of its own name.
+    /// At most one match per parameter name.
     pub queries: Vec<(String, TextMatch)>,
-    /// The host is one label below this domain: so an Ingress means `*.DOMAIN`.
-    pub directly_below: Option<String>,
+    /// The host must be exactly one label below this domain, which is what `*.DOMAIN` means in an Ingress.
+    pub wildcard_domain: Option<String>,
 }
 
 impl Conditions {
-    /// Whether a request has them.
-    pub fn hold(&self, asked: &Asked<'_>) -> bool {
-        self.method.as_ref().is_none_or(|method| method == asked.method)
+    pub fn matches(&self, request: &RequestInfo<'_>) -> bool {
+        self.method.as_ref().is_none_or(|method| method == request.method)
             && self
-                .directly_below
+                .wildcard_domain
                 .as_ref()
-                .is_none_or(|domain| asked.host.split_once('.').is_some_and(|(_, above)| above == domain))
-            && self.headers.iter().all(|(name, wanted)| {
-                asked.headers.get(name).and_then(|value| value.to_str().ok()).is_some_and(|value| wanted.is(value))
+                .is_none_or(|domain| request.host.split_once('.').is_some_and(|(_, parent)| parent == domain))
+            && self.headers.iter().all(|(name, expected)| {
+                request
+                    .headers
+                    .get(name)
+                    .and_then(|value| value.to_str().ok())
+                    .is_some_and(|value| expected.matches(value))
             })
-            && self.queries.iter().all(|(name, wanted)| {
-                let mut pairs = url::form_urlencoded::parse(asked.query.unwrap_or_default().as_bytes());
-                pairs.find(|(key, _)| key == name).is_some_and(|(_, value)| wanted.is(&value))
+            && self.queries.iter().all(|(name, expected)| {
+                let mut pairs = url::form_urlencoded::parse(request.query.unwrap_or_default().as_bytes());
+                pairs.find(|(key, _)| key == name).is_some_and(|(_, value)| expected.matches(&value))
             })
     }
 }
@@ -73,10 +71,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_must_hold() {
+    fn all_conditions_must_match() {
         let mut headers = HeaderMap::new();
         headers.insert("version", "v2".parse().unwrap());
-        let asked = Asked {
+        let request = RequestInfo {
             host: "a.b.example.com",
             path: "/",
             query: Some("animal=wh%61le&animal=dolphin"),
@@ -85,18 +83,18 @@ mod tests {
         };
         let exact = |text: &str| TextMatch::Exact(text.to_owned());
         let pattern = |text: &str| TextMatch::Pattern(Regex::new(text).unwrap());
-        let whole = Conditions {
+        let all = Conditions {
             method: Some(Method::GET),
             headers: vec![(HeaderName::from_static("version"), pattern("^(?:v[0-9])$"))],
             queries: vec![("animal".to_owned(), exact("whale"))],
-            directly_below: Some("b.example.com".to_owned()),
+            wildcard_domain: Some("b.example.com".to_owned()),
         };
-        assert!(whole.hold(&asked));
-        assert!(!Conditions { method: Some(Method::POST), ..whole.clone() }.hold(&asked));
-        assert!(!Conditions { directly_below: Some("example.com".to_owned()), ..whole.clone() }.hold(&asked));
+        assert!(all.matches(&request));
+        assert!(!Conditions { method: Some(Method::POST), ..all.clone() }.matches(&request));
+        assert!(!Conditions { wildcard_domain: Some("example.com".to_owned()), ..all.clone() }.matches(&request));
         let second = vec![("animal".to_owned(), exact("dolphin"))];
-        assert!(!Conditions { queries: second, ..whole.clone() }.hold(&asked), "the first one counts");
+        assert!(!Conditions { queries: second, ..all.clone() }.matches(&request), "only the first value is compared");
         let other = vec![(HeaderName::from_static("other"), exact(""))];
-        assert!(!Conditions { headers: other, ..whole }.hold(&asked));
+        assert!(!Conditions { headers: other, ..all }.matches(&request));
     }
 }

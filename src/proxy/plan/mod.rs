@@ -1,7 +1,8 @@
-//! The pure part: from the cluster's objects to a routing table, and to what is said of them in their status.
+//! Pure planning: computes the routing table and status updates from the cluster's objects.
 
 mod annotations;
 pub mod backends;
+pub mod cache;
 mod filters;
 pub(crate) mod gateway;
 pub mod gateway_api;
@@ -17,21 +18,19 @@ pub mod route;
 mod shared_hosts;
 pub mod status;
 pub mod table;
-pub mod world;
 
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
 use crate::plan::gateway_api::GatewayClass;
 use crate::plan::status::{Address, Condition, StatusChange, conditions};
-use crate::plan::table::{Draft, Table};
-use crate::plan::world::{Name, Settings, World};
+use crate::plan::table::{Table, TableBuilder};
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
 
-/// What follows from a [`World`].
+/// The desired state computed from a [`ObjectCache`].
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// Where requests go.
     pub table: Table,
-    /// What is not yet said of objects.
+    /// Status updates that have not been written yet.
     pub statuses: Vec<StatusChange>,
     /// Problems of Ingresses, whose status has no conditions.
     pub warnings: Vec<Warning>,
@@ -40,9 +39,8 @@ pub struct Plan {
 /// A Warning Event about an Ingress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Warning {
-    /// The Ingress it is about.
-    pub ingress: Name,
-    /// By which `kubectl describe` finds the Event.
+    pub ingress: NamespacedName,
+    /// `kubectl describe` finds the Event by this UID.
     pub uid: Option<String>,
     /// The Event's reason, in CamelCase.
     pub reason: &'static str,
@@ -51,23 +49,22 @@ pub struct Warning {
 }
 
 impl Plan {
-    /// Of the objects as they are now.
-    pub fn of(world: &World, settings: &Settings, now: jiff::Timestamp) -> Self {
-        let mut draft = Draft::default();
-        let mut warnings = ingress::plan(world, settings, &mut draft);
-        let service = settings.service.as_ref().and_then(|service| world.services.get(service));
+    pub fn new(cache: &ObjectCache, settings: &Settings, now: jiff::Timestamp) -> Self {
+        let mut draft = TableBuilder::default();
+        let mut warnings = ingress::plan(cache, settings, &mut draft);
+        let service = settings.service.as_ref().and_then(|service| cache.services.get(service));
         let addresses = service.map(|service| status::addresses(service)).unwrap_or_default();
-        let mut gateways = gateway::find(world, settings, &addresses);
+        let mut gateways = gateway::find(cache, settings, &addresses);
         for (index, found) in gateways.iter().enumerate() {
             found.plan(index, &mut draft);
         }
-        let mut statuses = http_route::plan(world, settings, &mut gateways, &mut draft, now);
+        let mut statuses = http_route::plan(cache, settings, &mut gateways, &mut draft, now);
         statuses.extend(gateways.iter().map(|found| found.status(&addresses, now)));
-        let classes = world.gateway_classes.values();
+        let classes = cache.gateway_classes.values();
         let classes = classes.filter(|class| class.spec.controller_name == settings.gateway_controller);
         statuses.extend(classes.map(|class| class_status(class, now)));
-        statuses.retain(|change| is_news(world, change));
-        let ingresses = ingress::served(world, settings);
+        statuses.retain(|change| differs_from_current(cache, change));
+        let ingresses = ingress::served(cache, settings);
         warnings.extend(shared_hosts::warnings(&ingresses, &draft));
         if !addresses.is_empty() {
             statuses.extend(ingresses.into_iter().filter_map(|(name, found)| ingress_status(name, found, &addresses)));
@@ -76,12 +73,12 @@ impl Plan {
     }
 }
 
-/// Something of it is not said yet.
-fn is_news(world: &World, change: &StatusChange) -> bool {
+/// Whether the update would change the object's status.
+fn differs_from_current(cache: &ObjectCache, change: &StatusChange) -> bool {
     let old = match change.plural {
-        "httproutes" => world.routes.get(&change.name).map(|found| &found.status),
-        "gateways" => world.gateways.get(&change.name).map(|found| &found.status),
-        _ => world.gateway_classes.get(&change.name).map(|found| &found.status),
+        "httproutes" => cache.routes.get(&change.name).map(|found| &found.status),
+        "gateways" => cache.gateways.get(&change.name).map(|found| &found.status),
+        _ => cache.gateway_classes.get(&change.name).map(|found| &found.status),
     };
     let old = old.unwrap_or(&Value::Null);
     change.status.as_object().into_iter().flatten().any(|(field, value)| old[field] != *value)
@@ -89,11 +86,11 @@ fn is_news(world: &World, change: &StatusChange) -> bool {
 
 fn class_status(class: &GatewayClass, now: jiff::Timestamp) -> StatusChange {
     let ignored: Vec<String> = class.spec.parameters_ref.iter().map(|_| "spec.parametersRef".to_owned()).collect();
-    let accepted = [Condition::yes("Accepted", "Accepted").ignoring(&ignored)];
+    let accepted = [Condition::new_true("Accepted", "Accepted").ignoring(&ignored)];
     StatusChange {
         api: gateway::API,
         plural: "gatewayclasses",
-        name: Name::of(&class.metadata),
+        name: NamespacedName::from_metadata(&class.metadata),
         resource_version: class.metadata.resource_version.clone(),
         status: json!({
             "conditions": conditions(&class.status["conditions"], &accepted, class.metadata.generation, now),
@@ -101,24 +98,24 @@ fn class_status(class: &GatewayClass, now: jiff::Timestamp) -> StatusChange {
     }
 }
 
-fn ingress_status(name: &Name, ingress: &Ingress, addresses: &[Address]) -> Option<StatusChange> {
-    let said = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-    let said: Vec<Address> = said
+fn ingress_status(name: &NamespacedName, ingress: &Ingress, addresses: &[Address]) -> Option<StatusChange> {
+    let current = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    let current: Vec<Address> = current
         .into_iter()
         .flatten()
-        .filter_map(|point| point.ip.clone().map(Address::Ip).or_else(|| point.hostname.clone().map(Address::Hostname)))
+        .filter_map(|entry| entry.ip.clone().map(Address::Ip).or_else(|| entry.hostname.clone().map(Address::Hostname)))
         .collect();
-    let point = |address: &Address| match address {
+    let entry = |address: &Address| match address {
         Address::Ip(ip) => json!({ "ip": ip }),
         Address::Hostname(name) => json!({ "hostname": name }),
     };
-    let points: Vec<Value> = addresses.iter().map(point).collect();
-    (said != addresses).then(|| StatusChange {
+    let entries: Vec<Value> = addresses.iter().map(entry).collect();
+    (current != addresses).then(|| StatusChange {
         api: "/apis/networking.k8s.io/v1",
         plural: "ingresses",
         name: name.clone(),
         resource_version: ingress.metadata.resource_version.clone(),
-        status: json!({ "loadBalancer": { "ingress": points } }),
+        status: json!({ "loadBalancer": { "ingress": entries } }),
     })
 }
 

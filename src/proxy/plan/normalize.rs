@@ -1,4 +1,5 @@
-//! Spellings of a path that backends treat alike must select the same rule, or `/%61dmin` would get past a rule for `/admin`.
+//! Path normalization. Spellings that backends treat alike must select the same rule, or `/%61dmin` would bypass a rule
+//! for `/admin`.
 //!
 //! Only matching uses these forms. Backends get the client's spelling, which signatures and object stores depend on.
 
@@ -25,8 +26,8 @@ pub fn canonical(path: &str) -> Cow<'_, str> {
     result.into()
 }
 
-/// How the most lenient backends read a canonical path: encoded slashes and backslashes separate segments, and `;parameters` and the
-/// `.` segments that appear this way do not count. `None`: as it is.
+/// How the most lenient backends read a canonical path: encoded slashes and backslashes separate segments, and
+/// `;parameters` and the resulting `.` segments are dropped. Returns `None` if that changes nothing.
 pub fn lenient(path: &str) -> Option<String> {
     if !path.contains(['%', '\\', ';']) {
         return None;

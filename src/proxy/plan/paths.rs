@@ -1,99 +1,100 @@
-//! The rules of one host by path: found by as many looks as the path has segments, however many rules there are.
+//! Path index for the rules of one host. A lookup takes one probe per path segment, regardless of the number of rules.
 
-use crate::plan::filters::MOST_PATTERN;
-use crate::plan::matching::{Asked, Conditions};
+use crate::plan::filters::MAX_REGEX_BYTES;
+use crate::plan::matching::{Conditions, RequestInfo};
 use crate::plan::normalize::canonical;
 use regex::{RegexSet, RegexSetBuilder};
 use std::collections::HashMap;
 
-/// What a path must be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathMatch {
-    /// Exactly this.
     Exact(String),
-    /// This, or something below it, segment by segment.
+    /// This path or anything below it, compared by segment.
     Prefix(String),
     /// A regular expression, which matches the whole path.
     Pattern(String),
 }
 
-/// Where requests go, and which.
+/// Selects a route for matching requests.
 #[derive(Debug, Clone)]
 pub struct Rule {
-    /// What else must hold.
-    pub when: Conditions,
-    /// Number of the route in the table.
+    /// Conditions besides host and path.
+    pub conditions: Conditions,
+    /// Index of the route in the table.
     pub route: usize,
     /// Length of the prefix that matched, for routes that replace it.
-    pub matched: usize,
-    /// For a pattern: prefixes longer than this go before it. `None`: no prefix does.
+    pub prefix_len: usize,
+    /// For a pattern: prefixes longer than this take precedence. `None` means that no prefix does.
     pub yields_above: Option<usize>,
-    /// Number of the Gateway that it belongs to; Ingresses have none.
+    /// Index of the owning Gateway; `None` for an Ingress.
     pub gateway: Option<usize>,
 }
 
 /// The rules of one host.
 #[derive(Debug, Default)]
-pub struct Paths {
+pub struct PathIndex {
     exact: HashMap<String, Vec<Rule>>,
-    /// Without the slash at the end: all paths have the one of "".
+    /// Keys have no trailing slash, so "" matches every path.
     prefixes: HashMap<String, Vec<Rule>>,
-    /// Segments of the longest prefix.
-    deepest: usize,
+    /// Number of segments in the longest prefix.
+    max_depth: usize,
     patterns: Vec<(String, Rule)>,
     compiled: Option<RegexSet>,
-    /// Gateways that have a listener for exactly these hosts: rules of their others do not apply to them.
-    pub closes: Vec<usize>,
+    /// Gateways with a listener for exactly this host pattern. Rules of their less specific listeners do not apply to
+    /// these hosts.
+    pub isolated_gateways: Vec<usize>,
 }
 
-impl Paths {
-    /// Adds a rule behind those that are there.
+impl PathIndex {
+    /// Adds a rule with lower precedence than the existing ones.
     pub fn add(&mut self, path: &PathMatch, rule: Rule) {
         match path {
             PathMatch::Exact(path) => self.exact.entry(canonical(path).into_owned()).or_default().push(rule),
             PathMatch::Prefix(prefix) => {
                 let prefix = canonical(prefix);
                 let prefix = prefix.trim_end_matches('/');
-                self.deepest = self.deepest.max(prefix.matches('/').count());
-                let rule = Rule { matched: prefix.len(), ..rule };
+                self.max_depth = self.max_depth.max(prefix.matches('/').count());
+                let rule = Rule { prefix_len: prefix.len(), ..rule };
                 self.prefixes.entry(prefix.to_owned()).or_default().push(rule);
             }
             PathMatch::Pattern(pattern) => self.patterns.push((format!("^(?:{pattern})$"), rule)),
         }
     }
 
-    /// To be called when all rules are there.
+    /// Compiles the patterns. Call this after adding all rules.
     pub fn finish(&mut self) {
         if !self.patterns.is_empty() {
-            // Each was compiled before it came here, within its own bounds: together they may be as large as all of them.
-            let all = MOST_PATTERN.saturating_mul(self.patterns.len().saturating_add(1));
+            // Each pattern has already compiled within its own limit, so the set may use the sum of those limits.
+            let all = MAX_REGEX_BYTES.saturating_mul(self.patterns.len().saturating_add(1));
             let patterns = self.patterns.iter().map(|(pattern, _)| pattern);
             self.compiled = RegexSetBuilder::new(patterns).size_limit(all).build().ok();
         }
     }
 
-    /// The rule for a request: exact paths go before patterns, and these before the longest prefix.
-    pub fn find(&self, asked: &Asked<'_>, closed: &[usize]) -> Option<&Rule> {
-        let holds =
-            |rule: &&Rule| rule.gateway.is_none_or(|gateway| !closed.contains(&gateway)) && rule.when.hold(asked);
-        if let Some(rule) = self.exact.get(asked.path).into_iter().flatten().find(holds) {
+    /// Finds the rule for a request. Precedence: exact paths, then patterns, then the longest prefix.
+    pub fn find(&self, request: &RequestInfo<'_>, isolated: &[usize]) -> Option<&Rule> {
+        let applies = |rule: &&Rule| {
+            rule.gateway.is_none_or(|gateway| !isolated.contains(&gateway)) && rule.conditions.matches(request)
+        };
+        if let Some(rule) = self.exact.get(request.path).into_iter().flatten().find(applies) {
             return Some(rule);
         }
         if let Some(patterns) = &self.compiled {
-            let found = patterns.matches(asked.path);
+            let found = patterns.matches(request.path);
             let mut rules = found.iter().filter_map(|index| self.patterns.get(index)).map(|(_, rule)| rule);
-            if let Some(rule) = rules.find(holds) {
-                let longer = |length| self.find_prefix(asked.path, holds).filter(|prefix| prefix.matched > length);
+            if let Some(rule) = rules.find(applies) {
+                let longer =
+                    |length| self.find_prefix(request.path, applies).filter(|prefix| prefix.prefix_len > length);
                 return rule.yields_above.and_then(longer).or(Some(rule));
             }
         }
-        self.find_prefix(asked.path, holds)
+        self.find_prefix(request.path, applies)
     }
 
-    fn find_prefix(&self, path: &str, holds: impl Fn(&&Rule) -> bool) -> Option<&Rule> {
-        let mut prefix = self.longest(path);
+    fn find_prefix(&self, path: &str, applies: impl Fn(&&Rule) -> bool) -> Option<&Rule> {
+        let mut prefix = self.truncate(path);
         loop {
-            if let Some(rule) = self.prefixes.get(prefix).into_iter().flatten().find(&holds) {
+            if let Some(rule) = self.prefixes.get(prefix).into_iter().flatten().find(&applies) {
                 return Some(rule);
             }
             if prefix.is_empty() {
@@ -103,9 +104,9 @@ impl Paths {
         }
     }
 
-    /// So much of a path as any prefix has.
-    fn longest<'a>(&self, path: &'a str) -> &'a str {
-        let end = path.match_indices('/').nth(self.deepest).map(|(end, _)| end);
+    /// Truncates a path to the depth of the longest prefix.
+    fn truncate<'a>(&self, path: &'a str) -> &'a str {
+        let end = path.match_indices('/').nth(self.max_depth).map(|(end, _)| end);
         end.and_then(|end| path.get(..end)).unwrap_or(path)
     }
 }
@@ -117,15 +118,15 @@ mod tests {
     use http::{HeaderMap, Method};
 
     fn rule(route: usize) -> Rule {
-        Rule { when: Conditions::default(), route, matched: 0, yields_above: None, gateway: None }
+        Rule { conditions: Conditions::default(), route, prefix_len: 0, yields_above: None, gateway: None }
     }
 
-    fn find(paths: &Paths, path: &str) -> Option<usize> {
-        let asked = Asked { host: "", path, query: None, method: &Method::GET, headers: &HeaderMap::new() };
-        paths.find(&asked, &[]).map(|rule| rule.route)
+    fn find(paths: &PathIndex, path: &str) -> Option<usize> {
+        let request = RequestInfo { host: "", path, query: None, method: &Method::GET, headers: &HeaderMap::new() };
+        paths.find(&request, &[]).map(|rule| rule.route)
     }
 
-    /// The table of the Ingress documentation.
+    /// The examples from the Ingress documentation.
     #[test]
     fn prefixes_match_by_segment() {
         let table = [
@@ -143,15 +144,15 @@ mod tests {
             ("/aaa", "/ccc", false),
         ];
         for (prefix, path, matches) in table {
-            let mut paths = Paths::default();
+            let mut paths = PathIndex::default();
             paths.add(&PathMatch::Prefix(prefix.to_owned()), rule(1));
             assert_eq!(find(&paths, path).is_some(), matches, "{prefix} {path}");
         }
     }
 
     #[test]
-    fn many_patterns_of_one_host_hold_together() {
-        let mut paths = Paths::default();
+    fn many_patterns_compile_as_one_set() {
+        let mut paths = PathIndex::default();
         for number in 0..45 {
             paths.add(&PathMatch::Pattern(format!(r"/{number}/\w{{20}}")), rule(number));
         }
@@ -160,8 +161,8 @@ mod tests {
     }
 
     #[test]
-    fn exact_goes_before_patterns_and_those_before_the_longest_prefix() {
-        let mut paths = Paths::default();
+    fn precedence_is_exact_then_pattern_then_longest_prefix() {
+        let mut paths = PathIndex::default();
         let all = [
             PathMatch::Prefix("/".to_owned()),
             PathMatch::Prefix("/a/b".to_owned()),

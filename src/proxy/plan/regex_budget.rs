@@ -1,21 +1,21 @@
 //! Limits the memory of the regular expressions in one namespace's HTTPRoutes. A limit for the whole cluster would let one
 //! namespace invalidate the routes of the others.
 
-use crate::plan::filters::{MOST_PATTERN, compile};
+use crate::plan::filters::{MAX_REGEX_BYTES, compile};
 use regex::Regex;
 
 const BUDGET_MIB: usize = 256;
-/// The `regex` crate does not report sizes, so an expression counts as the first of these limits that it fits.
-const SIZE_CLASSES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, MOST_PATTERN];
+/// The `regex` crate does not report sizes, so an expression is charged the smallest of these limits that it fits.
+const SIZE_CLASSES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, MAX_REGEX_BYTES];
 
-/// What one namespace has used.
+/// Regular expression memory used by one namespace.
 #[derive(Debug, Default)]
 pub struct RegexBudget {
     used: usize,
 }
 
 impl RegexBudget {
-    /// Compiles a pattern for a whole text, and charges `copies` of it.
+    /// Compiles an anchored pattern and charges for `copies` of it.
     pub fn compile(&mut self, text: &str, copies: usize) -> Result<Regex, String> {
         let mut problem = String::new();
         for size in SIZE_CLASSES {
@@ -38,6 +38,6 @@ impl RegexBudget {
                 }
             }
         }
-        Err(format!("the regular expression {text:?} cannot be used: {problem}"))
+        Err(format!("invalid regular expression {text:?}: {problem}"))
     }
 }

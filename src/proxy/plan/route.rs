@@ -1,4 +1,4 @@
-//! What is done with a request once its rule is known.
+//! Routes: the actions applied to a request after a rule has matched.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use std::time::Duration;
@@ -6,54 +6,48 @@ use std::time::Duration;
 /// One rule of an Ingress or HTTPRoute.
 #[derive(Debug, Clone, Default)]
 pub struct Route {
-    /// For people: `Ingress default/web`.
+    /// Display name, such as `Ingress default/web`.
     pub name: String,
-    /// Its object restricts access in a way that is not implemented, so every request is refused.
+    /// The object restricts access in a way that is not implemented, so every request is rejected.
     pub denied: bool,
-    /// The answer is sent from here.
+    /// If set, the proxy responds with a redirect instead of forwarding.
     pub redirect: Option<Redirect>,
-    /// Path and host as backends see them.
     pub rewrite: Rewrite,
-    /// On the way to backends.
     pub request_headers: Vec<HeaderChange>,
-    /// On the way back.
     pub response_headers: Vec<HeaderChange>,
-    /// Where it goes.
-    pub backends: Vec<Weighted>,
-    /// Backends that get a copy, whose answers nobody reads; by their numbers in the table.
+    pub backends: Vec<WeightedBackend>,
+    /// Table indexes of backends that receive a copy of each request. Their responses are discarded.
     pub mirrors: Vec<usize>,
-    /// For the whole answer, with all attempts.
+    /// Timeout for the whole response, including retries.
     pub timeout: Option<Duration>,
-    /// For one attempt.
+    /// Timeout for one attempt.
     pub attempt_timeout: Option<Duration>,
 }
 
-/// A backend with its share.
+/// A backend and its share of the route's traffic.
 #[derive(Debug, Clone, Default)]
-pub struct Weighted {
-    /// Its number in the table. `None`: what the route names is not there, which is the answer.
+pub struct WeightedBackend {
+    /// Index in the table. `None` if the backend could not be resolved; its requests get an error.
     pub backend: Option<usize>,
-    /// Its part of the sum of all.
+    /// Relative to the sum of the route's weights.
     pub weight: u32,
-    /// For this one alone.
+    /// Applied only to requests to this backend.
     pub request_headers: Vec<HeaderChange>,
-    /// From this one alone.
+    /// Applied only to responses from this backend.
     pub response_headers: Vec<HeaderChange>,
 }
 
-/// A change of headers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HeaderChange {
-    /// Instead of what there is.
+    /// Replaces existing values.
     Set(HeaderName, HeaderValue),
-    /// Beside what there is.
+    /// Appends to existing values.
     Add(HeaderName, HeaderValue),
-    /// Away with it.
     Remove(HeaderName),
 }
 
 impl HeaderChange {
-    /// Makes all of them, in their order.
+    /// Applies the changes in order.
     pub fn apply(changes: &[Self], headers: &mut HeaderMap) {
         for change in changes {
             match change {
@@ -71,17 +65,15 @@ impl HeaderChange {
     }
 }
 
-/// A new path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathChange {
-    /// This one.
     Full(String),
-    /// This instead of the prefix that matched.
+    /// Replaces the matched prefix.
     Prefix(String),
 }
 
 impl PathChange {
-    /// The path that comes of one whose first `matched` bytes are the prefix.
+    /// Rewrites `path`, whose first `matched` bytes are the matched prefix.
     pub fn apply(&self, path: &str, matched: usize) -> String {
         let new = match self {
             Self::Full(path) => path.clone(),
@@ -97,32 +89,27 @@ impl PathChange {
     }
 }
 
-/// Another URL for the backend.
+/// Changes the URL that the backend sees.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rewrite {
-    /// Its host.
     pub host: Option<HeaderValue>,
-    /// Its path.
     pub path: Option<PathChange>,
 }
 
-/// The client is told to ask elsewhere.
+/// An HTTP redirect. Unset fields keep the request's values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redirect {
-    /// `http` or `https`, or as it was.
+    /// `http` or `https`.
     pub scheme: Option<String>,
-    /// Another host.
     pub host: Option<String>,
-    /// Another port.
     pub port: Option<u16>,
-    /// Another path.
     pub path: Option<PathChange>,
     /// 301, 302, 303, 307 or 308.
     pub status: StatusCode,
 }
 
 impl Redirect {
-    /// Where to, for a request that came by `scheme` to `port`.
+    /// Builds the `Location` for a request that arrived with `scheme` on `port`.
     pub fn location(
         &self,
         scheme: &str,
@@ -133,9 +120,9 @@ impl Redirect {
         query: Option<&str>,
     ) -> String {
         let (new_scheme, new_host) = (self.scheme.as_deref().unwrap_or(scheme), self.host.as_deref().unwrap_or(host));
-        let usual = if new_scheme == "https" { 443 } else { 80 };
-        let port = self.port.unwrap_or(if self.scheme.is_some() { usual } else { port });
-        let port = if port == usual { String::new() } else { format!(":{port}") };
+        let default_port = if new_scheme == "https" { 443 } else { 80 };
+        let port = self.port.unwrap_or(if self.scheme.is_some() { default_port } else { port });
+        let port = if port == default_port { String::new() } else { format!(":{port}") };
         let path = self.path.as_ref().map_or_else(|| path.to_owned(), |change| change.apply(path, matched));
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
         format!("{new_scheme}://{new_host}{port}{path}{query}")
@@ -147,7 +134,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    /// The table of `ReplacePrefixMatch` in the Gateway API.
+    /// The `ReplacePrefixMatch` examples from the Gateway API.
     #[test]
     fn prefixes_are_replaced_as_the_gateway_api_says() {
         let table = [
@@ -162,15 +149,15 @@ mod tests {
             ("/foo", "/foo", "/", "/"),
             ("/bar", "", "/xyz", "/xyz/bar"),
         ];
-        for (path, prefix, by, wanted) in table {
-            let new = PathChange::Prefix(by.to_owned()).apply(path, prefix.len());
-            assert_eq!(new, wanted, "{path}: {prefix} by {by:?}");
+        for (path, prefix, replacement, expected) in table {
+            let new = PathChange::Prefix(replacement.to_owned()).apply(path, prefix.len());
+            assert_eq!(new, expected, "{path}: {prefix} by {replacement:?}");
         }
         assert_eq!(PathChange::Full("/one".to_owned()).apply("/a/b", 2), "/one");
     }
 
     #[test]
-    fn a_redirect_keeps_what_it_does_not_change() {
+    fn redirect_keeps_unset_parts() {
         let status = StatusCode::FOUND;
         let same = Redirect { scheme: None, host: None, port: None, path: None, status };
         assert_eq!(same.location("http", "a.com", 8080, "/x", 0, Some("y=1")), "http://a.com:8080/x?y=1");

@@ -1,12 +1,13 @@
-//! Warnings about hosts that objects of several namespaces use.
+//! Warnings about hosts that are used in several namespaces.
 //!
-//! Their rules are merged all the same. Age is no proof of ownership, because an old Ingress can be edited to name any host: giving
-//! the host to the oldest one would let it take all of it. So both sides are told, and an admission policy has to decide.
+//! The rules are still merged. Age is no proof of ownership, because an old Ingress can be edited to name any host, and
+//! giving the host to the oldest would let it take over all traffic. So both sides get a warning, and enforcement is
+//! left to an admission policy.
 
 use crate::plan::Warning;
+use crate::plan::cache::NamespacedName;
 use crate::plan::hosts::HostPattern;
-use crate::plan::table::Draft;
-use crate::plan::world::Name;
+use crate::plan::table::TableBuilder;
 use k8s_openapi::api::networking::v1::Ingress;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,15 +16,15 @@ const REASON: &str = "HostSharedAcrossNamespaces";
 /// Objects named in one message.
 const MAX_NAMED: usize = 3;
 
-/// `ingresses` are those served here, the oldest first. `draft` has the rules of all HTTPRoutes.
-pub fn warnings(ingresses: &[(&Name, &Arc<Ingress>)], draft: &Draft) -> Vec<Warning> {
-    let mut by_host: BTreeMap<HostPattern, Vec<(&Name, &Arc<Ingress>)>> = BTreeMap::new();
+/// `ingresses` are the served Ingresses, oldest first. `draft` must contain the rules of all HTTPRoutes.
+pub fn warnings(ingresses: &[(&NamespacedName, &Arc<Ingress>)], draft: &TableBuilder) -> Vec<Warning> {
+    let mut by_host: BTreeMap<HostPattern, Vec<(&NamespacedName, &Arc<Ingress>)>> = BTreeMap::new();
     for &(name, ingress) in ingresses {
         for host in hosts(ingress) {
             by_host.entry(host).or_default().push((name, ingress));
         }
     }
-    let mut routes: BTreeMap<&HostPattern, BTreeSet<&Name>> = BTreeMap::new();
+    let mut routes: BTreeMap<&HostPattern, BTreeSet<&NamespacedName>> = BTreeMap::new();
     for (host, route) in draft.route_hosts() {
         routes.entry(host).or_default().insert(route);
     }
@@ -31,11 +32,11 @@ pub fn warnings(ingresses: &[(&Name, &Arc<Ingress>)], draft: &Draft) -> Vec<Warn
     for (pattern, users) in &by_host {
         let host = match pattern {
             HostPattern::Any => continue,
-            HostPattern::Below(domain) => format!("*.{domain}"),
+            HostPattern::Wildcard(domain) => format!("*.{domain}"),
             HostPattern::Exact(host) => host.clone(),
         };
         let Some(&(oldest, oldest_ingress)) = users.first() else { continue };
-        let mut warn = |name: &Name, ingress: &Ingress, others: String| {
+        let mut warn = |name: &NamespacedName, ingress: &Ingress, others: String| {
             let message = format!(
                 "Host {host} is also used by {others}. The rules of all namespaces are merged, so each can take requests of the \
                  others. If that is not intended, tie the host to one namespace with a ValidatingAdmissionPolicy"
@@ -48,7 +49,7 @@ pub fn warnings(ingresses: &[(&Name, &Arc<Ingress>)], draft: &Draft) -> Vec<Warn
             });
         };
         let mut others = Vec::new();
-        // The newest first, so that each newcomer is named.
+        // Newest first, so that a new user of the host always appears in the message.
         for &(name, ingress) in users.iter().rev().filter(|(name, _)| name.namespace != oldest.namespace) {
             warn(name, ingress, format!("Ingress {oldest}"));
             others.push(format!("Ingress {name}"));
@@ -62,12 +63,12 @@ pub fn warnings(ingresses: &[(&Name, &Arc<Ingress>)], draft: &Draft) -> Vec<Warn
     warnings
 }
 
-/// Those of its rules and of its certificates.
+/// The hosts in an Ingress's rules and TLS entries.
 fn hosts(ingress: &Ingress) -> BTreeSet<HostPattern> {
     let Some(spec) = &ingress.spec else { return BTreeSet::new() };
-    let of_rules = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
-    let of_certificates = spec.tls.iter().flatten().flat_map(|tls| tls.hosts.iter().flatten());
-    of_rules.chain(of_certificates).map(|host| HostPattern::parse(host)).collect()
+    let rule_hosts = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
+    let tls_hosts = spec.tls.iter().flatten().flat_map(|tls| tls.hosts.iter().flatten());
+    rule_hosts.chain(tls_hosts).map(|host| HostPattern::parse(host)).collect()
 }
 
 fn summarize(mut objects: Vec<String>) -> String {

@@ -1,18 +1,18 @@
-//! The routing table: all that the data plane needs to know, made anew at each change and never altered.
+//! The immutable routing table of the data plane, rebuilt on every change.
 
-use crate::plan::hosts::{HostPattern, Hosts};
-use crate::plan::matching::Asked;
-use crate::plan::paths::{PathMatch, Paths, Rule};
+use crate::plan::cache::NamespacedName;
+use crate::plan::hosts::{HostMap, HostPattern};
+use crate::plan::matching::RequestInfo;
+use crate::plan::paths::{PathIndex, PathMatch, Rule};
 use crate::plan::route::Route;
-use crate::plan::world::Name;
 use rustls::sign::CertifiedKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What backends speak.
+/// The protocol used to reach a backend.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Protocol {
-    /// HTTP/1.1; HTTP/2 for gRPC, which knows no other.
+    /// HTTP/1.1, or HTTP/2 for gRPC, which requires it.
     #[default]
     Http,
     /// HTTP/2 without TLS.
@@ -22,138 +22,126 @@ pub enum Protocol {
 /// A port of a Service.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Backend {
-    /// The Service.
-    pub service: Name,
-    /// Its port's number.
+    pub service: NamespacedName,
     pub port: u16,
-    /// What its pods speak there.
     pub protocol: Protocol,
 }
 
 /// Hosts and certificates of one port.
 #[derive(Debug, Default)]
-pub struct Port {
-    hosts: Hosts<Paths>,
-    certificates: Hosts<Arc<CertifiedKey>>,
-    /// For clients that name no host, or one without a certificate.
+pub struct PortTable {
+    hosts: HostMap<PathIndex>,
+    certificates: HostMap<Arc<CertifiedKey>>,
+    /// For clients that send no SNI, or a host without a certificate.
     fallback: Option<Arc<CertifiedKey>>,
 }
 
-impl Port {
-    /// The rule for a request.
-    pub fn find(&self, asked: &Asked<'_>) -> Option<&Rule> {
-        let mut closed = Vec::new();
-        for paths in self.hosts.find(asked.host) {
-            if let Some(rule) = paths.find(asked, &closed) {
+impl PortTable {
+    pub fn find(&self, request: &RequestInfo<'_>) -> Option<&Rule> {
+        let mut isolated = Vec::new();
+        for paths in self.hosts.find(request.host) {
+            if let Some(rule) = paths.find(request, &isolated) {
                 return Some(rule);
             }
-            closed.extend_from_slice(&paths.closes);
+            isolated.extend_from_slice(&paths.isolated_gateways);
         }
         None
     }
 
-    /// The certificate for a host.
     pub fn certificate(&self, host: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let host = host.unwrap_or_default().to_ascii_lowercase();
         self.certificates.find(&host).next().or(self.fallback.as_ref()).cloned()
     }
 }
 
-/// All of it.
 #[derive(Debug, Default)]
 pub struct Table {
-    /// By the number that clients use.
-    ports: BTreeMap<u16, Port>,
-    /// What rules name by number.
+    /// Keyed by client-facing port.
+    ports: BTreeMap<u16, PortTable>,
+    /// Indexed by rules.
     pub routes: Vec<Route>,
-    /// What routes name by number.
+    /// Indexed by routes.
     pub backends: Vec<Backend>,
 }
 
-/// Which of two rules for the same path goes first: the smaller one.
+/// Precedence among rules for the same path; the smallest wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
     /// Default backends come last.
     pub default: bool,
-    /// Patterns: the longer first. Nothing, for others.
+    /// Longer patterns first. Zero for other path types.
     pub pattern: std::cmp::Reverse<usize>,
-    /// With a method first.
+    /// Rules with a method first.
     pub method: std::cmp::Reverse<bool>,
-    /// With more headers first.
+    /// Rules with more header matches first.
     pub headers: std::cmp::Reverse<usize>,
-    /// With more query parameters first.
+    /// Rules with more query parameter matches first.
     pub queries: std::cmp::Reverse<usize>,
     /// The oldest object first.
     pub created: jiff::Timestamp,
     /// Then by name.
-    pub name: Name,
-    /// Then as they are written.
+    pub name: NamespacedName,
+    /// Then in declaration order.
     pub index: (usize, usize),
 }
 
-/// A rule with its place.
+/// A rule and its position in the table.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    /// The port that it is for.
     pub port: u16,
-    /// Its hosts.
     pub host: HostPattern,
-    /// Its path.
     pub path: PathMatch,
-    /// Its place among others of the same path.
     pub rank: Rank,
-    /// The rule.
     pub rule: Rule,
 }
 
-/// Collects what a table is made of.
 #[derive(Debug, Default)]
-pub struct Draft {
+pub struct TableBuilder {
     entries: Vec<Entry>,
     table: Table,
-    numbers: BTreeMap<Backend, usize>,
+    backend_indexes: BTreeMap<Backend, usize>,
 }
 
-impl Draft {
-    /// The number of a backend.
-    pub fn backend(&mut self, backend: Backend) -> usize {
+impl TableBuilder {
+    /// Interns a backend and returns its index.
+    pub fn add_backend(&mut self, backend: Backend) -> usize {
         let next = self.table.backends.len();
-        let number = *self.numbers.entry(backend.clone()).or_insert(next);
-        if number == next {
+        let index = *self.backend_indexes.entry(backend.clone()).or_insert(next);
+        if index == next {
             self.table.backends.push(backend);
         }
-        number
+        index
     }
 
-    /// The number of a new route.
-    pub fn route(&mut self, route: Route) -> usize {
+    /// Adds a route and returns its index.
+    pub fn add_route(&mut self, route: Route) -> usize {
         self.table.routes.push(route);
         self.table.routes.len() - 1
     }
 
-    /// Adds a rule.
     pub fn add(&mut self, entry: Entry) {
         self.entries.push(entry);
     }
 
     /// The hosts that HTTPRoutes have rules for, with the route's name. Pairs repeat.
-    pub fn route_hosts(&self) -> impl Iterator<Item = (&HostPattern, &Name)> {
+    pub fn route_hosts(&self) -> impl Iterator<Item = (&HostPattern, &NamespacedName)> {
         self.entries.iter().filter(|entry| entry.rule.gateway.is_some()).map(|entry| (&entry.host, &entry.rank.name))
     }
 
-    /// A certificate for hosts of a port. The first one stays, and is also for clients that name no host.
-    pub fn certificate(&mut self, port: u16, host: &HostPattern, key: &Arc<CertifiedKey>) {
+    /// Adds a certificate for hosts on a port. The first one for a host wins; the first one on the port is also the
+    /// fallback.
+    pub fn add_certificate(&mut self, port: u16, host: &HostPattern, key: &Arc<CertifiedKey>) {
         let port = self.table.ports.entry(port).or_default();
         port.certificates.add(host, Arc::clone(key));
         port.fallback.get_or_insert_with(|| Arc::clone(key));
     }
 
-    /// A Gateway has a listener for these hosts: rules of its other listeners end there.
-    pub fn close(&mut self, port: u16, host: &HostPattern, gateway: usize) {
-        self.table.ports.entry(port).or_default().hosts.entry(host).closes.push(gateway);
+    /// Listener isolation: the Gateway has a listener for these hosts, so rules of its less specific listeners do not
+    /// apply to them.
+    pub fn isolate_listener(&mut self, port: u16, host: &HostPattern, gateway: usize) {
+        self.table.ports.entry(port).or_default().hosts.entry(host).isolated_gateways.push(gateway);
     }
 
-    /// The table.
     pub fn finish(mut self) -> Table {
         self.entries.sort_by(|a, b| a.rank.cmp(&b.rank));
         for entry in self.entries {
@@ -161,21 +149,20 @@ impl Draft {
             port.hosts.entry(&entry.host).add(&entry.path, entry.rule);
         }
         for port in self.table.ports.values_mut() {
-            port.hosts.values_mut().for_each(Paths::finish);
+            port.hosts.values_mut().for_each(PathIndex::finish);
         }
         self.table
     }
 }
 
 impl Table {
-    /// What is served at a port.
-    pub fn port(&self, number: u16) -> Option<&Port> {
+    pub fn port(&self, number: u16) -> Option<&PortTable> {
         self.ports.get(&number)
     }
 
     /// The rule and route for a request.
-    pub fn find(&self, port: u16, asked: &Asked<'_>) -> Option<(&Rule, &Route)> {
-        let rule = self.port(port)?.find(asked)?;
+    pub fn find(&self, port: u16, request: &RequestInfo<'_>) -> Option<(&Rule, &Route)> {
+        let rule = self.port(port)?.find(request)?;
         Some((rule, self.routes.get(rule.route)?))
     }
 }

@@ -1,8 +1,8 @@
-//! Worlds out of YAML, and requests for them.
+//! Test helpers: build an object cache from YAML and route requests against it.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use crate::plan::matching::Asked;
-use crate::plan::world::{Name, Objects, Settings, World};
+use crate::plan::cache::{NamespacedName, ObjectCache, Objects, Settings};
+use crate::plan::matching::RequestInfo;
 use crate::plan::{Plan, backends};
 use http::{HeaderMap, HeaderName, Method};
 use serde::Deserialize;
@@ -10,92 +10,94 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// When everything is planned.
+/// The fixed planning time.
 pub fn now() -> jiff::Timestamp {
     "2026-01-01T00:00:00Z".parse().unwrap()
 }
 
-fn put<T: DeserializeOwned>(objects: &mut Objects<T>, name: Name, object: Value) {
+fn put<T: DeserializeOwned>(objects: &mut Objects<T>, name: NamespacedName, object: Value) {
     objects.insert(name, Arc::new(serde_json::from_value(object).unwrap()));
 }
 
-/// The cluster that has these objects.
-pub fn world(yaml: &str) -> World {
-    let mut world = World::default();
+/// Parses YAML documents into an object cache.
+pub fn cache_from_yaml(yaml: &str) -> ObjectCache {
+    let mut cache = ObjectCache::default();
     for document in serde_yaml::Deserializer::from_str(yaml) {
         let object = Value::deserialize(document).unwrap();
         let metadata = &object["metadata"];
         let text = |field: &str| metadata[field].as_str().unwrap_or_default().to_owned();
-        let name = Name { namespace: text("namespace"), name: text("name") };
+        let name = NamespacedName { namespace: text("namespace"), name: text("name") };
         match object["kind"].as_str().unwrap() {
-            "IngressClass" => put(&mut world.ingress_classes, name, object),
-            "Ingress" => put(&mut world.ingresses, name, object),
-            "GatewayClass" => put(&mut world.gateway_classes, name, object),
-            "Gateway" => put(&mut world.gateways, name, object),
-            "HTTPRoute" => put(&mut world.routes, name, object),
-            "ReferenceGrant" => put(&mut world.grants, name, object),
-            "Namespace" => put(&mut world.namespaces, name, object),
-            "Service" => put(&mut world.services, name, object),
+            "IngressClass" => put(&mut cache.ingress_classes, name, object),
+            "Ingress" => put(&mut cache.ingresses, name, object),
+            "GatewayClass" => put(&mut cache.gateway_classes, name, object),
+            "Gateway" => put(&mut cache.gateways, name, object),
+            "HTTPRoute" => put(&mut cache.routes, name, object),
+            "ReferenceGrant" => put(&mut cache.grants, name, object),
+            "Namespace" => put(&mut cache.namespaces, name, object),
+            "Service" => put(&mut cache.services, name, object),
             "EndpointSlice" => {
                 let service = metadata["labels"][backends::SERVICE_LABEL].as_str().unwrap();
-                let service = Name::new(&name.namespace, service);
+                let service = NamespacedName::new(&name.namespace, service);
                 let slice = Arc::new(serde_json::from_value(object).unwrap());
-                world.slices.entry(service).or_default().insert(name, slice);
+                cache.slices.entry(service).or_default().insert(name, slice);
             }
-            // Its content is made here.
+            // The certificate is generated.
             "Secret" => {
-                world.certificates.insert(name.clone(), Arc::new(Ok(certificate(&name.name))));
+                cache.certificates.insert(name.clone(), Arc::new(Ok(certificate(&name.name))));
             }
-            other => panic!("no {other} here"),
+            other => panic!("unsupported kind {other}"),
         }
     }
-    world
+    cache
 }
 
-/// A certificate for a host.
+/// A self-signed certificate for `host`.
 pub fn certificate(host: &str) -> Arc<rustls::sign::CertifiedKey> {
-    let made = rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap();
-    Arc::new(crate::certificate::read(made.cert.pem().as_bytes(), made.signing_key.serialize_pem().as_bytes()).unwrap())
+    let generated = rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap();
+    Arc::new(
+        crate::certificate::parse(generated.cert.pem().as_bytes(), generated.signing_key.serialize_pem().as_bytes())
+            .unwrap(),
+    )
 }
 
-/// Where a request goes: the port of the first backend, `-` for one that is not there, nothing without a rule. `request` is
-/// `[METHOD ]HOST/PATH[?QUERY][ HEADER=VALUE…]`.
-pub fn ask(plan: &Plan, request: &str) -> String {
-    ask_at(plan, 80, request)
+/// Routes a request on port 80. Returns the port of the first backend, `-` for an unresolved backend, or an empty
+/// string if no rule matches. `request` is `[METHOD ]HOST/PATH[?QUERY][ HEADER=VALUE…]`.
+pub fn lookup(plan: &Plan, request: &str) -> String {
+    lookup_at(plan, 80, request)
 }
 
-/// The same, by another port.
-pub fn ask_at(plan: &Plan, port: u16, request: &str) -> String {
-    let mut words = request.split(' ').peekable();
-    let method = words.next_if(|word| !word.contains('/')).map_or(Method::GET, |word| word.parse().unwrap());
-    let url = words.next().unwrap();
+/// Like [`lookup`], on the given port.
+pub fn lookup_at(plan: &Plan, port: u16, request: &str) -> String {
+    let mut tokens = request.split(' ').peekable();
+    let method = tokens.next_if(|token| !token.contains('/')).map_or(Method::GET, |token| token.parse().unwrap());
+    let url = tokens.next().unwrap();
     let (host, rest) = url.split_at(url.find('/').unwrap());
     let (path, query) = rest.split_once('?').map_or((rest, None), |(path, query)| (path, Some(query)));
     let mut headers = HeaderMap::new();
-    for word in words {
-        let (name, value) = word.split_once('=').unwrap();
+    for token in tokens {
+        let (name, value) = token.split_once('=').unwrap();
         headers.insert(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
     }
-    let asked = Asked { host, path, query, method: &method, headers: &headers };
-    let Some((_, route)) = plan.table.find(port, &asked) else { return String::new() };
+    let request = RequestInfo { host, path, query, method: &method, headers: &headers };
+    let Some((_, route)) = plan.table.find(port, &request) else { return String::new() };
     match route.backends.first().map(|found| found.backend) {
         Some(Some(backend)) => plan.table.backends[backend].port.to_string(),
         _ => "-".to_owned(),
     }
 }
 
-/// Plans a world of YAML.
 pub fn plan(yaml: &str) -> Plan {
-    Plan::of(&world(yaml), &settings(), now())
+    Plan::new(&cache_from_yaml(yaml), &settings(), now())
 }
 
-/// With a Service before the proxies.
+/// Settings with a Service in front of the proxies.
 pub fn settings() -> Settings {
-    Settings { service: Some(Name::new("proxy", "proxy")), ..Settings::default() }
+    Settings { service: Some(NamespacedName::new("proxy", "proxy")), ..Settings::default() }
 }
 
-/// The Service `web` of `default` with these ports, and the classes of this proxy.
-pub const GIVEN: &str = "
+/// Objects common to all tests: classes, namespaces and Services.
+pub const BASE_OBJECTS: &str = "
 kind: IngressClass
 metadata: { name: ours, annotations: { ingressclass.kubernetes.io/is-default-class: 'true' } }
 spec: { controller: raftsman.io/ingress }

@@ -1,81 +1,78 @@
-//! Bodies on their way through.
+//! Request and response bodies in transit.
 
-use crate::serve::finish::Finish;
-use crate::serve::upstream::Borrowed;
+use crate::serve::request_guard::RequestGuard;
+use crate::serve::upstream::PooledConnection;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// What a backend is sent.
+/// The body sent to a backend.
 #[derive(Debug)]
-pub enum Outgoing {
-    /// All of it; `None` when it is gone, or there was nothing.
-    Whole(Option<Bytes>),
-    /// As it comes from the client.
+pub enum RequestBody {
+    /// `None` if the body is empty or already sent.
+    Buffered(Option<Bytes>),
+    /// Streamed from the client.
     Stream(Incoming),
 }
 
-impl Body for Outgoing {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         match self.get_mut() {
-            Self::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
+            Self::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
             Self::Stream(body) => Pin::new(body).poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Whole(bytes) => bytes.is_none(),
+            Self::Buffered(bytes) => bytes.is_none(),
             Self::Stream(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            Self::Buffered(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
             Self::Stream(body) => body.size_hint(),
         }
     }
 }
 
-/// What a client is sent.
+/// The body sent to a client.
 #[derive(Debug)]
-pub enum Answer {
-    /// All of it.
-    Whole(Option<Bytes>),
-    /// As it comes from a backend.
-    Stream(Box<Streamed>),
+pub enum ResponseBody {
+    Buffered(Option<Bytes>),
+    /// Streamed from a backend.
+    Stream(Box<StreamingResponse>),
 }
 
-/// An answer that is on its way.
 #[derive(Debug)]
-pub struct Streamed {
-    /// From the backend.
+pub struct StreamingResponse {
     pub body: Incoming,
-    /// Its connection, which others may use when all has come.
-    pub connection: Option<Borrowed>,
-    /// What is counted and logged at the end.
-    pub finish: Option<Finish>,
+    /// Returned to the pool when the body is complete.
+    pub connection: Option<PooledConnection>,
+    /// Records metrics and the access log when the body is dropped.
+    pub guard: Option<RequestGuard>,
 }
 
-impl Body for Answer {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         match self.get_mut() {
-            Self::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
+            Self::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
             Self::Stream(streamed) => {
                 let polled = Pin::new(&mut streamed.body).poll_frame(context);
-                if let (Poll::Ready(Some(Ok(frame))), Some(finish)) = (&polled, &mut streamed.finish) {
-                    finish.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
+                if let (Poll::Ready(Some(Ok(frame))), Some(guard)) = (&polled, &mut streamed.guard) {
+                    guard.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
                 }
                 if matches!(polled, Poll::Ready(None)) || streamed.body.is_end_stream() {
-                    streamed.connection.take().into_iter().for_each(Borrowed::give_back);
+                    streamed.connection.take().into_iter().for_each(PooledConnection::release);
                 }
                 polled
             }
@@ -84,14 +81,14 @@ impl Body for Answer {
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Whole(bytes) => bytes.is_none(),
+            Self::Buffered(bytes) => bytes.is_none(),
             Self::Stream(streamed) => streamed.body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            Self::Buffered(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
             Self::Stream(streamed) => streamed.body.size_hint(),
         }
     }

@@ -1,7 +1,7 @@
-//! One client's connection, from its first byte to its last.
+//! Serves one client connection: TLS handshake, HTTP, idle timeout and draining.
 
 use crate::serve::client::Client;
-use crate::serve::exchange::answer;
+use crate::serve::handler::handle_request;
 use crate::serve::worker::Worker;
 use hyper::rt::{Read, Write};
 use hyper::service::service_fn;
@@ -16,20 +16,20 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-/// A handshake takes no longer.
-const HANDSHAKE: Duration = Duration::from_secs(10);
-/// A request's head takes no longer, and neither does a client that has none. It is told, and has a little time to say goodbye.
-const IDLE: Duration = Duration::from_secs(75);
-const GOODBYE: Duration = Duration::from_secs(5);
-/// Clients of HTTP/2 are asked this often whether they are there.
-const PING: Duration = Duration::from_secs(30);
-/// Requests at a time on one connection of HTTP/2.
-const STREAMS: u32 = 256;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limits both idle time and the time to send request headers. A graceful shutdown follows, limited by
+/// [`CLOSE_GRACE_PERIOD`].
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// Interval of HTTP/2 keepalive pings.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+/// Per HTTP/2 connection.
+const MAX_CONCURRENT_STREAMS: u32 = 256;
 
 /// Counts a connection while it is open.
-struct Open(Arc<Worker>);
+struct ConnectionGuard(Arc<Worker>);
 
-impl Open {
+impl ConnectionGuard {
     fn new(worker: &Arc<Worker>) -> Self {
         worker.shared.metrics.accepted.fetch_add(1, Ordering::Relaxed);
         worker.shared.metrics.open.fetch_add(1, Ordering::Relaxed);
@@ -37,46 +37,49 @@ impl Open {
     }
 }
 
-impl Drop for Open {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.shared.metrics.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Serves a connection to its end.
 pub async fn serve(worker: Arc<Worker>, stream: TcpStream, client: Client, tls: Option<TlsAcceptor>) {
-    let _open = Open::new(&worker);
+    let _open = ConnectionGuard::new(&worker);
     let _ = stream.set_nodelay(true);
-    let Some(tls) = tls else { return converse(worker, TokioIo::new(stream), client).await };
-    match tokio::time::timeout(HANDSHAKE, tls.accept(stream)).await {
-        Ok(Ok(stream)) => converse(worker, TokioIo::new(stream), client).await,
-        Ok(Err(error)) => tracing::debug!(client = %client.address, %error, "no TLS"),
-        Err(_) => tracing::debug!(client = %client.address, "a handshake that does not end"),
+    let Some(tls) = tls else { return serve_http(worker, TokioIo::new(stream), client).await };
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+        Ok(Ok(stream)) => serve_http(worker, TokioIo::new(stream), client).await,
+        Ok(Err(error)) => tracing::debug!(client = %client.address, %error, "TLS handshake failed"),
+        Err(_) => tracing::debug!(client = %client.address, "TLS handshake timed out"),
     }
 }
 
-async fn converse<I: Read + Write + Unpin + Send + 'static>(worker: Arc<Worker>, io: I, client: Client) {
+async fn serve_http<I: Read + Write + Unpin + Send + 'static>(worker: Arc<Worker>, io: I, client: Client) {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    // It would set a timer for each request: below is one for the connection.
+    // This would set a timer for each request; the idle timer below covers the whole connection.
     builder.http1().header_read_timeout(None);
-    builder.http2().timer(TokioTimer::new()).keep_alive_interval(PING).max_concurrent_streams(STREAMS);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PING_INTERVAL)
+        .max_concurrent_streams(MAX_CONCURRENT_STREAMS);
     let shared = Arc::clone(&worker.shared);
     let draining = shared.draining();
     let client = Arc::new(client);
-    let asking = Arc::clone(&client);
-    let service = service_fn(move |request| answer(Arc::clone(&worker), Arc::clone(&asking), request));
+    let service_client = Arc::clone(&client);
+    let service = service_fn(move |request| handle_request(Arc::clone(&worker), Arc::clone(&service_client), request));
     let connection = builder.serve_connection_with_upgrades(io, service);
     let mut connection = pin!(connection);
     let mut draining = pin!(draining.cancelled());
-    let mut idle = pin!(tokio::time::sleep(IDLE));
-    // A look at the token costs a lock: one is enough to be woken by it, and then the flag tells.
-    let (mut waits, mut told) = (false, false);
-    // What goes wrong here is the client's to know: it goes away, or sends what is no HTTP.
+    let mut idle = pin!(tokio::time::sleep(IDLE_TIMEOUT));
+    // Polling the token takes a lock. Poll it once to register the waker, then check the flag instead.
+    let (mut waker_registered, mut shutting_down) = (false, false);
+    // Errors here are the client's: it disconnected, or sent invalid HTTP.
     std::future::poll_fn(|context| {
-        if !told && (!waits || shared.is_draining()) {
-            waits = true;
+        if !shutting_down && (!waker_registered || shared.is_draining()) {
+            waker_registered = true;
             if draining.as_mut().poll(context).is_ready() {
-                told = true;
+                shutting_down = true;
                 connection.as_mut().graceful_shutdown();
             }
         }
@@ -87,15 +90,15 @@ async fn converse<I: Read + Write + Unpin + Send + 'static>(worker: Arc<Worker>,
             if idle.as_mut().poll(context).is_pending() {
                 return Poll::Pending;
             }
-            let left = IDLE.saturating_sub(client.idle(shared.clock.now()));
-            if !left.is_zero() {
-                idle.as_mut().reset(Instant::now() + left);
-            } else if told {
+            let remaining = IDLE_TIMEOUT.saturating_sub(client.idle_time(shared.clock.now()));
+            if !remaining.is_zero() {
+                idle.as_mut().reset(Instant::now() + remaining);
+            } else if shutting_down {
                 return Poll::Ready(());
             } else {
-                told = true;
+                shutting_down = true;
                 connection.as_mut().graceful_shutdown();
-                idle.as_mut().reset(Instant::now() + GOODBYE);
+                idle.as_mut().reset(Instant::now() + CLOSE_GRACE_PERIOD);
             }
         }
     })

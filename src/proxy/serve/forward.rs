@@ -1,8 +1,8 @@
-//! One request to one of a backend's pods, and to another one where that does no harm.
+//! Forwards a request to one of a backend's endpoints, and retries on another when that is safe.
 
-use crate::serve::attempts::Attempts;
-use crate::serve::body::Outgoing;
-use crate::serve::upstream::{Borrowed, Endpoint, Pool, Sender};
+use crate::serve::body::RequestBody;
+use crate::serve::retry::Attempts;
+use crate::serve::upstream::{Endpoint, Pool, PooledConnection, Sender};
 use crate::serve::worker::Worker;
 use bytes::{Bytes, BytesMut};
 use http::{Method, Request, Response, request};
@@ -13,161 +13,151 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// An answer that is no longer is waited for as a whole, so that the request can be repeated if the pod dies meanwhile.
-const HELD: u64 = 64 << 10;
+/// Responses up to this size are buffered, so that the request can be retried if the pod dies mid-response.
+const MAX_BUFFERED_RESPONSE_BYTES: u64 = 64 << 10;
 
-/// So often a request is sent: if pods die of it, not all of them are to.
-const MOST_SENT: usize = 3;
+/// Limits how often a request is sent, so that a request that crashes pods does not crash all of them.
+const MAX_SENDS: usize = 3;
 
-/// Why nobody answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Failure {
-    /// There are no pods.
-    NoPods,
-    /// Those that there are did not.
-    NoAnswer,
-    /// Not in time.
-    Late,
+pub enum ForwardError {
+    NoEndpoints,
+    /// Every attempt failed.
+    NoResponse,
+    Timeout,
 }
 
-/// What a backend answered.
 #[derive(Debug)]
-pub struct Reply {
-    /// Status and headers; the body, unless it is whole.
+pub struct UpstreamResponse {
+    /// Status and headers, with the body unless it was buffered.
     pub response: Response<Option<Incoming>>,
-    /// A body that has come as a whole.
-    pub whole: Option<Bytes>,
-    /// The connection, while the body comes.
-    pub connection: Option<Borrowed>,
-    /// Who answered.
+    /// The body, if it was buffered.
+    pub buffered: Option<Bytes>,
+    /// The connection, while the body is streaming.
+    pub connection: Option<PooledConnection>,
+    /// The endpoint that responded.
     pub pod: SocketAddr,
 }
 
-/// A copy of what can be sent again.
-struct Spare {
+/// A copy of a request, kept for retries.
+struct ReplayRequest {
     parts: request::Parts,
     body: Option<Bytes>,
 }
 
-impl Spare {
-    fn request(&self) -> Request<Outgoing> {
-        Request::from_parts(self.parts.clone(), Outgoing::Whole(self.body.clone()))
+impl ReplayRequest {
+    fn request(&self) -> Request<RequestBody> {
+        Request::from_parts(self.parts.clone(), RequestBody::Buffered(self.body.clone()))
     }
 }
 
-/// Whether a request may be carried out twice (RFC 9110, 9.2.2).
+/// Whether a request may safely be repeated (RFC 9110, 9.2.2).
 pub fn is_idempotent(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS | Method::TRACE | Method::PUT | Method::DELETE)
 }
 
-/// How a request is sent.
 #[derive(Debug, Clone, Copy)]
-pub struct Manner {
-    /// By HTTP/2.
+pub struct ForwardOptions {
     pub http2: bool,
-    /// For one attempt.
-    pub limit: Option<Duration>,
-    /// For its connection.
-    patience: Duration,
+    pub attempt_timeout: Option<Duration>,
+    connect_timeout: Duration,
 }
 
-impl Manner {
-    /// Of a request.
-    pub fn new(http2: bool, limit: Option<Duration>) -> Self {
-        Self { http2, limit, patience: Duration::MAX }
+impl ForwardOptions {
+    pub fn new(http2: bool, attempt_timeout: Option<Duration>) -> Self {
+        Self { http2, attempt_timeout, connect_timeout: Duration::MAX }
     }
 }
 
-enum Missed {
-    /// Nothing of it has left; it is here again.
-    Unsent(Box<Request<Outgoing>>),
-    /// Nobody knows what became of it.
+enum AttemptError {
+    /// Nothing was sent; the request is handed back.
+    Unsent(Box<Request<RequestBody>>),
+    /// The request may or may not have been processed.
     Lost,
-    /// The attempt took too long.
-    Late,
+    Timeout,
 }
 
-/// Sends a request until a pod answers it.
+/// Sends a request, with retries, until an endpoint responds.
 pub async fn forward(
     worker: &Arc<Worker>,
     pool: &Pool,
-    mut request: Request<Outgoing>,
-    manner: Manner,
-) -> Result<Reply, Failure> {
-    let spare = spare(&request);
+    mut request: Request<RequestBody>,
+    options: ForwardOptions,
+) -> Result<UpstreamResponse, ForwardError> {
+    let replay = copy_for_replay(&request);
     let (mut attempts, mut sent) = (Attempts::default(), 0);
-    while let Some((endpoint, patience)) = attempts.next(pool, worker.shared.clock).await {
-        if attempts.all > 1 {
+    while let Some((endpoint, connect_timeout)) = attempts.next(pool, worker.shared.clock).await {
+        if attempts.total > 1 {
             worker.shared.metrics.retries.fetch_add(1, Ordering::Relaxed);
         }
         let mut reused = false;
-        let manner = Manner { patience, ..manner };
-        let repeatable = spare.is_some();
-        let missed = match manner.limit {
-            None => once(worker, &endpoint, request, manner, repeatable, &mut reused).await,
-            Some(limit) => {
-                let once = Box::pin(once(worker, &endpoint, request, manner, repeatable, &mut reused));
-                tokio::time::timeout(limit, once).await.unwrap_or(Err(Missed::Late))
+        let options = ForwardOptions { connect_timeout, ..options };
+        let retryable = replay.is_some();
+        let outcome = match options.attempt_timeout {
+            None => send_once(worker, &endpoint, request, options, retryable, &mut reused).await,
+            Some(attempt_timeout) => {
+                let attempt = Box::pin(send_once(worker, &endpoint, request, options, retryable, &mut reused));
+                tokio::time::timeout(attempt_timeout, attempt).await.unwrap_or(Err(AttemptError::Timeout))
             }
         };
-        let missed = match missed {
+        let outcome = match outcome {
             Ok(reply) => {
-                endpoint.answered();
+                endpoint.record_success();
                 return Ok(reply);
             }
-            Err(missed) => missed,
+            Err(outcome) => outcome,
         };
         worker.shared.metrics.failures.fetch_add(1, Ordering::Relaxed);
-        if matches!(missed, Missed::Late) {
-            return Err(Failure::Late);
+        if matches!(outcome, AttemptError::Timeout) {
+            return Err(ForwardError::Timeout);
         }
         if reused {
-            attempts.doubted(endpoint.address);
+            attempts.mark_suspect(endpoint.address);
         } else {
-            endpoint.avoid(worker.shared.clock);
-            attempts.missed(endpoint.address);
+            endpoint.record_failure(worker.shared.clock);
+            attempts.mark_failed(endpoint.address);
         }
-        if let Missed::Unsent(unsent) = missed {
+        if let AttemptError::Unsent(unsent) = outcome {
             request = *unsent;
             continue;
         }
         sent += 1;
-        let Some(spare) = spare.as_ref().filter(|_| sent < MOST_SENT) else { break };
-        request = spare.request();
+        let Some(replay) = replay.as_ref().filter(|_| sent < MAX_SENDS) else { break };
+        request = replay.request();
     }
-    Err(if attempts.all == 0 { Failure::NoPods } else { Failure::NoAnswer })
+    Err(if attempts.total == 0 { ForwardError::NoEndpoints } else { ForwardError::NoResponse })
 }
 
-/// What is needed to send it again, if that may be done.
-fn spare(request: &Request<Outgoing>) -> Option<Spare> {
+/// Copies the request if it is idempotent and its body is buffered.
+fn copy_for_replay(request: &Request<RequestBody>) -> Option<ReplayRequest> {
     if !is_idempotent(request.method()) {
         return None;
     }
     let body = match request.body() {
-        Outgoing::Whole(body) => body.clone(),
-        Outgoing::Stream(_) => return None,
+        RequestBody::Buffered(body) => body.clone(),
+        RequestBody::Stream(_) => return None,
     };
     let (mut parts, ()) = Request::new(()).into_parts();
     parts.method = request.method().clone();
     parts.uri = request.uri().clone();
     parts.version = request.version();
     parts.headers = request.headers().clone();
-    Some(Spare { parts, body })
+    Some(ReplayRequest { parts, body })
 }
 
-async fn once(
+async fn send_once(
     worker: &Arc<Worker>,
     endpoint: &Arc<Endpoint>,
-    request: Request<Outgoing>,
-    manner: Manner,
-    repeatable: bool,
+    request: Request<RequestBody>,
+    options: ForwardOptions,
+    retryable: bool,
     reused: &mut bool,
-) -> Result<Reply, Missed> {
-    let mut connection = match endpoint.connect(worker.index, manner.http2, repeatable, manner.patience).await {
+) -> Result<UpstreamResponse, AttemptError> {
+    let mut connection = match endpoint.connect(worker.index, options.http2, retryable, options.connect_timeout).await {
         Ok(connection) => connection,
         Err(error) => {
-            tracing::debug!(pod = %endpoint.address, %error, "no connection");
-            return Err(Missed::Unsent(Box::new(request)));
+            tracing::debug!(pod = %endpoint.address, %error, "failed to connect to upstream");
+            return Err(AttemptError::Unsent(Box::new(request)));
         }
     };
     *reused = connection.reused;
@@ -176,31 +166,32 @@ async fn once(
         Sender::Http2(sender) => Box::pin(sender.try_send_request(request)).await,
     };
     let response = sent.map_err(|mut error| {
-        tracing::debug!(pod = %endpoint.address, error = %error.error(), "no answer");
-        endpoint.forget(worker.index);
-        error.take_message().map_or(Missed::Lost, |unsent| Missed::Unsent(Box::new(unsent)))
+        tracing::debug!(pod = %endpoint.address, error = %error.error(), "upstream request failed");
+        endpoint.close_idle(worker.index);
+        error.take_message().map_or(AttemptError::Lost, |unsent| AttemptError::Unsent(Box::new(unsent)))
     })?;
     let (parts, body) = response.into_parts();
     let pod = endpoint.address;
-    let length = body.size_hint().exact().filter(|length| *length <= HELD && (repeatable || *length == 0));
+    let length =
+        body.size_hint().exact().filter(|length| *length <= MAX_BUFFERED_RESPONSE_BYTES && (retryable || *length == 0));
     let Some(length) = length else {
-        return Ok(Reply {
+        return Ok(UpstreamResponse {
             response: Response::from_parts(parts, Some(body)),
-            whole: None,
+            buffered: None,
             connection: Some(connection),
             pod,
         });
     };
-    let Some(whole) = whole(body, length).await else {
-        endpoint.forget(worker.index);
-        return Err(Missed::Lost);
+    let Some(buffered) = read_exact_body(body, length).await else {
+        endpoint.close_idle(worker.index);
+        return Err(AttemptError::Lost);
     };
-    connection.give_back();
-    Ok(Reply { response: Response::from_parts(parts, None), whole, connection: None, pod })
+    connection.release();
+    Ok(UpstreamResponse { response: Response::from_parts(parts, None), buffered, connection: None, pod })
 }
 
-/// A body of known length. Most come in one piece, which is not copied.
-async fn whole(mut body: Incoming, length: u64) -> Option<Option<Bytes>> {
+/// Reads a body of known length. Most arrive in one frame, which is not copied.
+async fn read_exact_body(mut body: Incoming, length: u64) -> Option<Option<Bytes>> {
     if length == 0 {
         return Some(None);
     }
@@ -220,6 +211,6 @@ async fn whole(mut body: Incoming, length: u64) -> Option<Option<Bytes>> {
             break;
         }
     }
-    let whole = if rest.is_empty() { first } else { rest.freeze() };
-    (whole.len() as u64 == length).then_some(Some(whole))
+    let buffered = if rest.is_empty() { first } else { rest.freeze() };
+    (buffered.len() as u64 == length).then_some(Some(buffered))
 }

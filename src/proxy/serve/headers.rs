@@ -1,4 +1,4 @@
-//! What HTTP asks of whoever passes requests on (RFC 9110, "Message Forwarding").
+//! Header and URI handling required of a proxy (RFC 9110, "Message Forwarding").
 
 use crate::serve::client::Client;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -8,8 +8,9 @@ use std::borrow::Cow;
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-/// What else programs believe of who asks and how. It is not said here, so that it can only be the client's own word.
-const OF_PROXIES: [&str; 7] = [
+/// Other headers that backends trust for the client's identity and scheme. This proxy does not set them, so they can
+/// only come from the client.
+const TRUSTED_PROXY_HEADERS: [&str; 7] = [
     "forwarded",
     "x-real-ip",
     "x-forwarded-port",
@@ -21,7 +22,7 @@ const OF_PROXIES: [&str; 7] = [
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
-/// The host that a request is for, in lower case and without port.
+/// The request's host, lowercase and without the port.
 pub fn host<T>(request: &Request<T>) -> Option<Cow<'_, str>> {
     let text = match request.uri().host() {
         Some(host) => host,
@@ -39,9 +40,9 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// A path without `.` and `..`, also where they are written as `%2e`: what a rule lets through is what a backend sees.
-/// `None`: it has none.
-pub fn clean(path: &str) -> Option<String> {
+/// Resolves `.` and `..` segments, even if written as `%2e`, so that the backend sees the path that the rule matched.
+/// Returns `None` if there are none.
+pub fn remove_dot_segments(path: &str) -> Option<String> {
     if !path.contains("/.") && !path.contains("/%2") {
         return None;
     }
@@ -66,8 +67,8 @@ pub fn clean(path: &str) -> Option<String> {
     changed.then(|| format!("/{}", segments.join("/")))
 }
 
-/// Takes away what is between two neighbours only.
-pub fn strip(headers: &mut HeaderMap) {
+/// Removes hop-by-hop headers.
+pub fn strip_hop_by_hop(headers: &mut HeaderMap) {
     if headers.contains_key(header::CONNECTION) {
         let named: Vec<HeaderName> = headers
             .get_all(header::CONNECTION)
@@ -82,7 +83,7 @@ pub fn strip(headers: &mut HeaderMap) {
         headers.remove(header::CONNECTION);
     }
     if headers.remove(header::TRANSFER_ENCODING).is_some() {
-        // It did not count, and may be wrong (RFC 9112, 6.3).
+        // `Transfer-Encoding` overrode `Content-Length`, which may be wrong (RFC 9112, 6.3).
         headers.remove(header::CONTENT_LENGTH);
     }
     for name in [KEEP_ALIVE, PROXY_CONNECTION, header::UPGRADE] {
@@ -90,15 +91,15 @@ pub fn strip(headers: &mut HeaderMap) {
     }
 }
 
-/// Makes a client's request one for a backend: who asked, for which host, and by which version.
-pub fn prepare(parts: &mut http::request::Parts, client: &Client, behind_proxy: bool, http2: bool) {
-    let asked = match parts.uri.authority() {
+/// Prepares a client request for a backend: sets `X-Forwarded-*`, `Host` and the HTTP version.
+pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind_proxy: bool, http2: bool) {
+    let original_host = match parts.uri.authority() {
         Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
         None => parts.headers.get(header::HOST).cloned(),
     };
     let headers = &mut parts.headers;
     let te = headers.get(header::TE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"trailers"));
-    strip(headers);
+    strip_hop_by_hop(headers);
     headers.remove(header::EXPECT);
     if te {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
@@ -109,14 +110,14 @@ pub fn prepare(parts: &mut http::request::Parts, client: &Client, behind_proxy: 
     let is_disguised = |name: &&HeaderName| {
         name.as_str().contains('_') && {
             let name = name.as_str().replace('_', "-");
-            name.starts_with("x-forwarded-") || OF_PROXIES.contains(&name.as_str())
+            name.starts_with("x-forwarded-") || TRUSTED_PROXY_HEADERS.contains(&name.as_str())
         }
     };
     for name in headers.keys().filter(is_disguised).cloned().collect::<Vec<_>>() {
         headers.remove(name);
     }
     if !behind_proxy {
-        for name in OF_PROXIES {
+        for name in TRUSTED_PROXY_HEADERS {
             headers.remove(name);
         }
     }
@@ -128,7 +129,7 @@ pub fn prepare(parts: &mut http::request::Parts, client: &Client, behind_proxy: 
     if !(behind_proxy && headers.contains_key(FORWARDED_PROTO)) {
         headers.insert(FORWARDED_PROTO, HeaderValue::from_static(client.scheme));
     }
-    if let Some(host) = asked {
+    if let Some(host) = original_host {
         if !(behind_proxy && headers.contains_key(FORWARDED_HOST)) {
             headers.insert(FORWARDED_HOST, host.clone());
         }
@@ -142,7 +143,7 @@ pub fn prepare(parts: &mut http::request::Parts, client: &Client, behind_proxy: 
     parts.version = if http2 { Version::HTTP_2 } else { Version::HTTP_11 };
 }
 
-/// HTTP/2 may have cookies apart, and HTTP/1.1 may not (RFC 9113, 8.2.3).
+/// HTTP/2 allows several `Cookie` headers; HTTP/1.1 does not (RFC 9113, 8.2.3).
 fn join_cookies(headers: &mut HeaderMap) {
     let all: Vec<&[u8]> = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
     if all.len() > 1
@@ -152,7 +153,7 @@ fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
-/// The URL by which a backend is asked: its path for HTTP/1.1, and all of it for HTTP/2.
+/// Sets the upstream URI: only path and query for HTTP/1.1, the absolute form for HTTP/2.
 pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool) {
     if path.is_none() && !http2 && parts.uri.authority().is_none() {
         return;
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_past_a_rule_by_dots() {
+    fn removes_dot_segments() {
         let table = [
             ("/a/b", None),
             ("/a/.well-known/x", None),
@@ -207,13 +208,13 @@ mod tests {
             ("/a/.", Some("/a/")),
             ("/..", Some("/")),
         ];
-        for (path, wanted) in table {
-            assert_eq!(clean(path).as_deref(), wanted, "{path}");
+        for (path, expected) in table {
+            assert_eq!(remove_dot_segments(path).as_deref(), expected, "{path}");
         }
     }
 
     #[test]
-    fn what_is_between_neighbours_stays_there() {
+    fn strips_hop_by_hop_headers() {
         let client = Client::new("192.0.2.1:5".parse().unwrap(), 80, "http", 0);
         let request = Request::get("/x")
             .header("host", "a.com")
@@ -227,42 +228,42 @@ mod tests {
             .header("x-other", "1");
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
         let mut trusting = parts.clone();
-        prepare(&mut parts, &client, false, false);
+        prepare_request(&mut parts, &client, false, false);
         let mut names: Vec<&str> = parts.headers.keys().map(HeaderName::as_str).collect();
         names.sort_unstable();
         assert_eq!(names, ["host", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-other"]);
         assert_eq!(parts.headers["x-forwarded-for"], "192.0.2.1");
-        prepare(&mut trusting, &client, true, false);
+        prepare_request(&mut trusting, &client, true, false);
         let all: Vec<_> = trusting.headers.get_all("x-forwarded-for").iter().collect();
         assert_eq!(all, ["10.0.0.1", "192.0.2.1"]);
     }
 
     #[test]
-    fn a_body_in_chunks_has_no_other_length() {
+    fn chunked_encoding_removes_content_length() {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from_static("5"));
-        strip(&mut headers);
+        strip_hop_by_hop(&mut headers);
         assert!(headers.contains_key(header::CONTENT_LENGTH));
         headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-        strip(&mut headers);
+        strip_hop_by_hop(&mut headers);
         assert!(headers.is_empty());
     }
 
     #[test]
-    fn only_a_proxy_before_this_one_is_believed() {
+    fn forwarded_headers_are_trusted_only_behind_proxy() {
         let client = Client::new("192.0.2.1:5".parse().unwrap(), 80, "http", 0);
         let request = Request::get("/").header("forwarded", "for=10.0.0.1;proto=https").header("x-real-ip", "10.0.0.1");
         let (parts, ()) = request.body(()).unwrap().into_parts();
-        let said = |behind_proxy| {
+        let present = |behind_proxy| {
             let mut parts = parts.clone();
-            prepare(&mut parts, &client, behind_proxy, false);
+            prepare_request(&mut parts, &client, behind_proxy, false);
             ["forwarded", "x-real-ip"].map(|name| parts.headers.contains_key(name))
         };
-        assert_eq!((said(false), said(true)), ([false; 2], [true; 2]));
+        assert_eq!((present(false), present(true)), ([false; 2], [true; 2]));
     }
 
     #[test]
-    fn a_url_is_as_the_backends_version_wants_it() {
+    fn uri_form_matches_backend_http_version() {
         let request = Request::get("http://a.com/x?y=1").header("host", "a.com").version(Version::HTTP_2);
         let (parts, ()) = request.body(()).unwrap().into_parts();
         let with = |path: Option<&str>, http2: bool| {

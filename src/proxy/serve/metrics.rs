@@ -1,4 +1,4 @@
-//! What is counted, in Prometheus' text.
+//! Proxy metrics in the Prometheus text format.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper bounds of the histogram, in microseconds, and as they are written in seconds.
-const BOUNDS: [(u64, &str); 11] = [
+/// Upper bounds of the histogram buckets, in microseconds and as label values in seconds.
+const BUCKET_BOUNDS: [(u64, &str); 11] = [
     (1_000, "0.001"),
     (2_500, "0.0025"),
     (5_000, "0.005"),
@@ -22,50 +22,51 @@ const BOUNDS: [(u64, &str); 11] = [
     (30_000_000, "30"),
 ];
 
-/// Of one Ingress or HTTPRoute.
+/// Counters of one Ingress or HTTPRoute.
 #[derive(Debug, Default)]
 pub struct RouteStats {
     /// 1xx to 5xx.
     codes: [AtomicU64; 5],
-    /// Those that took no longer than each bound, and longer than the one before.
-    took: [AtomicU64; BOUNDS.len()],
-    micros: AtomicU64,
-    sent: AtomicU64,
+    /// Non-cumulative histogram buckets.
+    buckets: [AtomicU64; BUCKET_BOUNDS.len()],
+    total_micros: AtomicU64,
+    response_bytes: AtomicU64,
 }
 
 impl RouteStats {
-    /// A request is answered.
-    pub fn count(&self, status: http::StatusCode, took: Duration, bytes: u64) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+    /// Records a finished request.
+    pub fn record(&self, status: http::StatusCode, duration: Duration, bytes: u64) {
+        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         if let Some(code) = self.codes.get(usize::from(status.as_u16() / 100).wrapping_sub(1)) {
             code.fetch_add(1, Ordering::Relaxed);
         }
-        if let Some(bucket) = BOUNDS.iter().position(|(bound, _)| micros <= *bound).and_then(|at| self.took.get(at)) {
+        if let Some(bucket) =
+            BUCKET_BOUNDS.iter().position(|(bound, _)| micros <= *bound).and_then(|at| self.buckets.get(at))
+        {
             bucket.fetch_add(1, Ordering::Relaxed);
         }
-        self.micros.fetch_add(micros, Ordering::Relaxed);
-        self.sent.fetch_add(bytes, Ordering::Relaxed);
+        self.total_micros.fetch_add(micros, Ordering::Relaxed);
+        self.response_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 }
 
-/// Of the process.
+/// Process-wide metrics.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Clients' connections that are open.
+    /// Open client connections.
     pub open: AtomicI64,
-    /// Clients' connections that there have been.
+    /// Total accepted client connections.
     pub accepted: AtomicU64,
-    /// Requests that were sent once more.
     pub retries: AtomicU64,
-    /// Attempts that a pod did not answer.
+    /// Failed upstream attempts.
     pub failures: AtomicU64,
-    /// Connections that became WebSockets or the like.
+    /// Upgraded connections, such as WebSockets.
     pub upgrades: AtomicU64,
     routes: Mutex<BTreeMap<String, Arc<RouteStats>>>,
 }
 
 impl Metrics {
-    /// By the name of the Ingress or HTTPRoute, also when the table is a new one.
+    /// Returns the counters of an Ingress or HTTPRoute. They persist across routing tables.
     pub fn route(&self, name: &str) -> Arc<RouteStats> {
         let mut routes = self.routes.lock();
         if let Some(found) = routes.get(name) {
@@ -74,23 +75,22 @@ impl Metrics {
         Arc::clone(routes.entry(name.to_owned()).or_default())
     }
 
-    /// Forgets routes that are gone.
-    pub fn keep(&self, names: impl Fn(&str) -> bool) {
-        self.routes.lock().retain(|name, _| names(name));
+    /// Drops the counters of removed routes.
+    pub fn retain_routes(&self, keep: impl Fn(&str) -> bool) {
+        self.routes.lock().retain(|name, _| keep(name));
     }
 
-    /// All of it.
-    pub fn text(&self) -> String {
+    pub fn render(&self) -> String {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let single = [
-            ("connections_total", "counter", "Connections of clients.", get(&self.accepted)),
-            ("retries_total", "counter", "Requests that were sent once more, to another pod.", get(&self.retries)),
-            ("upstream_failures_total", "counter", "Attempts that no pod answered.", get(&self.failures)),
+            ("connections_total", "counter", "Total accepted client connections.", get(&self.accepted)),
+            ("retries_total", "counter", "Total upstream retries.", get(&self.retries)),
+            ("upstream_failures_total", "counter", "Total failed upstream attempts.", get(&self.failures)),
             ("upgrades_total", "counter", "WebSockets and other upgraded connections.", get(&self.upgrades)),
             (
                 "connections",
                 "gauge",
-                "Connections of clients that are open.",
+                "Open client connections.",
                 u64::try_from(self.open.load(Ordering::Relaxed)).unwrap_or(0),
             ),
         ];
@@ -114,7 +114,7 @@ impl Metrics {
             format!(r#"kind="{kind}",namespace="{namespace}",name="{name}""#)
         };
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        text.push_str("# HELP raftsman_proxy_requests_total Requests that were answered.\n");
+        text.push_str("# HELP raftsman_proxy_requests_total Total completed requests.\n");
         text.push_str("# TYPE raftsman_proxy_requests_total counter\n");
         for (name, stats) in &routes {
             for (class, count) in stats.codes.iter().enumerate().filter(|(_, count)| get(count) > 0) {
@@ -122,27 +122,32 @@ impl Metrics {
                 let _ = writeln!(text, "raftsman_proxy_requests_total{{{labels},code=\"{class}xx\"}} {count}");
             }
         }
-        text.push_str("# HELP raftsman_proxy_response_bytes_total Bytes of answers, without headers.\n");
+        text.push_str("# HELP raftsman_proxy_response_bytes_total Total response bytes, excluding headers.\n");
         text.push_str("# TYPE raftsman_proxy_response_bytes_total counter\n");
         for (name, stats) in &routes {
-            let _ = writeln!(text, "raftsman_proxy_response_bytes_total{{{}}} {}", labels(name), get(&stats.sent));
+            let _ = writeln!(
+                text,
+                "raftsman_proxy_response_bytes_total{{{}}} {}",
+                labels(name),
+                get(&stats.response_bytes)
+            );
         }
-        text.push_str("# HELP raftsman_proxy_request_duration_seconds From the request's head to the answer's end.\n");
+        text.push_str("# HELP raftsman_proxy_request_duration_seconds Time from the request headers to the end of the response.\n");
         text.push_str("# TYPE raftsman_proxy_request_duration_seconds histogram\n");
         for (name, stats) in &routes {
             let (labels, mut sum) = (labels(name), 0);
-            for ((_, bound), count) in BOUNDS.iter().zip(&stats.took) {
+            for ((_, bound), count) in BUCKET_BOUNDS.iter().zip(&stats.buckets) {
                 sum += get(count);
                 let _ =
                     writeln!(text, "raftsman_proxy_request_duration_seconds_bucket{{{labels},le=\"{bound}\"}} {sum}");
             }
-            let all: u64 = stats.codes.iter().map(get).sum();
-            let seconds = get(&stats.micros) as f64 / 1e6;
+            let total: u64 = stats.codes.iter().map(get).sum();
+            let seconds = get(&stats.total_micros) as f64 / 1e6;
             let _ = writeln!(
                 text,
-                "raftsman_proxy_request_duration_seconds_bucket{{{labels},le=\"+Inf\"}} {all}\n\
+                "raftsman_proxy_request_duration_seconds_bucket{{{labels},le=\"+Inf\"}} {total}\n\
                  raftsman_proxy_request_duration_seconds_sum{{{labels}}} {seconds}\n\
-                 raftsman_proxy_request_duration_seconds_count{{{labels}}} {all}"
+                 raftsman_proxy_request_duration_seconds_count{{{labels}}} {total}"
             );
         }
     }
@@ -155,9 +160,9 @@ mod tests {
     #[test]
     fn routes_are_counted_by_name() {
         let metrics = Metrics::default();
-        metrics.route("Ingress default/web").count(http::StatusCode::OK, Duration::from_millis(2), 10);
-        metrics.route("Ingress default/web").count(http::StatusCode::NOT_FOUND, Duration::from_secs(60), 0);
-        let text = metrics.text();
+        metrics.route("Ingress default/web").record(http::StatusCode::OK, Duration::from_millis(2), 10);
+        metrics.route("Ingress default/web").record(http::StatusCode::NOT_FOUND, Duration::from_secs(60), 0);
+        let text = metrics.render();
         let labels = r#"kind="Ingress",namespace="default",name="web""#;
         for line in [
             format!("raftsman_proxy_requests_total{{{labels},code=\"2xx\"}} 1"),
@@ -169,7 +174,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
         }
-        metrics.keep(|_| false);
-        assert!(!metrics.text().contains("default"));
+        metrics.retain_routes(|_| false);
+        assert!(!metrics.render().contains("default"));
     }
 }

@@ -1,28 +1,29 @@
-//! The data plane: clients' connections, pods' connections, and between them what the table says.
+//! The data plane: accepts client connections and proxies requests to pods according to the routing table.
 //!
-//! One thread a processor, each with sockets, clients and connections to pods of its own: a request never changes threads.
+//! There is one thread per CPU, each with its own listening sockets, clients and upstream connections, so a request
+//! never changes threads.
 
-mod attempts;
+mod access_log;
 mod body;
 mod client;
 mod connection;
-mod exchange;
-mod finish;
 mod forward;
+mod handler;
 mod headers;
-mod live;
-mod log;
 mod metrics;
+mod request_guard;
+mod retry;
+mod routing;
 mod socket;
 mod tls;
 mod tunnel;
 mod upstream;
 mod worker;
 
-pub use log::{AccessLog, Log};
+pub use access_log::{AccessLogFormat, AccessLogger};
 pub use metrics::Metrics;
 pub use upstream::Pool;
-pub use worker::Shared;
+pub use worker::SharedState;
 
 use crate::serve::client::Client;
 use crate::serve::worker::Worker;
@@ -36,76 +37,76 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// New connections that wait for a worker.
-const WAITING: i32 = 4096;
-/// A client that says nothing for so long is asked whether it is there: it may have vanished while it was to send or to hear more.
-const SILENT: Duration = Duration::from_secs(60);
-const ASK: Duration = Duration::from_secs(15);
+/// Length of the listen queue.
+const LISTEN_BACKLOG: i32 = 4096;
+/// TCP keepalive detects clients that vanish in the middle of a request or response.
+const KEEPALIVE_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Where clients come in.
+/// A port on which the proxy accepts clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entrance {
-    /// The port that clients use: a Service may have another one than the pod.
+pub struct ListenerConfig {
+    /// The client-facing port, which may differ between the Service and the pod.
     pub port: u16,
-    /// The address that is listened at.
+    /// The local address to bind.
     pub address: SocketAddr,
-    /// With TLS.
     pub tls: bool,
 }
 
-/// The workers.
+/// The running worker threads.
 #[derive(Debug)]
 pub struct Proxy {
-    /// What they share.
-    pub shared: Arc<Shared>,
-    /// Where they listen, with the ports that were chosen for port 0.
-    pub entrances: Vec<Entrance>,
-    closing: CancellationToken,
+    pub shared: Arc<SharedState>,
+    /// The bound listeners, with port 0 replaced by the assigned port.
+    pub listener_configs: Vec<ListenerConfig>,
+    shutdown: CancellationToken,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Proxy {
-    /// Opens the entrances. Until there is a table, nothing is found.
+    /// Binds the listeners and starts the workers. Requests get 404 until a routing table is set.
     ///
     /// # Errors
-    /// An address is not free, or there can be no threads.
-    pub fn start(shared: Shared, entrances: &[Entrance]) -> io::Result<Self> {
-        let (shared, closing) = (Arc::new(shared), CancellationToken::new());
-        let mut entrances = entrances.to_vec();
-        let acceptor = |entrance: &Entrance| {
-            let tls = entrance.tls.then(|| tls::acceptor(&shared, entrance.port));
+    ///
+    /// Fails if an address is in use or a thread cannot be spawned.
+    pub fn start(shared: SharedState, listener_configs: &[ListenerConfig]) -> io::Result<Self> {
+        let (shared, shutdown) = (Arc::new(shared), CancellationToken::new());
+        let mut listener_configs = listener_configs.to_vec();
+        let acceptor = |config: &ListenerConfig| {
+            let tls = config.tls.then(|| tls::acceptor(&shared, config.port));
             tls.transpose().map_err(io::Error::other)
         };
-        let acceptors: Vec<Option<TlsAcceptor>> = entrances.iter().map(acceptor).collect::<io::Result<_>>()?;
+        let acceptors: Vec<Option<TlsAcceptor>> = listener_configs.iter().map(acceptor).collect::<io::Result<_>>()?;
         let mut threads = Vec::new();
         for index in 0..shared.workers {
             let mut listeners = Vec::new();
-            for (entrance, tls) in entrances.iter_mut().zip(&acceptors) {
-                let listener = bind(entrance.address)?;
-                // For port 0 the first worker finds one for all.
-                entrance.address = listener.local_addr()?;
-                listeners.push((listener, *entrance, tls.clone()));
+            for (config, tls) in listener_configs.iter_mut().zip(&acceptors) {
+                let listener = bind(config.address)?;
+                // For port 0, the other workers reuse the port assigned to the first.
+                config.address = listener.local_addr()?;
+                listeners.push((listener, *config, tls.clone()));
             }
             let worker = Arc::new(Worker::new(index, &shared));
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let closing = closing.clone();
-            let run = move || runtime.block_on(work(worker, listeners, closing));
+            let shutdown = shutdown.clone();
+            let run = move || runtime.block_on(run_worker(worker, listeners, shutdown));
             threads.push(std::thread::Builder::new().name(format!("proxy-{index}")).spawn(run)?);
         }
-        Ok(Self { shared, entrances, closing, threads })
+        Ok(Self { shared, listener_configs, shutdown, threads })
     }
 
-    /// Takes no more connections, and ends each after the request that it carries; those that take longer than `patience` are cut.
-    pub async fn stop(self, patience: Duration) {
+    /// Graceful shutdown: stops accepting and closes each connection after its current request. Waits at most
+    /// `timeout`.
+    pub async fn stop(self, timeout: Duration) {
         self.shared.drain();
-        self.closing.cancel();
+        self.shutdown.cancel();
         let threads = self.threads;
-        let ended = tokio::task::spawn_blocking(move || threads.into_iter().for_each(|thread| drop(thread.join())));
-        let _ = tokio::time::timeout(patience, ended).await;
+        let joined = tokio::task::spawn_blocking(move || threads.into_iter().for_each(|thread| drop(thread.join())));
+        let _ = tokio::time::timeout(timeout, joined).await;
     }
 }
 
-/// A socket that each worker may have for itself: the kernel deals connections out.
+/// Binds with `SO_REUSEPORT`, so that each worker has its own socket and the kernel balances connections.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
@@ -114,56 +115,58 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
     socket.set_nonblocking(true)?;
-    // Connections have it from here.
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENT).with_interval(ASK).with_retries(4))?;
+    // Accepted connections inherit this.
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new().with_time(KEEPALIVE_IDLE_TIMEOUT).with_interval(KEEPALIVE_INTERVAL).with_retries(4),
+    )?;
     socket.bind(&address.into())?;
-    socket.listen(WAITING)?;
+    socket.listen(LISTEN_BACKLOG)?;
     Ok(socket.into())
 }
 
-async fn work(
+async fn run_worker(
     worker: Arc<Worker>,
-    listeners: Vec<(TcpListener, Entrance, Option<TlsAcceptor>)>,
-    closing: CancellationToken,
+    listeners: Vec<(TcpListener, ListenerConfig, Option<TlsAcceptor>)>,
+    shutdown: CancellationToken,
 ) {
     let connections = TaskTracker::new();
-    for (listener, entrance, tls) in listeners {
-        let (worker, connections, closing) = (Arc::clone(&worker), connections.clone(), closing.clone());
+    for (listener, config, tls) in listeners {
+        let (worker, connections, shutdown) = (Arc::clone(&worker), connections.clone(), shutdown.clone());
         tokio::spawn(async move {
-            let accept = accept(&worker, listener, entrance, tls, &connections);
-            closing.run_until_cancelled(accept).await;
+            let accept = accept(&worker, listener, config, tls, &connections);
+            shutdown.run_until_cancelled(accept).await;
         });
     }
-    closing.cancelled().await;
+    shutdown.cancelled().await;
     connections.close();
     connections.wait().await;
-    // What connections have become goes on beside them.
+    // Upgraded connections run as separate tasks.
     worker.tunnels.close();
     worker.tunnels.wait().await;
-    worker.log().end(worker.index);
+    worker.log().flush_blocking(worker.index);
 }
 
 async fn accept(
     worker: &Arc<Worker>,
     listener: TcpListener,
-    entrance: Entrance,
+    config: ListenerConfig,
     tls: Option<TlsAcceptor>,
     connections: &TaskTracker,
 ) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "cannot listen at {}", entrance.address),
+        Err(error) => return tracing::error!(%error, "failed to listen on {}", config.address),
     };
-    let scheme = if entrance.tls { "https" } else { "http" };
+    let scheme = if config.tls { "https" } else { "http" };
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
-                let client = Client::new(address, entrance.port, scheme, worker.shared.clock.now());
+                let client = Client::new(address, config.port, scheme, worker.shared.clock.now());
                 connections.spawn(connection::serve(Arc::clone(worker), stream, client, tls.clone()));
             }
             Err(error) => {
-                // Out of descriptors, most of the time: some will be free soon.
-                tracing::warn!(%error, "a connection was not taken");
+                // Usually out of file descriptors; some should be freed soon.
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }

@@ -1,8 +1,8 @@
-//! The data plane between real sockets.
+//! Data plane tests over real sockets.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::plan::testing::{GIVEN, plan};
-use crate::serve::testing::{ALL, Pod, ask, full, proxy, put};
+use crate::plan::testing::{BASE_OBJECTS, plan};
+use crate::serve::testing::{CATCH_ALL_INGRESS, FakePod, full, send, start_proxy, update};
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -18,17 +18,17 @@ use tokio::sync::{Notify, mpsc};
 use tokio_tungstenite::tungstenite::Message;
 
 #[tokio::test]
-async fn a_request_reaches_a_pod_and_says_who_asks() {
-    let pod = Pod::telling().await;
-    let proxy = proxy(ALL, &[&pod]);
-    let answer = ask(&proxy, Request::get("/x/../y?z"), "").await;
-    assert_eq!(answer.body(), "GET /y?z a.com 127.0.0.1");
-    assert_eq!(answer.headers()["content-length"], "24");
+async fn forwards_request_with_client_address() {
+    let pod = FakePod::echo().await;
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+    let response = send(&proxy, Request::get("/x/../y?z"), "").await;
+    assert_eq!(response.body(), "GET /y?z a.com 127.0.0.1");
+    assert_eq!(response.headers()["content-length"], "24");
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[test]
-fn clients_that_vanish_are_noticed() {
+fn accepted_connections_have_keepalive() {
     let listener = super::bind("127.0.0.1:0".parse().unwrap()).unwrap();
     listener.set_nonblocking(false).unwrap();
     let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -37,67 +37,77 @@ fn clients_that_vanish_are_noticed() {
 }
 
 #[tokio::test]
-async fn what_is_for_nobody_is_refused() {
-    let proxy = proxy("kind: Namespace\nmetadata: { name: x }", &[]);
-    assert_eq!(ask(&proxy, Request::get("/"), "").await.status(), StatusCode::NOT_FOUND);
-    put(&proxy, plan(&format!("{GIVEN}{ALL}")), &[]);
-    assert_eq!(ask(&proxy, Request::get("/"), "").await.status(), StatusCode::SERVICE_UNAVAILABLE);
+async fn rejects_requests_without_route_or_endpoints() {
+    let proxy = start_proxy("kind: Namespace\nmetadata: { name: x }", &[]);
+    assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::NOT_FOUND);
+    update(&proxy, plan(&format!("{BASE_OBJECTS}{CATCH_ALL_INGRESS}")), &[]);
+    assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::SERVICE_UNAVAILABLE);
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn a_dead_pod_costs_no_request() {
-    let (good, dead) = (Pod::telling().await, Pod::dead().await);
-    let proxy = proxy(ALL, &[&dead, &good]);
+async fn retries_when_pod_refuses_connections() {
+    let (good, dead) = (FakePod::echo().await, FakePod::dead().await);
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&dead, &good]);
     for _ in 0..10 {
-        assert_eq!(ask(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
-        assert_eq!(ask(&proxy, Request::post("/"), "body").await.status(), StatusCode::OK, "it never left");
+        assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
+        assert_eq!(
+            send(&proxy, Request::post("/"), "body").await.status(),
+            StatusCode::OK,
+            "an unsent POST is safe to retry"
+        );
     }
-    assert_eq!(good.asked(), 20);
+    assert_eq!(good.requests(), 20);
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn only_what_may_be_carried_out_twice_is_sent_twice() {
-    let (good, dying) = (Pod::telling().await, Pod::dying().await);
-    let proxy = proxy(ALL, &[&dying, &good]);
+async fn retries_only_idempotent_requests() {
+    let (good, dying) = (FakePod::echo().await, FakePod::crashing().await);
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&dying, &good]);
     for _ in 0..4 {
-        assert_eq!(ask(&proxy, Request::put("/"), "body").await.status(), StatusCode::OK);
+        assert_eq!(send(&proxy, Request::put("/"), "body").await.status(), StatusCode::OK);
     }
-    assert!(dying.asked() >= 1);
-    put(&proxy, plan(&format!("{GIVEN}{ALL}")), &[]);
-    put(&proxy, plan(&format!("{GIVEN}{ALL}")), &[&dying]);
-    let before = dying.asked();
-    assert_eq!(ask(&proxy, Request::post("/"), "body").await.status(), StatusCode::BAD_GATEWAY);
-    assert_eq!(dying.asked(), before + 1);
+    assert!(dying.requests() >= 1);
+    update(&proxy, plan(&format!("{BASE_OBJECTS}{CATCH_ALL_INGRESS}")), &[]);
+    update(&proxy, plan(&format!("{BASE_OBJECTS}{CATCH_ALL_INGRESS}")), &[&dying]);
+    let before = dying.requests();
+    assert_eq!(send(&proxy, Request::post("/"), "body").await.status(), StatusCode::BAD_GATEWAY);
+    assert_eq!(dying.requests(), before + 1);
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn a_request_that_pods_die_of_does_not_reach_all() {
-    let pods = [Pod::dying().await, Pod::dying().await, Pod::dying().await, Pod::dying().await, Pod::dying().await];
-    let proxy = proxy(ALL, &pods.each_ref());
-    assert_eq!(ask(&proxy, Request::get("/"), "").await.status(), StatusCode::BAD_GATEWAY);
-    assert_eq!(pods.iter().map(Pod::asked).sum::<usize>(), 3);
+async fn limits_retries_of_request_that_crashes_pods() {
+    let pods = [
+        FakePod::crashing().await,
+        FakePod::crashing().await,
+        FakePod::crashing().await,
+        FakePod::crashing().await,
+        FakePod::crashing().await,
+    ];
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &pods.each_ref());
+    assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::BAD_GATEWAY);
+    assert_eq!(pods.iter().map(FakePod::requests).sum::<usize>(), 3);
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn a_request_waits_for_the_pod_that_replaces_the_last_one() {
-    let pod = Pod::telling().await;
-    let proxy = proxy(ALL, &[&pod]);
-    put(&proxy, plan(&format!("{GIVEN}{ALL}")), &[]);
-    let (answer, ()) = tokio::join!(ask(&proxy, Request::post("/"), "x"), async {
-        // Both ways lead to an answer: the pod is there before the request is, or it comes while that waits.
+async fn request_waits_for_replacement_pod() {
+    let pod = FakePod::echo().await;
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+    update(&proxy, plan(&format!("{BASE_OBJECTS}{CATCH_ALL_INGRESS}")), &[]);
+    let (response, ()) = tokio::join!(send(&proxy, Request::post("/"), "x"), async {
+        // Either order must succeed: the pod appears before the request, or while the request waits.
         tokio::task::yield_now().await;
-        put(&proxy, plan(&format!("{GIVEN}{ALL}")), &[&pod]);
+        update(&proxy, plan(&format!("{BASE_OBJECTS}{CATCH_ALL_INGRESS}")), &[&pod]);
     });
-    assert_eq!(answer.status(), StatusCode::OK);
+    assert_eq!(response.status(), StatusCode::OK);
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn copies_are_left_out_while_too_many_are_on_their_way() {
+async fn skips_mirroring_when_limit_is_reached() {
     let mirrored = "
 kind: Gateway
 metadata: { name: all, namespace: default }
@@ -111,33 +121,33 @@ spec:
   - filters: [{ type: RequestMirror, requestMirror: { backendRef: { name: web, port: 2 } } }]
     backendRefs: [{ name: web, port: 1 }]
 ";
-    let (tell, mut asked) = mpsc::unbounded_channel();
-    let pod = Pod::start(move |_| {
-        let _ = tell.send(());
+    let (sender, mut received) = mpsc::unbounded_channel();
+    let pod = FakePod::start(move |_| {
+        let _ = sender.send(());
         async { Response::new(full("")) }
     })
     .await;
-    let proxy = proxy(mirrored, &[&pod]);
-    let all = u32::try_from(proxy.shared.copies.available_permits()).unwrap();
-    let room = proxy.shared.copies.acquire_many(all).await.unwrap();
-    assert_eq!(ask(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
-    drop(room);
-    assert_eq!(ask(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
+    let proxy = start_proxy(mirrored, &[&pod]);
+    let all = u32::try_from(proxy.shared.mirror_permits.available_permits()).unwrap();
+    let permits = proxy.shared.mirror_permits.acquire_many(all).await.unwrap();
+    assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
+    drop(permits);
+    assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
     for _ in 0..3 {
-        asked.recv().await.unwrap();
+        received.recv().await.unwrap();
     }
-    assert_eq!(pod.asked(), 3, "the first request had no copy");
+    assert_eq!(pod.requests(), 3, "the first request was not mirrored");
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn large_bodies_go_through_as_they_come() {
+async fn streams_large_bodies() {
     let pod =
-        Pod::start(|request| async move { Response::new(full(request.collect().await.unwrap().to_bytes())) }).await;
-    let proxy = proxy(ALL, &[&pod]);
+        FakePod::start(|request| async move { Response::new(full(request.collect().await.unwrap().to_bytes())) }).await;
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
     let text = "0123456789abcdef".repeat(1 << 16);
     for request in [Request::post("/"), Request::put("/")] {
-        assert!(*ask(&proxy, request, text.clone()).await.body() == text);
+        assert!(*send(&proxy, request, text.clone()).await.body() == text);
     }
     proxy.stop(Duration::from_secs(5)).await;
 }
@@ -145,21 +155,21 @@ async fn large_bodies_go_through_as_they_come() {
 #[tokio::test]
 async fn a_get_keeps_a_body_of_unknown_length() {
     let pod =
-        Pod::start(|request| async move { Response::new(full(request.collect().await.unwrap().to_bytes())) }).await;
-    let proxy = proxy(ALL, &[&pod]);
-    let mut stream = TcpStream::connect(proxy.entrances[0].address).await.unwrap();
+        FakePod::start(|request| async move { Response::new(full(request.collect().await.unwrap().to_bytes())) }).await;
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+    let mut stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     let head = "GET /_search HTTP/1.1\r\nhost: a.com\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n";
     stream.write_all(format!("{head}5\r\nquery\r\n0\r\n\r\n").as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.ends_with("\r\n\r\nquery"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(response.ends_with("\r\n\r\nquery"), "{response}");
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn a_web_socket_goes_through() {
+async fn proxies_websocket() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let pod = Pod { address: listener.local_addr().unwrap(), asked: Arc::default() };
+    let pod = FakePod { address: listener.local_addr().unwrap(), requests: Arc::default() };
     tokio::spawn(async move {
         let mut socket = tokio_tungstenite::accept_async(listener.accept().await.unwrap().0).await.unwrap();
         while let Some(Ok(message)) = socket.next().await {
@@ -168,27 +178,27 @@ async fn a_web_socket_goes_through() {
             }
         }
     });
-    let proxy = proxy(ALL, &[&pod]);
-    let stream = TcpStream::connect(proxy.entrances[0].address).await.unwrap();
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+    let stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     let (mut socket, _) = tokio_tungstenite::client_async("ws://a.com/chat", stream).await.unwrap();
-    let mut say = async |text: &'static str| {
+    let mut echo = async |text: &'static str| {
         socket.send(Message::text(text)).await.unwrap();
         assert_eq!(socket.next().await.unwrap().unwrap(), Message::text(text));
     };
-    say("one").await;
-    let address = proxy.entrances[0].address;
-    let ended = tokio::spawn(proxy.stop(Duration::from_secs(60)));
-    // From here on it takes nobody else.
+    echo("one").await;
+    let address = proxy.listener_configs[0].address;
+    let stopped = tokio::spawn(proxy.stop(Duration::from_secs(60)));
+    // Wait until the proxy stops accepting connections.
     while TcpStream::connect(address).await.is_ok() {}
-    say("two").await;
-    assert!(!ended.is_finished(), "it ends with the last of them");
+    echo("two").await;
+    assert!(!stopped.is_finished(), "shutdown waits for open tunnels");
     drop(socket);
-    ended.await.unwrap();
+    stopped.await.unwrap();
 }
 
 #[tokio::test]
-async fn grpc_goes_through_with_its_trailers() {
-    let pod = Pod::start(|request| async move {
+async fn proxies_grpc_with_trailers() {
+    let pod = FakePod::start(|request| async move {
         assert_eq!(request.version(), http::Version::HTTP_2);
         let mut trailers = HeaderMap::new();
         trailers.insert("grpc-status", "0".parse().unwrap());
@@ -197,29 +207,29 @@ async fn grpc_goes_through_with_its_trailers() {
         Response::new(http_body_util::BodyExt::boxed(StreamBody::new(futures::stream::iter(frames))))
     })
     .await;
-    let proxy = proxy(ALL, &[&pod]);
-    let stream = TcpStream::connect(proxy.entrances[0].address).await.unwrap();
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+    let stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     let client = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = client.unwrap();
     tokio::spawn(connection);
     let request = Request::post("http://a.com/Service/Call").header("content-type", "application/grpc");
     let request = request.header("te", "trailers").body(Full::new(Bytes::from("hello"))).unwrap();
-    let answer = sender.send_request(request).await.unwrap().into_body().collect().await.unwrap();
-    assert_eq!(answer.trailers().unwrap()["grpc-status"], "0");
-    assert_eq!(answer.to_bytes(), "hello");
+    let response = sender.send_request(request).await.unwrap().into_body().collect().await.unwrap();
+    assert_eq!(response.trailers().unwrap()["grpc-status"], "0");
+    assert_eq!(response.to_bytes(), "hello");
     drop(sender);
     proxy.stop(Duration::from_secs(5)).await;
 }
 
 #[tokio::test]
-async fn a_new_certificate_counts_from_the_next_handshake_on() {
+async fn new_certificate_applies_to_next_handshake() {
     let with_tls = format!(
         "kind: Secret\nmetadata: {{ name: a.com, namespace: default }}\n---{}  \n",
-        ALL.replace("spec: {", "spec: { tls: [{ hosts: [a.com], secretName: a.com }],")
+        CATCH_ALL_INGRESS.replace("spec: {", "spec: { tls: [{ hosts: [a.com], secretName: a.com }],")
     );
-    let proxy = proxy(&with_tls, &[]);
-    let address = proxy.entrances[1].address;
-    let shown = || async move {
+    let proxy = start_proxy(&with_tls, &[]);
+    let address = proxy.listener_configs[1].address;
+    let served_certificate = || async move {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config =
             rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
@@ -230,15 +240,15 @@ async fn a_new_certificate_counts_from_the_next_handshake_on() {
         let stream = connector.connect(ServerName::try_from("a.com").unwrap(), stream).await.unwrap();
         stream.get_ref().1.peer_certificates().unwrap()[0].to_vec()
     };
-    let first = shown().await;
-    assert_eq!(shown().await, first);
-    // The Secret's content is made anew by each plan.
-    put(&proxy, plan(&format!("{GIVEN}{with_tls}")), &[]);
-    assert_ne!(shown().await, first);
+    let first = served_certificate().await;
+    assert_eq!(served_certificate().await, first);
+    // Each plan generates a new certificate for the Secret.
+    update(&proxy, plan(&format!("{BASE_OBJECTS}{with_tls}")), &[]);
+    assert_ne!(served_certificate().await, first);
     proxy.stop(Duration::from_secs(5)).await;
 }
 
-/// Takes what it is shown: these tests look at it themselves.
+/// Accepts any certificate: the tests inspect it themselves.
 #[derive(Debug)]
 struct AnyCertificate;
 
@@ -278,33 +288,33 @@ impl rustls::client::danger::ServerCertVerifier for AnyCertificate {
 }
 
 #[tokio::test]
-async fn a_request_that_has_begun_is_answered_while_the_proxy_ends() {
-    let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (says, waits) = (Arc::clone(&begun), Arc::clone(&go));
-    let pod = Pod::start(move |_| {
-        let (says, waits) = (Arc::clone(&says), Arc::clone(&waits));
+async fn in_flight_request_completes_during_shutdown() {
+    let (started, release) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let (notify_started, released) = (Arc::clone(&started), Arc::clone(&release));
+    let pod = FakePod::start(move |_| {
+        let (notify_started, released) = (Arc::clone(&notify_started), Arc::clone(&released));
         async move {
-            says.notify_one();
-            waits.notified().await;
+            notify_started.notify_one();
+            released.notified().await;
             Response::new(full("done"))
         }
     })
     .await;
-    let proxy = proxy(ALL, &[&pod]);
-    let address = proxy.entrances[0].address;
-    let (answer, ()) = tokio::join!(ask(&proxy, Request::get("/"), ""), async {
-        begun.notified().await;
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+    let address = proxy.listener_configs[0].address;
+    let (response, ()) = tokio::join!(send(&proxy, Request::get("/"), ""), async {
+        started.notified().await;
         proxy.shared.drain();
-        go.notify_one();
+        release.notify_one();
     });
-    assert_eq!(answer.body(), "done");
-    assert_eq!(answer.headers()["connection"], "close");
+    assert_eq!(response.body(), "done");
+    assert_eq!(response.headers()["connection"], "close");
     proxy.stop(Duration::from_secs(5)).await;
     assert!(TcpStream::connect(address).await.is_err());
 }
 
 #[tokio::test]
-async fn no_spelling_of_a_path_gets_past_an_ingress_that_restricts_access() {
+async fn path_encodings_cannot_bypass_restricted_ingress() {
     let restricted = "---
 kind: Ingress
 metadata:
@@ -319,8 +329,8 @@ spec:
       - { path: /admin, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }
       - { path: '/ops(/|$)(.*)', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 1 } } } }
 ";
-    let pod = Pod::telling().await;
-    let proxy = proxy(&format!("{ALL}{restricted}"), &[&pod]);
+    let pod = FakePod::echo().await;
+    let proxy = start_proxy(&format!("{CATCH_ALL_INGRESS}{restricted}"), &[&pod]);
     for path in [
         "/admin",
         "//admin/",
@@ -332,13 +342,13 @@ spec:
         "/.%2fadmin",
         "/.;/admin",
     ] {
-        assert_eq!(ask(&proxy, Request::get(path), "").await.status(), StatusCode::FORBIDDEN, "{path}");
+        assert_eq!(send(&proxy, Request::get(path), "").await.status(), StatusCode::FORBIDDEN, "{path}");
     }
     for path in ["/x/..%2fadmin", "/x%2F%2e%2e%2Fadmin", "/x/..;/admin", "/x/..%5cadmin"] {
-        assert_eq!(ask(&proxy, Request::get(path), "").await.status(), StatusCode::BAD_REQUEST, "{path}");
+        assert_eq!(send(&proxy, Request::get(path), "").await.status(), StatusCode::BAD_REQUEST, "{path}");
     }
-    assert_eq!(pod.asked(), 0);
-    let answer = ask(&proxy, Request::get("/bucket//a%2fb%7E;v=1"), "").await;
-    assert_eq!(answer.body(), "GET /bucket//a%2fb%7E;v=1 a.com 127.0.0.1", "backends get the client's spelling");
+    assert_eq!(pod.requests(), 0);
+    let response = send(&proxy, Request::get("/bucket//a%2fb%7E;v=1"), "").await;
+    assert_eq!(response.body(), "GET /bucket//a%2fb%7E;v=1 a.com 127.0.0.1", "backends get the client's spelling");
     proxy.stop(Duration::from_secs(5)).await;
 }

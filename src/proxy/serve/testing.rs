@@ -1,9 +1,9 @@
-//! Pods on this machine, a proxy before them, and clients.
+//! Test helpers: fake pods on localhost, a proxy in front of them, and a client.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::plan::Plan;
-use crate::plan::testing::{GIVEN, plan};
-use crate::serve::{AccessLog, Entrance, Log, Proxy, Shared};
+use crate::plan::testing::{BASE_OBJECTS, plan};
+use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedState};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::combinators::BoxBody;
@@ -21,34 +21,33 @@ use tokio::net::{TcpListener, TcpStream};
 
 pub type Body = BoxBody<Bytes, Infallible>;
 
-/// A body that is there.
 pub fn full(text: impl Into<Bytes>) -> Body {
     Full::new(text.into()).boxed()
 }
 
-/// A pod that answers, and how often it was asked.
-pub struct Pod {
+/// A fake pod that counts its requests.
+pub struct FakePod {
     pub address: SocketAddr,
-    pub asked: Arc<AtomicUsize>,
+    pub requests: Arc<AtomicUsize>,
 }
 
-impl Pod {
-    pub async fn start<F, R>(answer: F) -> Self
+impl FakePod {
+    pub async fn start<F, R>(handler: F) -> Self
     where
         F: Fn(Request<Incoming>) -> R + Clone + Send + 'static,
         R: Future<Output = Response<Body>> + Send + 'static,
     {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, asked) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
-        let count = Arc::clone(&asked);
+        let (address, requests) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+        let count = Arc::clone(&requests);
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (answer, count) = (answer.clone(), Arc::clone(&count));
+                let (handler, count) = (handler.clone(), Arc::clone(&count));
                 let service = service_fn(move |request| {
                     count.fetch_add(1, Ordering::Relaxed);
-                    let answer = answer(request);
-                    async move { Ok::<_, Infallible>(answer.await) }
+                    let handler = handler(request);
+                    async move { Ok::<_, Infallible>(handler.await) }
                 });
                 tokio::spawn(async move {
                     let builder = auto::Builder::new(TokioExecutor::new());
@@ -56,11 +55,11 @@ impl Pod {
                 });
             }
         });
-        Self { address, asked }
+        Self { address, requests }
     }
 
-    /// Says what it was asked.
-    pub async fn telling() -> Self {
+    /// Echoes the method, URI, host and client address.
+    pub async fn echo() -> Self {
         Self::start(|request| async move {
             let header =
                 |name: &str| request.headers().get(name).map_or("", |value| value.to_str().unwrap()).to_owned();
@@ -71,60 +70,61 @@ impl Pod {
         .await
     }
 
-    /// Takes requests and closes the connection instead of answering.
-    pub async fn dying() -> Self {
+    /// Reads each request and closes the connection without responding.
+    pub async fn crashing() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, asked) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
-        let count = Arc::clone(&asked);
+        let (address, requests) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+        let count = Arc::clone(&requests);
         tokio::spawn(async move {
             loop {
                 let (mut stream, _) = listener.accept().await.unwrap();
-                // A connection that closes, or that seems readable and is not, is no request.
+                // EOF and spurious readiness do not count as requests.
                 if stream.read(&mut [0; 1024]).await.is_ok_and(|read| read > 0) {
                     count.fetch_add(1, Ordering::Relaxed);
                 }
             }
         });
-        Self { address, asked }
+        Self { address, requests }
     }
 
-    /// An address at which nobody listens.
+    /// An address that refuses connections.
     pub async fn dead() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        Self { address: listener.local_addr().unwrap(), asked: Arc::default() }
+        Self { address: listener.local_addr().unwrap(), requests: Arc::default() }
     }
 
-    pub fn asked(&self) -> usize {
-        self.asked.load(Ordering::Relaxed)
+    pub fn requests(&self) -> usize {
+        self.requests.load(Ordering::Relaxed)
     }
 }
 
-/// A proxy with one worker, whose backends all have these pods.
-pub fn proxy(objects: &str, pods: &[&Pod]) -> Proxy {
-    let shared = Shared::new(Log::start(AccessLog::Off, 1).unwrap(), false, 1);
+/// Starts a proxy with one worker. Every backend gets `pods` as its endpoints.
+pub fn start_proxy(objects: &str, pods: &[&FakePod]) -> Proxy {
+    let shared = SharedState::new(AccessLogger::start(AccessLogFormat::Off, 1).unwrap(), false, 1);
     let address = "127.0.0.1:0".parse().unwrap();
-    let entrances = [Entrance { port: 80, address, tls: false }, Entrance { port: 443, address, tls: true }];
-    let proxy = Proxy::start(shared, &entrances).unwrap();
-    put(&proxy, plan(&format!("{GIVEN}{objects}")), pods);
+    let listeners =
+        [ListenerConfig { port: 80, address, tls: false }, ListenerConfig { port: 443, address, tls: true }];
+    let proxy = Proxy::start(shared, &listeners).unwrap();
+    update(&proxy, plan(&format!("{BASE_OBJECTS}{objects}")), pods);
     proxy
 }
 
-/// Other objects and pods.
-pub fn put(proxy: &Proxy, plan: Plan, pods: &[&Pod]) {
+/// Replaces the routing table and the endpoints.
+pub fn update(proxy: &Proxy, plan: Plan, pods: &[&FakePod]) {
     let addresses: Vec<SocketAddr> = pods.iter().map(|pod| pod.address).collect();
-    proxy.shared.replace(plan.table, |pool| pool.set(&addresses));
+    proxy.shared.replace_table(plan.table, |pool| pool.set_endpoints(&addresses));
 }
 
-/// Everything goes to one Service.
-pub const ALL: &str = "
+/// An Ingress that routes everything to one Service.
+pub const CATCH_ALL_INGRESS: &str = "
 kind: Ingress
 metadata: { name: all, namespace: default }
 spec: { defaultBackend: { service: { name: web, port: { number: 1 } } } }
 ";
 
-/// Asks by a connection of its own. Gives the whole answer.
-pub async fn ask(proxy: &Proxy, request: http::request::Builder, body: impl Into<Bytes>) -> Response<String> {
-    let stream = TcpStream::connect(proxy.entrances[0].address).await.unwrap();
+/// Sends a request on a new connection and returns the buffered response.
+pub async fn send(proxy: &Proxy, request: http::request::Builder, body: impl Into<Bytes>) -> Response<String> {
+    let stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let request = request.header("host", "a.com").body(Full::new(body.into())).unwrap();

@@ -1,8 +1,8 @@
-//! Pods behind the proxy: which are asked, and the open connections to them.
+//! Upstream endpoints: round-robin load balancing, failure backoff and connection pooling.
 
 use crate::plan::table::{Backend, Protocol};
-use crate::serve::body::Outgoing;
-use crate::serve::socket::Socket;
+use crate::serve::body::RequestBody;
+use crate::serve::socket::UpstreamSocket;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::TokioExecutor;
 use parking_lot::{Mutex, RwLock};
@@ -14,45 +14,45 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
 
-/// No connection takes longer, whoever still waits for it.
-const CONNECT: Duration = Duration::from_secs(15);
-/// A pod that did not answer is avoided for so long, and each time twice as long.
-const AVOIDED: Duration = Duration::from_secs(1);
-const LONGEST_AVOIDED: Duration = Duration::from_secs(30);
-/// More connections are not kept open to a pod, by each worker.
-const MOST_IDLE: usize = 256;
-/// A pod may close a connection that is idle at the moment when a request is sent by it. One that must not be sent twice goes by
-/// a connection that was in use so recently, or by a new one.
-const FRESH: Duration = Duration::from_secs(1);
-/// Servers close idle connections after 5 s and more.
-const STALE: Duration = Duration::from_secs(60);
+/// Limits a connection attempt, even if no request is waiting for it any more.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// A failed endpoint is avoided for this long, doubling with each consecutive failure.
+const INITIAL_BACKOFF_DELAY: Duration = Duration::from_secs(1);
+const MAX_BACKOFF_DELAY: Duration = Duration::from_secs(30);
+/// Per pod and worker.
+const MAX_IDLE_CONNECTIONS: usize = 256;
+/// A pod may close an idle connection just as a request is sent on it. A request that cannot be retried therefore only
+/// reuses a connection that has been idle for less than this.
+const NON_RETRYABLE_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Servers close idle connections after 5 s or more.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A Service that had a pod so recently will have one again soon, and for that a request waits so long.
-const RECENTLY: Duration = Duration::from_secs(30);
-const AWAITED: Duration = Duration::from_secs(5);
+/// If a Service lost its last endpoint within this period, a replacement is expected, and requests wait up to
+/// [`ENDPOINT_WAIT_TIMEOUT`] for it.
+const RECENTLY_EMPTIED_PERIOD: Duration = Duration::from_secs(30);
+const ENDPOINT_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A pod's port.
+/// One port of one pod.
 #[derive(Debug)]
 pub struct Endpoint {
-    /// Where it listens.
     pub address: SocketAddr,
     protocol: Protocol,
-    /// Open connections, by worker.
-    idle: Vec<Mutex<Idle>>,
+    /// Idle connections, per worker.
+    idle: Vec<Mutex<IdleConnections>>,
     failures: AtomicU32,
-    /// In milliseconds since [`Clock`] began.
-    avoided_until: AtomicU64,
+    /// In [`Clock`] milliseconds.
+    backoff_until: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Idle {
-    /// The last one used is the last.
-    http1: Vec<(http1::SendRequest<Outgoing>, Instant)>,
-    /// One for all requests.
-    http2: Option<http2::SendRequest<Outgoing>>,
+struct IdleConnections {
+    /// Most recently used last.
+    http1: Vec<(http1::SendRequest<RequestBody>, Instant)>,
+    /// Shared by all requests.
+    http2: Option<http2::SendRequest<RequestBody>>,
 }
 
-/// Milliseconds since the process began.
+/// Monotonic clock, in milliseconds since the process started.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock(Instant);
 
@@ -63,47 +63,41 @@ impl Default for Clock {
 }
 
 impl Clock {
-    /// This moment.
     pub fn now(self) -> u64 {
         self.at(Instant::now())
     }
 
-    /// A moment.
-    pub fn at(self, moment: Instant) -> u64 {
-        u64::try_from(moment.saturating_duration_since(self.0).as_millis()).unwrap_or(u64::MAX)
+    pub fn at(self, instant: Instant) -> u64 {
+        u64::try_from(instant.saturating_duration_since(self.0).as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// A way to send a request.
 #[derive(Debug)]
 pub enum Sender {
-    /// One request at a time.
-    Http1(http1::SendRequest<Outgoing>),
-    /// Many.
-    Http2(http2::SendRequest<Outgoing>),
+    Http1(http1::SendRequest<RequestBody>),
+    Http2(http2::SendRequest<RequestBody>),
 }
 
-/// A connection in use, which goes back to the others.
+/// A connection checked out of an endpoint's pool.
 #[derive(Debug)]
-pub struct Borrowed {
-    /// To send by.
+pub struct PooledConnection {
     pub sender: Sender,
-    /// It has carried other requests before.
+    /// Whether the connection has carried earlier requests.
     pub reused: bool,
     endpoint: Arc<Endpoint>,
     worker: usize,
 }
 
-impl Borrowed {
-    /// The answer has come to its end.
-    pub fn give_back(self) {
+impl PooledConnection {
+    /// Returns the connection to the pool. Call this when the response is complete.
+    pub fn release(self) {
         let Sender::Http1(sender) = self.sender else { return };
         if sender.is_closed() {
             return;
         }
         if let Some(idle) = self.endpoint.idle.get(self.worker) {
             let mut idle = idle.lock();
-            if idle.http1.len() < MOST_IDLE {
+            if idle.http1.len() < MAX_IDLE_CONNECTIONS {
                 idle.http1.push((sender, Instant::now()));
             }
         }
@@ -113,42 +107,43 @@ impl Borrowed {
 impl Endpoint {
     fn new(address: SocketAddr, protocol: Protocol, workers: usize) -> Self {
         let idle = std::iter::repeat_with(Mutex::default).take(workers).collect();
-        Self { address, protocol, idle, failures: AtomicU32::new(0), avoided_until: AtomicU64::new(0) }
+        Self { address, protocol, idle, failures: AtomicU32::new(0), backoff_until: AtomicU64::new(0) }
     }
 
-    /// A connection: an open one, or a new one within `patience`. `repeatable`: no harm is done if the pod closes it at this moment.
+    /// Returns an idle connection, or opens one within `connect_timeout`. `retryable` means that it is harmless if the
+    /// pod closes the connection at this moment.
     pub async fn connect(
         self: &Arc<Self>,
         worker: usize,
         http2: bool,
-        repeatable: bool,
-        patience: Duration,
-    ) -> io::Result<Borrowed> {
+        retryable: bool,
+        connect_timeout: Duration,
+    ) -> io::Result<PooledConnection> {
         let http2 = http2 || self.protocol == Protocol::H2c;
-        let found = if http2 { self.shared(worker) } else { self.idle(worker, repeatable) };
+        let found = if http2 { self.shared_http2(worker) } else { self.take_idle(worker, retryable) };
         if let Some(sender) = found {
-            return Ok(self.borrowed(sender, true, worker));
+            return Ok(self.pooled(sender, true, worker));
         }
-        let (done, made) = oneshot::channel();
+        let (done, dialed) = oneshot::channel();
         let endpoint = Arc::clone(self);
         tokio::spawn(async move {
-            // Whoever asked for it may have gone to another pod: then it is for the next one. A pod that has much to do is not made
-            // to begin anew.
-            if let Err(Ok(connection)) = done.send(endpoint.make(worker, http2).await) {
-                connection.give_back();
+            // If the request has moved on to another pod, pool the connection for the next one, so that a busy pod need
+            // not start the handshake over.
+            if let Err(Ok(connection)) = done.send(endpoint.dial(worker, http2).await) {
+                connection.release();
             }
         });
-        match Box::pin(tokio::time::timeout(patience, made)).await {
-            Ok(Ok(made)) => made,
-            _ => Err(io::Error::new(io::ErrorKind::TimedOut, "no answer to a connect")),
+        match Box::pin(tokio::time::timeout(connect_timeout, dialed)).await {
+            Ok(Ok(dialed)) => dialed,
+            _ => Err(io::Error::new(io::ErrorKind::TimedOut, "connect timed out")),
         }
     }
 
-    fn borrowed(self: &Arc<Self>, sender: Sender, reused: bool, worker: usize) -> Borrowed {
-        Borrowed { sender, reused, endpoint: Arc::clone(self), worker }
+    fn pooled(self: &Arc<Self>, sender: Sender, reused: bool, worker: usize) -> PooledConnection {
+        PooledConnection { sender, reused, endpoint: Arc::clone(self), worker }
     }
 
-    async fn make(self: &Arc<Self>, worker: usize, http2: bool) -> io::Result<Borrowed> {
+    async fn dial(self: &Arc<Self>, worker: usize, http2: bool) -> io::Result<PooledConnection> {
         let stream = open(self.address).await?;
         if http2 {
             let handshake = http2::Builder::new(TokioExecutor::new()).handshake(stream).await;
@@ -159,17 +154,17 @@ impl Endpoint {
             if let Some(idle) = self.idle.get(worker) {
                 idle.lock().http2 = Some(sender.clone());
             }
-            return Ok(self.borrowed(Sender::Http2(sender), false, worker));
+            return Ok(self.pooled(Sender::Http2(sender), false, worker));
         }
         let (sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(async move {
-            // Whoever uses it learns what went wrong.
+            // Errors reach the request that uses the connection.
             let _ = connection.with_upgrades().await;
         });
-        Ok(self.borrowed(Sender::Http1(sender), false, worker))
+        Ok(self.pooled(Sender::Http1(sender), false, worker))
     }
 
-    fn shared(&self, worker: usize) -> Option<Sender> {
+    fn shared_http2(&self, worker: usize) -> Option<Sender> {
         let mut idle = self.idle.get(worker)?.lock();
         if idle.http2.as_ref().is_some_and(http2::SendRequest::is_closed) {
             idle.http2 = None;
@@ -177,13 +172,13 @@ impl Endpoint {
         idle.http2.clone().map(Sender::Http2)
     }
 
-    fn idle(&self, worker: usize, repeatable: bool) -> Option<Sender> {
+    fn take_idle(&self, worker: usize, retryable: bool) -> Option<Sender> {
         let mut idle = self.idle.get(worker)?.lock();
-        let oldest = if repeatable { STALE } else { FRESH };
+        let max_idle = if retryable { IDLE_TIMEOUT } else { NON_RETRYABLE_IDLE_TIMEOUT };
         while let Some((sender, since)) = idle.http1.pop() {
-            if since.elapsed() > oldest {
-                if repeatable {
-                    // All others are older.
+            if since.elapsed() > max_idle {
+                if retryable {
+                    // The remaining connections are older still.
                     idle.http1.clear();
                 } else {
                     idle.http1.push((sender, since));
@@ -197,116 +192,116 @@ impl Endpoint {
         None
     }
 
-    /// A connection that was open led nowhere: others will do no better.
-    pub fn forget(&self, worker: usize) {
+    /// Drops the worker's idle connections after one has failed, because the others are likely broken too.
+    pub fn close_idle(&self, worker: usize) {
         if let Some(idle) = self.idle.get(worker) {
-            *idle.lock() = Idle::default();
+            *idle.lock() = IdleConnections::default();
         }
     }
 
-    /// It did not answer, and is asked after others for a while.
-    pub fn avoid(&self, clock: Clock) {
+    /// Deprioritizes the endpoint, with exponential backoff.
+    pub fn record_failure(&self, clock: Clock) {
         let before = self.failures.fetch_add(1, Ordering::Relaxed);
-        let long = AVOIDED.saturating_mul(1 << before.min(10)).min(LONGEST_AVOIDED);
-        let until = clock.now().saturating_add(u64::try_from(long.as_millis()).unwrap_or(u64::MAX));
-        self.avoided_until.store(until, Ordering::Relaxed);
+        let backoff = INITIAL_BACKOFF_DELAY.saturating_mul(1 << before.min(10)).min(MAX_BACKOFF_DELAY);
+        let until = clock.now().saturating_add(u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX));
+        self.backoff_until.store(until, Ordering::Relaxed);
     }
 
-    /// It answered.
-    pub fn answered(&self) {
+    pub fn record_success(&self) {
         if self.failures.load(Ordering::Relaxed) != 0 {
             self.failures.store(0, Ordering::Relaxed);
-            self.avoided_until.store(0, Ordering::Relaxed);
+            self.backoff_until.store(0, Ordering::Relaxed);
         }
     }
 
-    pub(super) fn is_avoided(&self, clock: Clock) -> bool {
-        // Most never failed, and need no clock.
-        self.failures.load(Ordering::Relaxed) != 0 && self.avoided_until.load(Ordering::Relaxed) > clock.now()
+    pub(super) fn is_backing_off(&self, clock: Clock) -> bool {
+        // Skip reading the clock for endpoints without failures.
+        self.failures.load(Ordering::Relaxed) != 0 && self.backoff_until.load(Ordering::Relaxed) > clock.now()
     }
 }
 
-async fn open(address: SocketAddr) -> io::Result<Socket> {
-    let connect = tokio::time::timeout(CONNECT, TcpStream::connect(address)).await;
-    Socket::new(connect.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no answer to a connect"))??)
+async fn open(address: SocketAddr) -> io::Result<UpstreamSocket> {
+    let connect = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    UpstreamSocket::new(connect.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connect timed out"))??)
 }
 
-/// The pods behind one port of a Service.
+/// The endpoints of one Service port.
 #[derive(Debug)]
 pub struct Pool {
     backend: Backend,
     workers: usize,
     endpoints: RwLock<Arc<[Arc<Endpoint>]>>,
     next: AtomicUsize,
-    /// When the last pod went.
-    emptied: Mutex<Option<Instant>>,
+    /// When the last endpoint was removed.
+    emptied_at: Mutex<Option<Instant>>,
     filled: Notify,
 }
 
 impl Pool {
-    /// Without any.
     pub fn new(backend: Backend, workers: usize) -> Self {
         Self {
             backend,
             workers,
             endpoints: RwLock::new(Arc::new([])),
             next: AtomicUsize::new(0),
-            emptied: Mutex::default(),
+            emptied_at: Mutex::default(),
             filled: Notify::new(),
         }
     }
 
-    /// What it stands for.
     pub fn backend(&self) -> &Backend {
         &self.backend
     }
 
-    /// From now on these. What is known of those that stay is kept; connections to others end with their requests.
-    pub fn set(&self, addresses: &[SocketAddr]) {
+    /// Replaces the endpoints. Those that remain keep their state; connections to removed ones close when their
+    /// requests end.
+    pub fn set_endpoints(&self, addresses: &[SocketAddr]) {
         let old = Arc::clone(&self.endpoints.read());
         if old.iter().map(|endpoint| endpoint.address).eq(addresses.iter().copied()) {
             return;
         }
         let endpoint = |address: &SocketAddr| {
-            let known = old.iter().find(|endpoint| endpoint.address == *address).cloned();
-            known.unwrap_or_else(|| Arc::new(Endpoint::new(*address, self.backend.protocol, self.workers)))
+            let existing = old.iter().find(|endpoint| endpoint.address == *address).cloned();
+            existing.unwrap_or_else(|| Arc::new(Endpoint::new(*address, self.backend.protocol, self.workers)))
         };
         *self.endpoints.write() = addresses.iter().map(endpoint).collect();
         if addresses.is_empty() {
-            *self.emptied.lock() = Some(Instant::now());
+            *self.emptied_at.lock() = Some(Instant::now());
         } else {
             self.filled.notify_waiters();
         }
     }
 
-    /// Waits for a pod where there was one a moment ago: pods are replaced, or are too busy to say that they are ready. False: there
-    /// is none.
-    pub async fn wait(&self) -> bool {
-        // Before the look, so that nothing comes between them.
+    /// Waits for an endpoint if the pool became empty recently, as when pods are being replaced or are too busy to pass
+    /// readiness probes. Returns `false` if there is still none.
+    pub async fn wait_for_endpoints(&self) -> bool {
+        // Register before checking, to avoid a lost wakeup.
         let filled = self.filled.notified();
         if !self.endpoints.read().is_empty() {
             return true;
         }
-        let had = self.emptied.lock().is_some_and(|emptied| emptied.elapsed() < RECENTLY);
-        had && tokio::time::timeout(AWAITED, filled).await.is_ok()
+        let recently_emptied =
+            self.emptied_at.lock().is_some_and(|emptied_at| emptied_at.elapsed() < RECENTLY_EMPTIED_PERIOD);
+        recently_emptied && tokio::time::timeout(ENDPOINT_WAIT_TIMEOUT, filled).await.is_ok()
     }
 
-    /// The next in turn that was not tried yet; one that is avoided only if there is no other.
+    /// Picks the next untried endpoint in round-robin order. An endpoint in backoff is picked only if there is no
+    /// other.
     pub fn pick(&self, tried: &[SocketAddr], clock: Clock) -> Option<Arc<Endpoint>> {
         let endpoints = Arc::clone(&self.endpoints.read());
         let first = self.next.fetch_add(1, Ordering::Relaxed);
-        let mut avoided = None;
+        let mut fallback = None;
         for offset in 0..endpoints.len() {
             let endpoint = endpoints.get(first.wrapping_add(offset) % endpoints.len())?;
             if tried.contains(&endpoint.address) {
                 continue;
             }
-            if !endpoint.is_avoided(clock) {
+            if !endpoint.is_backing_off(clock) {
                 return Some(Arc::clone(endpoint));
             }
-            avoided.get_or_insert(endpoint);
+            fallback.get_or_insert(endpoint);
         }
-        avoided.cloned()
+        fallback.cloned()
     }
 }
 
@@ -314,28 +309,28 @@ impl Pool {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::plan::world::Name;
+    use crate::plan::cache::NamespacedName;
 
     #[test]
-    fn pods_take_turns_and_those_that_failed_come_last() {
-        let backend = Backend { service: Name::default(), port: 80, protocol: Protocol::Http };
+    fn round_robin_tries_failed_endpoints_last() {
+        let backend = Backend { service: NamespacedName::default(), port: 80, protocol: Protocol::Http };
         let (pool, clock) = (Pool::new(backend, 1), Clock::default());
         assert!(pool.pick(&[], clock).is_none());
         let addresses: Vec<SocketAddr> = (1..=3).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();
-        pool.set(&addresses);
+        pool.set_endpoints(&addresses);
         let ports =
             |count: usize| -> Vec<u16> { (0..count).map(|_| pool.pick(&[], clock).unwrap().address.port()).collect() };
         let mut all = ports(3);
         all.sort_unstable();
         assert_eq!(all, [1, 2, 3]);
         let bad = pool.pick(&[], clock).unwrap();
-        bad.avoid(clock);
+        bad.record_failure(clock);
         assert!(!ports(6).contains(&bad.address.port()));
-        pool.set(&[]);
+        pool.set_endpoints(&[]);
         assert!(pool.pick(&[], clock).is_none());
-        pool.set(&addresses);
+        pool.set_endpoints(&addresses);
         let others: Vec<SocketAddr> = addresses.iter().copied().filter(|address| *address != bad.address).collect();
-        assert_eq!(pool.pick(&others, clock).unwrap().address, bad.address, "better than none");
+        assert_eq!(pool.pick(&others, clock).unwrap().address, bad.address, "a failed endpoint is the last resort");
         assert!(pool.pick(&addresses, clock).is_none());
     }
 }

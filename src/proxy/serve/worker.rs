@@ -1,9 +1,9 @@
-//! What all workers share, and one of them: a thread with connections of its own.
+//! Per-thread worker state, and the state shared by all workers.
 
 use crate::plan::table::Table;
-use crate::serve::live::Live;
-use crate::serve::log::Log;
+use crate::serve::access_log::AccessLogger;
 use crate::serve::metrics::Metrics;
+use crate::serve::routing::RoutingState;
 use crate::serve::upstream::{Clock, Pool};
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -12,89 +12,78 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// So many copies of requests are on their way at most: who only listens may not answer at all.
-const COPIES: usize = 1024;
+/// Limits mirrored requests in flight, because a mirror may never respond.
+const MAX_MIRRORED_REQUESTS: usize = 1024;
 
-/// Of all workers.
 #[derive(Debug)]
-pub struct Shared {
-    live: RwLock<Arc<Live>>,
-    /// Counters.
+pub struct SharedState {
+    routing: RwLock<Arc<RoutingState>>,
     pub metrics: Metrics,
-    /// The access log.
-    pub log: Log,
-    /// Since when failures are counted.
+    pub log: AccessLogger,
+    /// Time base for failure backoff and idle times.
     pub clock: Clock,
-    /// Another proxy is before this one: what it says of the client is believed.
+    /// Trust the forwarding headers of another proxy in front of this one.
     pub behind_proxy: bool,
-    /// How many there are.
+    /// Number of workers.
     pub workers: usize,
-    /// Room for copies of requests.
-    pub copies: Arc<Semaphore>,
+    pub mirror_permits: Arc<Semaphore>,
     draining: CancellationToken,
-    /// As the token says, for who looks often.
+    /// Mirrors `draining` for cheap polling.
     is_draining: AtomicBool,
 }
 
-impl Shared {
-    /// With an empty table.
-    pub fn new(log: Log, behind_proxy: bool, workers: usize) -> Self {
+impl SharedState {
+    pub fn new(log: AccessLogger, behind_proxy: bool, workers: usize) -> Self {
         let metrics = Metrics::default();
-        let live = RwLock::new(Arc::new(Live::new(Table::default(), None, &metrics, workers)));
+        let routing = RwLock::new(Arc::new(RoutingState::new(Table::default(), None, &metrics, workers)));
         let (clock, draining, is_draining) = (Clock::default(), CancellationToken::new(), AtomicBool::new(false));
-        let copies = Arc::new(Semaphore::new(COPIES));
-        Self { live, metrics, log, clock, behind_proxy, workers, copies, draining, is_draining }
+        let mirror_permits = Arc::new(Semaphore::new(MAX_MIRRORED_REQUESTS));
+        Self { routing, metrics, log, clock, behind_proxy, workers, mirror_permits, draining, is_draining }
     }
 
-    /// From now on connections end after the request that they carry.
+    /// Makes connections close after their current request.
     pub fn drain(&self) {
         self.is_draining.store(true, Ordering::Relaxed);
         self.draining.cancel();
     }
 
-    /// They do.
     pub fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Relaxed)
     }
 
-    /// Where they learn of it.
+    /// Cancelled when draining begins.
     pub fn draining(&self) -> &CancellationToken {
         &self.draining
     }
 
-    /// What is in force.
-    pub fn live(&self) -> Arc<Live> {
-        Arc::clone(&self.live.read())
+    pub fn routing(&self) -> Arc<RoutingState> {
+        Arc::clone(&self.routing.read())
     }
 
-    /// Puts another table in force, once `fill` has given its pools their pods. Requests that have begun go on by the old one.
-    pub fn replace(&self, table: Table, fill: impl Fn(&Pool)) {
-        let live = Live::new(table, Some(&self.live()), &self.metrics, self.workers);
-        live.pools().iter().for_each(|pool| fill(pool));
-        self.metrics.keep(|name| name.is_empty() || live.table.routes.iter().any(|route| route.name == name));
-        *self.live.write() = Arc::new(live);
+    /// Activates a new table after `fill` has set the endpoints of its pools. In-flight requests keep the old table.
+    pub fn replace_table(&self, table: Table, fill: impl Fn(&Pool)) {
+        let routing = RoutingState::new(table, Some(&self.routing()), &self.metrics, self.workers);
+        routing.pools().iter().for_each(|pool| fill(pool));
+        self.metrics
+            .retain_routes(|name| name.is_empty() || routing.table.routes.iter().any(|route| route.name == name));
+        *self.routing.write() = Arc::new(routing);
     }
 }
 
-/// One thread's.
 #[derive(Debug)]
 pub struct Worker {
-    /// Its number.
     pub index: usize,
-    /// What it has in common with others.
-    pub shared: Arc<Shared>,
-    /// WebSockets and the like.
+    pub shared: Arc<SharedState>,
+    /// Upgraded connections, such as WebSockets.
     pub tunnels: TaskTracker,
 }
 
 impl Worker {
-    /// Without connections yet.
-    pub fn new(index: usize, shared: &Arc<Shared>) -> Self {
+    pub fn new(index: usize, shared: &Arc<SharedState>) -> Self {
         Self { index, shared: Arc::clone(shared), tunnels: TaskTracker::new() }
     }
 
-    /// The access log.
-    pub fn log(&self) -> &Log {
+    pub fn log(&self) -> &AccessLogger {
         &self.shared.log
     }
 }

@@ -1,7 +1,7 @@
 //! Reports the plan's warnings: in every proxy's log, and by the leader as Events.
 
 use crate::plan::Warning;
-use crate::watch::lead::Lead;
+use crate::watch::leader::LeaderElection;
 use http::Request;
 use kube::Client;
 use serde_json::{Value, json};
@@ -14,13 +14,12 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 const COMPONENT: &str = "raftsman-gateway";
 
-/// Logs a warning.
 pub fn log(warning: &Warning) {
     tracing::warn!(ingress = %warning.ingress, reason = warning.reason, "{}", warning.message);
 }
 
 /// Reports each warning when it appears, and then at intervals while it lasts.
-pub async fn record(client: &Client, lead: &Lead, mut planned: watch::Receiver<Vec<Warning>>) {
+pub async fn record(client: &Client, election: &LeaderElection, mut planned: watch::Receiver<Vec<Warning>>) {
     let mut logged = HashSet::new();
     let mut due: HashMap<Warning, Instant> = HashMap::new();
     while !matches!(tokio::time::timeout(RETRY_DELAY, planned.changed()).await, Ok(Err(_))) {
@@ -28,7 +27,7 @@ pub async fn record(client: &Client, lead: &Lead, mut planned: watch::Receiver<V
         warnings.difference(&logged).for_each(log);
         due.retain(|warning, at| warnings.contains(warning) && *at > Instant::now());
         for warning in &warnings {
-            if !lead.is_held() || due.contains_key(warning) {
+            if !election.is_leader() || due.contains_key(warning) {
                 continue;
             }
             let delay = match create(client, warning).await {

@@ -1,17 +1,17 @@
-//! The cluster's side: objects come in, plans follow, statuses go out.
+//! The control loop: watches objects, computes plans, and writes statuses.
 
 mod cluster;
 mod events;
-mod feed;
-mod lead;
+mod leader;
 mod objects;
+mod reflector;
 mod writer;
 
-pub use cluster::Cluster;
+pub use cluster::ClusterState;
 
-use crate::watch::feed::{Change, follow};
-use crate::watch::lead::Lead;
-use crate::watch::objects::{FOLLOWED, SLICES};
+use crate::watch::leader::LeaderElection;
+use crate::watch::objects::{ENDPOINT_SLICES, WATCHED_KINDS};
+use crate::watch::reflector::{Change, reflect};
 use anyhow::{Context as _, bail};
 use kube::Client;
 use parking_lot::Mutex;
@@ -22,69 +22,70 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// Objects that change together make one plan.
-const GATHER: Duration = Duration::from_millis(100);
+/// Batches changes that arrive close together into one plan.
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 
-/// Follows the cluster for as long as the process runs. `ready` is called when the first plan is in force.
-pub async fn run(client: Client, cluster: Arc<Cluster>, me: String, ready: impl Fn()) {
-    // Its end comes when each kind has been listed.
+/// Watches the cluster until the process exits. `ready` is called once the first plan is active.
+pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, ready: impl Fn()) {
+    // The channel closes when every kind has been listed.
     let (listing, mut listed) = mpsc::channel::<()>(1);
-    for followed in FOLLOWED {
+    for resource in WATCHED_KINDS {
         let (client, cluster, listing) = (client.clone(), Arc::clone(&cluster), Mutex::new(Some(listing.clone())));
         tokio::spawn(async move {
-            let tell = |change: Change| {
-                cluster.apply(|world| (followed.put)(world, change));
+            let on_change = |change: Change| {
+                cluster.apply(|cache| (resource.put)(cache, change));
                 listing.lock().take();
             };
-            follow(client, followed.wanted, tell).await;
+            reflect(client, resource.source, on_change).await;
         });
     }
     {
         let (client, cluster, listing) = (client.clone(), Arc::clone(&cluster), Mutex::new(Some(listing)));
         tokio::spawn(async move {
-            let tell = |change: Change| {
+            let on_change = |change: Change| {
                 cluster.apply_slices(change);
                 listing.lock().take();
             };
-            follow(client, SLICES, tell).await;
+            reflect(client, ENDPOINT_SLICES, on_change).await;
         });
     }
     let _ = listed.recv().await;
     let (statuses, planned) = watch::channel(Vec::new());
-    let (warnings, warned) = watch::channel(Vec::new());
-    let lead = Lead::default();
+    let (warnings, warnings_rx) = watch::channel(Vec::new());
+    let election = LeaderElection::default();
     let namespace = client.default_namespace().to_owned();
-    let leading = lead.run(client.clone(), &namespace, &me, || cluster.changed.notify_one());
-    let writing = writer::write(&client, &lead, planned, &cluster.changed);
-    let recording = events::record(&client, &lead, warned);
+    let leading = election.run(client.clone(), &namespace, &identity, || cluster.changed.notify_one());
+    let writing = writer::write(&client, &election, planned, &cluster.changed);
+    let recording = events::record(&client, &election, warnings_rx);
     let planning = async {
         loop {
             let planned = cluster.plan();
             statuses.send_replace(planned.0);
             warnings.send_replace(planned.1);
             ready();
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(DEBOUNCE_DELAY).await;
             cluster.changed.notified().await;
         }
     };
     tokio::join!(leading, writing, recording, planning);
 }
 
-/// Takes the objects of a file instead, as they are.
+/// Loads a static set of objects from a file instead of a cluster.
 ///
 /// # Errors
-/// The file cannot be read, or has what is not served here.
-pub fn read_file(cluster: &Cluster, path: &Path) -> anyhow::Result<()> {
-    let about = || path.display().to_string();
-    let text = std::fs::read_to_string(path).with_context(about)?;
+///
+/// Fails if the file cannot be read or contains an unsupported kind.
+pub fn read_file(cluster: &ClusterState, path: &Path) -> anyhow::Result<()> {
+    let context = || path.display().to_string();
+    let text = std::fs::read_to_string(path).with_context(context)?;
     for document in serde_yaml::Deserializer::from_str(&text) {
-        let object = Value::deserialize(document).with_context(about)?;
+        let object = Value::deserialize(document).with_context(context)?;
         let kind = object["kind"].as_str().unwrap_or_default().to_owned();
-        match FOLLOWED.iter().find(|followed| followed.kind == kind) {
-            Some(followed) => cluster.apply(|world| (followed.put)(world, Change::Put(object))),
+        match WATCHED_KINDS.iter().find(|resource| resource.kind == kind) {
+            Some(resource) => cluster.apply(|cache| (resource.put)(cache, Change::Put(object))),
             None if kind == "EndpointSlice" => cluster.apply_slices(Change::Put(object)),
             None if object.is_null() => {}
-            None => bail!("{}: a {kind:?} is nothing to a proxy", about()),
+            None => bail!("{}: unsupported kind {kind:?}", context()),
         }
     }
     cluster.plan().1.iter().for_each(events::log);

@@ -1,51 +1,50 @@
-//! Which kinds are followed, and where their objects go.
+//! The watched kinds, and where each is stored in the cache.
 
-use crate::plan::world::World;
+use crate::plan::cache::ObjectCache;
 use crate::watch::cluster::{put, put_certificates};
-use crate::watch::feed::{Change, Wanted};
+use crate::watch::reflector::{Change, ListWatch};
 
-/// A kind.
 #[derive(Clone, Copy)]
-pub struct Followed {
-    /// For files.
+pub struct WatchedKind {
+    /// Identifies objects read from a file.
     pub kind: &'static str,
-    /// For the API.
-    pub wanted: Wanted,
-    /// Into the world.
-    pub put: fn(&mut World, Change),
+    pub source: ListWatch,
+    /// Applies a change to the cache.
+    pub put: fn(&mut ObjectCache, Change),
 }
 
-const fn followed(kind: &'static str, path: &'static str, put: fn(&mut World, Change)) -> Followed {
-    Followed { kind, wanted: Wanted { path, fields: "" }, put }
+const fn watched(kind: &'static str, path: &'static str, put: fn(&mut ObjectCache, Change)) -> WatchedKind {
+    WatchedKind { kind, source: ListWatch { path, field_selector: "" }, put }
 }
 
-/// EndpointSlices come beside these, for they need no plan.
-pub const SLICES: Wanted = Wanted { path: "/apis/discovery.k8s.io/v1/endpointslices", fields: "" };
+/// Watched separately, because EndpointSlice changes need no new plan.
+pub const ENDPOINT_SLICES: ListWatch =
+    ListWatch { path: "/apis/discovery.k8s.io/v1/endpointslices", field_selector: "" };
 
-/// All that the plan depends on.
-pub const FOLLOWED: [Followed; 9] = [
-    followed("IngressClass", "/apis/networking.k8s.io/v1/ingressclasses", |world, change| {
-        put(&mut world.ingress_classes, change);
+/// Every kind that the plan depends on.
+pub const WATCHED_KINDS: [WatchedKind; 9] = [
+    watched("IngressClass", "/apis/networking.k8s.io/v1/ingressclasses", |cache, change| {
+        put(&mut cache.ingress_classes, change);
     }),
-    followed("Ingress", "/apis/networking.k8s.io/v1/ingresses", |world, change| put(&mut world.ingresses, change)),
-    followed("GatewayClass", "/apis/gateway.networking.k8s.io/v1/gatewayclasses", |world, change| {
-        put(&mut world.gateway_classes, change);
+    watched("Ingress", "/apis/networking.k8s.io/v1/ingresses", |cache, change| put(&mut cache.ingresses, change)),
+    watched("GatewayClass", "/apis/gateway.networking.k8s.io/v1/gatewayclasses", |cache, change| {
+        put(&mut cache.gateway_classes, change);
     }),
-    followed("Gateway", "/apis/gateway.networking.k8s.io/v1/gateways", |world, change| {
-        put(&mut world.gateways, change);
+    watched("Gateway", "/apis/gateway.networking.k8s.io/v1/gateways", |cache, change| {
+        put(&mut cache.gateways, change);
     }),
-    followed("HTTPRoute", "/apis/gateway.networking.k8s.io/v1/httproutes", |world, change| {
-        put(&mut world.routes, change);
+    watched("HTTPRoute", "/apis/gateway.networking.k8s.io/v1/httproutes", |cache, change| {
+        put(&mut cache.routes, change);
     }),
     // The version that every release of the Gateway API serves.
-    followed("ReferenceGrant", "/apis/gateway.networking.k8s.io/v1beta1/referencegrants", |world, change| {
-        put(&mut world.grants, change);
+    watched("ReferenceGrant", "/apis/gateway.networking.k8s.io/v1beta1/referencegrants", |cache, change| {
+        put(&mut cache.grants, change);
     }),
-    followed("Namespace", "/api/v1/namespaces", |world, change| put(&mut world.namespaces, change)),
-    followed("Service", "/api/v1/services", |world, change| put(&mut world.services, change)),
-    Followed {
+    watched("Namespace", "/api/v1/namespaces", |cache, change| put(&mut cache.namespaces, change)),
+    watched("Service", "/api/v1/services", |cache, change| put(&mut cache.services, change)),
+    WatchedKind {
         kind: "Secret",
-        wanted: Wanted { path: "/api/v1/secrets", fields: "type=kubernetes.io/tls" },
-        put: |world, change| put_certificates(&mut world.certificates, change),
+        source: ListWatch { path: "/api/v1/secrets", field_selector: "type=kubernetes.io/tls" },
+        put: |cache, change| put_certificates(&mut cache.certificates, change),
     },
 ];

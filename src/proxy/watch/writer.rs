@@ -1,9 +1,9 @@
-//! Writes statuses, each once.
+//! Writes status updates, skipping duplicates.
 
+use crate::plan::cache::Settings;
 use crate::plan::gateway::API;
 use crate::plan::status::StatusChange;
-use crate::plan::world::Settings;
-use crate::watch::lead::Lead;
+use crate::watch::leader::LeaderElection;
 use http::Request;
 use kube::Client;
 use serde_json::Value;
@@ -11,13 +11,13 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
-/// What a server keeps in other words than it was given is not written again and again.
-const AGAIN: Duration = Duration::from_secs(60);
-/// After an error.
-const PAUSE: Duration = Duration::from_secs(5);
+/// An identical status is not rewritten within this period. This prevents a write loop if the server normalizes the
+/// value.
+const DEDUP_PERIOD: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The class that Gateways name. It is made here, for no manifest can have an object of a kind that it defines itself.
-async fn make_class(client: &Client) -> Result<(), kube::Error> {
+/// Creates the GatewayClass. The manifest cannot, because it would contain an object of a kind that it defines itself.
+async fn ensure_gateway_class(client: &Client) -> Result<(), kube::Error> {
     let class = serde_json::json!({
         "apiVersion": "gateway.networking.k8s.io/v1",
         "kind": "GatewayClass",
@@ -28,22 +28,28 @@ async fn make_class(client: &Client) -> Result<(), kube::Error> {
     let request = request.body(class.to_string().into_bytes()).map_err(kube::Error::HttpError)?;
     match client.request::<Value>(request).await {
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-        made => made.map(drop),
+        result => result.map(drop),
     }
 }
 
-/// Writes what is planned while this proxy leads. After an error `changed` asks for another plan.
-pub async fn write(client: &Client, lead: &Lead, mut planned: watch::Receiver<Vec<StatusChange>>, changed: &Notify) {
+/// Writes the planned statuses while this proxy is the leader. After an error, notifies `changed` to request a new
+/// plan.
+pub async fn write(
+    client: &Client,
+    election: &LeaderElection,
+    mut planned: watch::Receiver<Vec<StatusChange>>,
+    changed: &Notify,
+) {
     let mut written: HashMap<String, (Value, Instant)> = HashMap::new();
     let mut has_class = false;
     while planned.changed().await.is_ok() {
         let changes = planned.borrow_and_update().clone();
-        if !lead.is_held() {
+        if !election.is_leader() {
             continue;
         }
-        // Without the Gateway API there is none, and that may come later.
-        has_class = has_class || make_class(client).await.is_ok();
-        written.retain(|_, (_, since)| since.elapsed() < AGAIN);
+        // This fails until the Gateway API is installed, which may happen later.
+        has_class = has_class || ensure_gateway_class(client).await.is_ok();
+        written.retain(|_, (_, since)| since.elapsed() < DEDUP_PERIOD);
         for change in changes {
             let path = path(&change);
             if written.get(&path).is_some_and(|(status, _)| *status == change.status) {
@@ -53,11 +59,11 @@ pub async fn write(client: &Client, lead: &Lead, mut planned: watch::Receiver<Ve
                 Ok(()) => {
                     written.insert(path, (change.status, Instant::now()));
                 }
-                // It is gone, or has changed: that is on its way here, and makes another plan.
+                // The object was deleted or modified; the watch event will trigger a new plan.
                 Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
                 Err(error) => {
                     tracing::warn!("{path}: {error}");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                     changed.notify_one();
                 }
             }

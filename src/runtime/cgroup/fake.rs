@@ -1,35 +1,33 @@
-//! Directories that look like cgroup mounts.
+//! Fake cgroup mounts in a temporary directory, for tests.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::cgroup::Hierarchies;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// How controllers are mounted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Each in a mount of its own.
+pub(crate) enum CgroupMode {
+    /// One mount per controller.
     V1,
-    /// All in one.
+    /// One unified mount.
     V2,
     /// Memory and pids in v2, the others in v1.
     Hybrid,
 }
 
-/// The mounts of a machine below a temporary directory.
-pub(crate) struct Fake {
+pub(crate) struct FakeCgroups {
     root: tempfile::TempDir,
     pub hierarchies: Hierarchies,
 }
 
-impl Fake {
-    pub(crate) fn new(kind: Kind) -> Self {
+impl FakeCgroups {
+    pub(crate) fn new(kind: CgroupMode) -> Self {
         let root = tempfile::tempdir().unwrap();
         let all = ["cpu", "cpuset", "memory", "pids"];
         let (v1, v2): (&[&str], Option<(&str, &[&str])>) = match kind {
-            Kind::V1 => (&all, None),
-            Kind::V2 => (&[], Some(("", &all))),
-            Kind::Hybrid => (&["cpu", "cpuset"], Some(("unified", &["memory", "pids"]))),
+            CgroupMode::V1 => (&all, None),
+            CgroupMode::V2 => (&[], Some(("", &all))),
+            CgroupMode::Hybrid => (&["cpu", "cpuset"], Some(("unified", &["memory", "pids"]))),
         };
         let mut mountinfo = String::new();
         for controller in v1 {
@@ -39,7 +37,7 @@ impl Fake {
         }
         if v1.contains(&"cpuset") {
             cpuset(&root.path().join("cpuset"), "0-1\n", "0\n");
-            // What the kernel makes with a group.
+            // Files that the kernel would create with the cgroup.
             fs::create_dir(root.path().join("cpuset/pod")).unwrap();
             cpuset(&root.path().join("cpuset/pod"), "\n", "\n");
         }
@@ -47,12 +45,12 @@ impl Fake {
             let mount = root.path().join(name);
             fs::create_dir_all(&mount).unwrap();
             fs::write(mount.join("cgroup.controllers"), format!("{}\n", controllers.join(" "))).unwrap();
-            // What the kernel makes with a group.
+            // Files that the kernel would create with the cgroup.
             fs::create_dir(mount.join("pod")).unwrap();
             fs::write(mount.join("pod/memory.swap.max"), "max\n").unwrap();
             mountinfo.push_str(&format!("1 0 0:1 / {} rw - cgroup2 cgroup2 rw\n", mount.display()));
         }
-        Self { hierarchies: Hierarchies::of(&mountinfo), root }
+        Self { hierarchies: Hierarchies::from_mountinfo(&mountinfo), root }
     }
 
     /// All files with their content, sorted.
@@ -63,12 +61,10 @@ impl Fake {
         found
     }
 
-    /// Where a file is.
     pub(crate) fn path(&self, path: &str) -> PathBuf {
         self.root.path().join(path)
     }
 
-    /// One file's content.
     pub(crate) fn read(&self, path: &str) -> String {
         fs::read_to_string(self.path(path)).unwrap()
     }

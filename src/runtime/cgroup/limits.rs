@@ -1,25 +1,22 @@
-//! Limits of a pod's group, and of groups in it that change while they are used.
+//! Writes resource limits to pod cgroups, and to container cgroups on resize.
 
-use crate::border::{Limits, PodSize, PodSpec};
 use crate::cgroup::Hierarchies;
-use crate::cgroup::mounts::below;
+use crate::cgroup::mounts::cgroup_path;
+use crate::interface::{Limits, PodSize, PodSpec};
 use std::fs;
 use std::io;
 
-/// CFS period of pods in microseconds.
-const PERIOD: u64 = 100_000;
-/// Most swap of a v2 group.
-const SWAP: &str = "memory.swap.max";
+const CFS_PERIOD_MICROS: u64 = 100_000;
+const SWAP_MAX_FILE: &str = "memory.swap.max";
 
-/// Files to write for a pod's group.
+/// The limits of a pod or container cgroup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct PodLimits {
     cpu_shares: Option<u64>,
     cpu_quota: Option<i64>,
     memory: Option<i64>,
     pids: Option<u64>,
-    /// The group is a container's.
-    container: bool,
+    is_container: bool,
 }
 
 impl From<&PodSpec> for PodLimits {
@@ -29,7 +26,7 @@ impl From<&PodSpec> for PodLimits {
             cpu_quota: spec.cpu_quota,
             memory: spec.memory,
             pids: spec.pids,
-            container: false,
+            is_container: false,
         }
     }
 }
@@ -43,34 +40,34 @@ impl From<PodSize> for PodLimits {
 impl From<&Limits> for PodLimits {
     fn from(limits: &Limits) -> Self {
         let Limits { cpu_shares, cpu_quota, memory, .. } = *limits;
-        Self { cpu_shares, cpu_quota, memory, pids: None, container: true }
+        Self { cpu_shares, cpu_quota, memory, pids: None, is_container: true }
     }
 }
 
 impl PodLimits {
-    /// What to write: controller, file, value.
+    /// The writes to make, as (controller, file, value).
     fn files(&self, v2: impl Fn(&str) -> bool) -> Vec<(&'static str, &'static str, String)> {
         let mut files = Vec::new();
         if let Some(shares) = self.cpu_shares {
             match v2("cpu") {
-                true if self.container => files.push(("cpu", "cpu.weight", container_weight(shares).to_string())),
+                true if self.is_container => files.push(("cpu", "cpu.weight", container_weight(shares).to_string())),
                 true => files.push(("cpu", "cpu.weight", weight(shares).to_string())),
                 false => files.push(("cpu", "cpu.shares", shares.to_string())),
             }
         }
         if let Some(quota) = self.cpu_quota.filter(|quota| *quota > 0) {
             match v2("cpu") {
-                true => files.push(("cpu", "cpu.max", format!("{quota} {PERIOD}"))),
+                true => files.push(("cpu", "cpu.max", format!("{quota} {CFS_PERIOD_MICROS}"))),
                 false => {
-                    files.push(("cpu", "cpu.cfs_period_us", PERIOD.to_string()));
+                    files.push(("cpu", "cpu.cfs_period_us", CFS_PERIOD_MICROS.to_string()));
                     files.push(("cpu", "cpu.cfs_quota_us", quota.to_string()));
                 }
             }
         }
         if v2("memory") {
-            // No pod swaps, whatever the machine does: who has used up its memory dies. Here, because libcgroups takes a limit
-            // of zero for none.
-            files.push(("memory", SWAP, "0".to_owned()));
+            // Pods never swap, whatever the host setting: exceeding the memory limit causes an OOM kill. Set here
+            // because libcgroups treats a limit of zero as unset.
+            files.push(("memory", SWAP_MAX_FILE, "0".to_owned()));
         }
         if let Some(memory) = self.memory.filter(|memory| *memory > 0) {
             let file = if v2("memory") { "memory.max" } else { "memory.limit_in_bytes" };
@@ -82,17 +79,17 @@ impl PodLimits {
         files
     }
 
-    /// Writes them to a group that exists.
+    /// Writes the limits to an existing cgroup.
     pub(crate) fn apply(&self, hierarchies: &Hierarchies, group: &str) -> io::Result<()> {
         let v2 = |name: &str| hierarchies.controller(name).is_some_and(|(_, v2)| v2);
         for (controller, file, value) in self.files(v2) {
             let (mount, _) = hierarchies.controller(controller).ok_or_else(|| {
-                io::Error::other(format!("this machine has no {controller} cgroup controller, which a limit needs"))
+                io::Error::other(format!("cannot apply limit: this host has no {controller} cgroup controller"))
             })?;
-            let directory = below(mount, group);
+            let directory = cgroup_path(mount, group);
             let path = directory.join(file);
-            // A kernel without swap has no such file, and containers have no group where v2 stands beside v1.
-            if !directory.exists() || file == SWAP && !path.exists() {
+            // A kernel without swap has no swap file, and on hybrid hosts containers have no v2 cgroup.
+            if !directory.exists() || file == SWAP_MAX_FILE && !path.exists() {
                 continue;
             }
             fs::write(&path, &value).map_err(|error| {
@@ -103,7 +100,7 @@ impl PodLimits {
     }
 }
 
-/// `cpu.weight` (1 to 10,000) of `cpu.shares` (2 to 262,144), KEP-2254.
+/// Converts `cpu.shares` (2 to 262,144) to `cpu.weight` (1 to 10,000), as in KEP-2254.
 fn weight(shares: u64) -> u64 {
     1 + (shares.clamp(2, 262_144) - 2) * 9_999 / 262_142
 }
@@ -120,7 +117,7 @@ fn container_weight(shares: u64) -> u64 {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::cgroup::fake::{Fake, Kind};
+    use crate::cgroup::fake::{CgroupMode, FakeCgroups};
 
     fn limits() -> PodLimits {
         PodLimits {
@@ -128,14 +125,14 @@ mod tests {
             cpu_quota: Some(50_000),
             memory: Some(1 << 20),
             pids: Some(99),
-            container: false,
+            is_container: false,
         }
     }
 
-    /// Limits of a pod with one processor's weight, half a processor at most, 1 MiB and 99 processes.
-    const GOLDEN: [(Kind, &[(&str, &str)]); 3] = [
+    /// Expected files for a pod with a request of one CPU and limits of half a CPU, 1 MiB and 99 processes.
+    const GOLDEN: [(CgroupMode, &[(&str, &str)]); 3] = [
         (
-            Kind::V1,
+            CgroupMode::V1,
             &[
                 ("cpu/pod/cpu.cfs_period_us", "100000"),
                 ("cpu/pod/cpu.cfs_quota_us", "50000"),
@@ -145,7 +142,7 @@ mod tests {
             ],
         ),
         (
-            Kind::V2,
+            CgroupMode::V2,
             &[
                 ("pod/cpu.max", "50000 100000"),
                 ("pod/cpu.weight", "39"),
@@ -155,8 +152,8 @@ mod tests {
             ],
         ),
         (
-            // v1, but for memory and pids.
-            Kind::Hybrid,
+            // v1, except for memory and pids.
+            CgroupMode::Hybrid,
             &[
                 ("cpu/pod/cpu.cfs_period_us", "100000"),
                 ("cpu/pod/cpu.cfs_quota_us", "50000"),
@@ -168,16 +165,16 @@ mod tests {
         ),
     ];
 
-    fn written(fake: &Fake, limits: &PodLimits) -> Vec<(String, String)> {
+    fn written(fake: &FakeCgroups, limits: &PodLimits) -> Vec<(String, String)> {
         let before = fake.files();
         limits.apply(&fake.hierarchies, "/pod").unwrap();
         fake.files().into_iter().filter(|file| !before.contains(file)).collect()
     }
 
     #[test]
-    fn what_is_written_where_in_each_hierarchy() {
+    fn writes_expected_files_in_each_mode() {
         for (kind, golden) in GOLDEN {
-            let fake = Fake::new(kind);
+            let fake = FakeCgroups::new(kind);
             fake.hierarchies.create("/pod", true).unwrap();
             let golden: Vec<_> = golden.iter().map(|(file, value)| ((*file).to_owned(), (*value).to_owned())).collect();
             assert_eq!(written(&fake, &limits()), golden, "{kind:?}");
@@ -185,26 +182,26 @@ mod tests {
     }
 
     #[test]
-    fn without_limits_no_pod_swaps_and_nothing_else_is_written() {
+    fn without_limits_only_swap_is_disabled() {
         let none = PodLimits { cpu_quota: Some(-1), memory: Some(0), ..PodLimits::default() };
         for (kind, file) in [
-            (Kind::V1, None),
-            (Kind::V2, Some("pod/memory.swap.max")),
-            (Kind::Hybrid, Some("unified/pod/memory.swap.max")),
+            (CgroupMode::V1, None),
+            (CgroupMode::V2, Some("pod/memory.swap.max")),
+            (CgroupMode::Hybrid, Some("unified/pod/memory.swap.max")),
         ] {
-            let fake = Fake::new(kind);
+            let fake = FakeCgroups::new(kind);
             fake.hierarchies.create("/pod", true).unwrap();
             let golden: Vec<_> = file.into_iter().map(|file| (file.to_owned(), "0".to_owned())).collect();
             assert_eq!(written(&fake, &none), golden, "{kind:?}");
         }
-        // A kernel without swap has no such file, and lets nobody make one.
-        let fake = Fake::new(Kind::V2);
+        // A kernel without swap has no such file, and it cannot be created.
+        let fake = FakeCgroups::new(CgroupMode::V2);
         fs::remove_file(fake.path("pod/memory.swap.max")).unwrap();
         assert_eq!(written(&fake, &none), []);
     }
 
     #[test]
-    fn a_missing_controller_is_named() {
+    fn error_names_missing_controller() {
         let error = limits().apply(&Hierarchies::default(), "/pod").unwrap_err().to_string();
         assert!(error.contains("no cpu cgroup controller"), "{error}");
     }

@@ -1,7 +1,7 @@
-//! Control groups of pods on v1, v2 and hybrid hosts: each controller where it is mounted.
+//! Pod cgroups on v1, v2 and hybrid hosts. Each controller is used wherever it is mounted.
 //!
-//! A container's own group is made by libcontainer from its OCI specification; here are the pod's groups above it, the
-//! group of the supervisors, reading what the OOM killer did, and removing.
+//! libcontainer creates a container's cgroup from its OCI spec. This module manages the pod cgroups above it and the
+//! supervisors' cgroup, reads OOM kill counts, and removes cgroups.
 
 #[cfg(test)]
 pub(crate) mod fake;
@@ -11,28 +11,28 @@ mod mounts;
 
 pub(crate) use freezer::Freezer;
 pub(crate) use limits::PodLimits;
-pub(crate) use mounts::{Hierarchies, below};
+pub(crate) use mounts::{Hierarchies, cgroup_path};
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Processes in a group and below it, in every hierarchy.
+/// The PIDs in a cgroup and its descendants, across all hierarchies.
 pub(crate) fn processes(hierarchies: &Hierarchies, group: &str) -> Vec<i32> {
     let mut pids: Vec<i32> =
-        hierarchies.paths(group).iter().flat_map(|path| tree(path)).flat_map(|path| own(&path)).collect();
+        hierarchies.paths(group).iter().flat_map(|path| tree(path)).flat_map(|path| direct_processes(&path)).collect();
     pids.sort_unstable();
     pids.dedup();
     pids
 }
 
-fn own(path: &Path) -> Vec<i32> {
+fn direct_processes(path: &Path) -> Vec<i32> {
     let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
     text.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 0).collect()
 }
 
-/// The group and all below it, the deepest first.
+/// The cgroup and its descendants, deepest first.
 fn tree(path: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     if let Ok(entries) = fs::read_dir(path) {
@@ -44,9 +44,9 @@ fn tree(path: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Sends KILL to everything in a group until nothing is left or the time is over.
-pub(crate) fn kill_all(hierarchies: &Hierarchies, group: &str, patience: Duration) -> io::Result<()> {
-    let deadline = Instant::now() + patience;
+/// Sends SIGKILL to every process in a cgroup until it is empty or the timeout expires.
+pub(crate) fn kill_all(hierarchies: &Hierarchies, group: &str, timeout: Duration) -> io::Result<()> {
+    let deadline = Instant::now() + timeout;
     loop {
         let pids = processes(hierarchies, group);
         if pids.is_empty() {
@@ -55,21 +55,21 @@ pub(crate) fn kill_all(hierarchies: &Hierarchies, group: &str, patience: Duratio
         for pid in &pids {
             crate::sys::kill_pid(*pid, libc::SIGKILL);
         }
-        // A frozen process (v1) dies only when it thaws, before it does anything else.
+        // On v1, a frozen process dies only once thawed; it runs no further code.
         hierarchies.paths(group).iter().flat_map(|path| tree(path)).for_each(|path| freezer::thaw_if_frozen(&path));
         if Instant::now() > deadline {
-            return Err(io::Error::other(format!("cgroup {group}: processes {pids:?} do not end")));
+            return Err(io::Error::other(format!("cgroup {group}: processes {pids:?} did not exit")));
         }
-        // The kernel tells of an empty v1 group by no event.
+        // v1 has no notification for an empty cgroup, so poll.
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Ends everything in a group and removes it, also what somebody was just starting there.
-pub(crate) fn clear(hierarchies: &Hierarchies, group: &str, patience: Duration) -> io::Result<()> {
-    let deadline = Instant::now() + patience;
+/// Kills all processes in a cgroup, including any that are just starting, and removes it.
+pub(crate) fn kill_and_remove(hierarchies: &Hierarchies, group: &str, timeout: Duration) -> io::Result<()> {
+    let deadline = Instant::now() + timeout;
     loop {
-        let killed = kill_all(hierarchies, group, patience);
+        let killed = kill_all(hierarchies, group, timeout);
         let removed = remove(hierarchies, group);
         if removed.is_ok() || Instant::now() > deadline || processes(hierarchies, group).is_empty() {
             return killed.and(removed);
@@ -77,10 +77,10 @@ pub(crate) fn clear(hierarchies: &Hierarchies, group: &str, patience: Duration) 
     }
 }
 
-/// Removes a group with all below it from every hierarchy; what cannot be removed keeps nothing else. Its last processes may
-/// take a moment to leave.
+/// Removes a cgroup and its descendants from every hierarchy, continuing past failures. Retries while the last
+/// processes exit.
 pub(crate) fn remove(hierarchies: &Hierarchies, group: &str) -> io::Result<()> {
-    // Two seconds of tries, not of time: a machine that stood still meanwhile has let nobody leave.
+    // About two seconds, counted in tries rather than by the clock: while the host is paused, no process can exit.
     let mut tries = 400;
     let mut removed = Ok(());
     for path in hierarchies.paths(group).iter().flat_map(|path| tree(path)) {
@@ -103,38 +103,39 @@ pub(crate) fn remove(hierarchies: &Hierarchies, group: &str) -> io::Result<()> {
     removed
 }
 
-/// Removes the groups above a removed one that have become empty.
+/// Removes the empty ancestors of a removed cgroup.
 pub(crate) fn remove_empty_parents(hierarchies: &Hierarchies, group: &str) {
     let mut parent = Path::new(group).parent();
-    while let Some(above) = parent.and_then(Path::to_str).filter(|above| above.len() > 1) {
-        for path in hierarchies.paths(above) {
-            // Refused while it has groups or processes.
+    while let Some(ancestor) = parent.and_then(Path::to_str).filter(|ancestor| ancestor.len() > 1) {
+        for path in hierarchies.paths(ancestor) {
+            // Fails if the cgroup has children or processes.
             let _ = fs::remove_dir(path);
         }
-        parent = Path::new(above).parent();
+        parent = Path::new(ancestor).parent();
     }
 }
 
-/// The memory that a group uses, in bytes.
-pub(crate) fn memory_in_use(hierarchies: &Hierarchies, group: &str) -> Option<u64> {
+/// Memory usage of a cgroup, in bytes.
+pub(crate) fn memory_usage(hierarchies: &Hierarchies, group: &str) -> Option<u64> {
     let (mount, v2) = hierarchies.controller("memory")?;
     let file = if v2 { "memory.current" } else { "memory.usage_in_bytes" };
-    fs::read_to_string(mounts::below(mount, group).join(file)).ok()?.trim().parse().ok()
+    fs::read_to_string(mounts::cgroup_path(mount, group).join(file)).ok()?.trim().parse().ok()
 }
 
-/// How many processes and threads a group has; 0 where nobody counts them.
-pub(crate) fn tasks(hierarchies: &Hierarchies, group: &str) -> u64 {
-    let count = |mount| fs::read_to_string(mounts::below(mount, group).join("pids.current")).ok()?.trim().parse().ok();
+/// The number of processes and threads in a cgroup, or 0 without a pids controller.
+pub(crate) fn task_count(hierarchies: &Hierarchies, group: &str) -> u64 {
+    let count =
+        |mount| fs::read_to_string(mounts::cgroup_path(mount, group).join("pids.current")).ok()?.trim().parse().ok();
     hierarchies.controller("pids").and_then(|(mount, _)| count(mount)).unwrap_or(0)
 }
 
-/// How many processes of a group the OOM killer has killed.
+/// The number of OOM kills in a cgroup.
 pub(crate) fn oom_kills(hierarchies: &Hierarchies, group: &str) -> u64 {
     let Some((mount, v2)) = hierarchies.controller("memory") else {
         return 0;
     };
     let file = if v2 { "memory.events" } else { "memory.oom_control" };
-    let text = fs::read_to_string(mounts::below(mount, group).join(file)).unwrap_or_default();
+    let text = fs::read_to_string(mounts::cgroup_path(mount, group).join(file)).unwrap_or_default();
     parse_oom(&text)
 }
 
@@ -147,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_both_versions() {
+    fn parses_oom_count_of_v1_and_v2() {
         assert_eq!(parse_oom("oom_kill_disable 0\nunder_oom 0\noom_kill 3\n"), 3);
         assert_eq!(parse_oom("low 0\nhigh 0\nmax 12\noom 2\noom_kill 1\noom_group_kill 0\n"), 1);
         assert_eq!(parse_oom(""), 0);

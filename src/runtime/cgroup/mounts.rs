@@ -1,12 +1,12 @@
-//! Where each controller is mounted.
+//! Discovers where each cgroup controller is mounted.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The controllers of v1 that libcgroups makes groups in.
-const OF_CONTAINERS: [&str; 12] = [
+/// The v1 controllers in which libcgroups creates container cgroups.
+const CONTAINER_CONTROLLERS: [&str; 12] = [
     "blkio",
     "cpu",
     "cpuacct",
@@ -21,7 +21,7 @@ const OF_CONTAINERS: [&str; 12] = [
     "pids",
 ];
 
-/// The cgroup mounts of this machine.
+/// The cgroup mounts of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Hierarchies {
     /// v1 controller (or `name=…`) → its mount.
@@ -33,11 +33,11 @@ pub(crate) struct Hierarchies {
 impl Hierarchies {
     /// Reads this process's mounts.
     pub(crate) fn detect() -> io::Result<Self> {
-        Ok(Self::of(&fs::read_to_string("/proc/self/mountinfo")?))
+        Ok(Self::from_mountinfo(&fs::read_to_string("/proc/self/mountinfo")?))
     }
 
-    /// Those of a mountinfo; v2 says itself which controllers it has.
-    pub(super) fn of(mountinfo: &str) -> Self {
+    /// Parses mountinfo and reads the v2 controllers from `cgroup.controllers`.
+    pub(super) fn from_mountinfo(mountinfo: &str) -> Self {
         let mut found = Self::parse(mountinfo);
         if let Some((mount, controllers)) = &mut found.v2 {
             let text = fs::read_to_string(mount.join("cgroup.controllers")).unwrap_or_default();
@@ -78,19 +78,19 @@ impl Hierarchies {
             return Some((mount, false));
         }
         let (mount, controllers) = self.v2.as_ref()?;
-        controllers.iter().any(|have| have == name).then_some((mount.as_path(), true))
+        controllers.iter().any(|available| available == name).then_some((mount.as_path(), true))
     }
 
-    /// Those of `names` that are in v2 while the machine has v1 too. Containers go into the groups of v1 there, so nothing
-    /// could limit them by these.
-    pub(crate) fn out_of_reach<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
-        let apart = |name: &&&str| !self.unified() && self.controller(name).is_some_and(|(_, v2)| v2);
-        names.iter().filter(apart).copied().collect()
+    /// The controllers among `names` that are in v2 on a hybrid host. Containers join only the v1 cgroups there, so
+    /// these controllers cannot limit them.
+    pub(crate) fn unusable_controllers<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
+        let v2_only = |name: &&&str| !self.is_unified() && self.controller(name).is_some_and(|(_, v2)| v2);
+        names.iter().filter(v2_only).copied().collect()
     }
 
-    /// The mounts of v1 in which every container has a group of its own.
+    /// The v1 mounts in which each container gets a cgroup.
     pub(crate) fn v1_mounts(&self) -> Vec<PathBuf> {
-        let known = |name: &&String| OF_CONTAINERS.contains(&name.as_str());
+        let known = |name: &&String| CONTAINER_CONTROLLERS.contains(&name.as_str());
         let mut mounts: Vec<PathBuf> =
             self.v1.keys().filter(known).filter_map(|name| self.v1.get(name).cloned()).collect();
         mounts.sort();
@@ -98,19 +98,19 @@ impl Hierarchies {
         mounts
     }
 
-    /// The mount of v2, whatever controllers it has.
+    /// The v2 mount, even if it has no controllers.
     pub(crate) fn v2_mount(&self) -> Option<&Path> {
         self.v2.as_ref().map(|(mount, _)| mount.as_path())
     }
 
-    /// The machine has v2 alone.
-    pub(crate) fn unified(&self) -> bool {
+    /// Whether the host has only cgroup v2.
+    pub(crate) fn is_unified(&self) -> bool {
         self.v1.is_empty() && self.v2.is_some()
     }
 
-    /// Containers can die of memory as a whole: v2 alone has `memory.oom.group`.
-    pub(crate) fn oom_groups(&self) -> bool {
-        self.unified() && self.controller("memory").is_some()
+    /// Whether an OOM kill can take a whole container (`memory.oom.group`, v2 only).
+    pub(crate) fn supports_oom_group(&self) -> bool {
+        self.is_unified() && self.controller("memory").is_some()
     }
 
     /// A group's directory in every hierarchy.
@@ -118,43 +118,43 @@ impl Hierarchies {
         let mut mounts: Vec<&PathBuf> = self.v1.values().chain(self.v2.iter().map(|(mount, _)| mount)).collect();
         mounts.sort();
         mounts.dedup();
-        mounts.into_iter().map(|mount| below(mount, group)).collect()
+        mounts.into_iter().map(|mount| cgroup_path(mount, group)).collect()
     }
 
-    /// Makes a group in every hierarchy. With `delegate`, groups below it may have limits (v2 `subtree_control`).
+    /// Creates a cgroup in every hierarchy. With `delegate`, its children can have limits (v2 `subtree_control`).
     pub(crate) fn create(&self, group: &str, delegate: bool) -> io::Result<()> {
         for path in self.paths(group) {
             fs::create_dir_all(&path)
-                .map_err(|error| io::Error::new(error.kind(), format!("make cgroup {}: {error}", path.display())))?;
+                .map_err(|error| io::Error::new(error.kind(), format!("create cgroup {}: {error}", path.display())))?;
         }
-        self.fill_cpuset(group)?;
+        self.inherit_cpuset(group)?;
         if let Some((mount, controllers)) = &self.v2 {
             let mut path = mount.clone();
             let mut parts: Vec<&str> = group.split('/').filter(|part| !part.is_empty()).collect();
             if !delegate {
                 parts.pop();
             }
-            enable(&path, controllers);
+            enable_controllers(&path, controllers);
             for part in parts {
                 path.push(part);
-                enable(&path, controllers);
+                enable_controllers(&path, controllers);
             }
         }
         Ok(())
     }
 
-    /// A v1 cpuset group takes no process before it has processors and memory nodes.
-    fn fill_cpuset(&self, group: &str) -> io::Result<()> {
+    /// A v1 cpuset cgroup accepts no process until it has CPUs and memory nodes.
+    fn inherit_cpuset(&self, group: &str) -> io::Result<()> {
         let Some((mount, false)) = self.controller("cpuset") else {
             return Ok(());
         };
         let mut path = mount.to_owned();
         for part in group.split('/').filter(|part| !part.is_empty()) {
-            let above = path.clone();
+            let parent = path.clone();
             path.push(part);
             for file in ["cpuset.cpus", "cpuset.mems"] {
                 if fs::read_to_string(path.join(file))?.trim().is_empty() {
-                    fs::write(path.join(file), fs::read_to_string(above.join(file))?)?;
+                    fs::write(path.join(file), fs::read_to_string(parent.join(file))?)?;
                 }
             }
         }
@@ -171,15 +171,15 @@ impl Hierarchies {
     }
 }
 
-/// Controllers that cannot be delegated here are found out when a limit needs them.
-fn enable(path: &Path, controllers: &[String]) {
+/// Ignores errors: a controller that cannot be delegated is reported when a limit needs it.
+fn enable_controllers(path: &Path, controllers: &[String]) {
     for controller in controllers {
         let _ = fs::write(path.join("cgroup.subtree_control"), format!("+{controller}"));
     }
 }
 
 /// A group's directory below a mount.
-pub(crate) fn below(mount: &Path, group: &str) -> PathBuf {
+pub(crate) fn cgroup_path(mount: &Path, group: &str) -> PathBuf {
     mount.join(group.trim_start_matches('/'))
 }
 
@@ -187,7 +187,7 @@ pub(crate) fn below(mount: &Path, group: &str) -> PathBuf {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::cgroup::fake::{Fake, Kind};
+    use crate::cgroup::fake::{CgroupMode, FakeCgroups};
 
     const HYBRID: &str = "\
 31 23 0:28 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755
@@ -198,7 +198,7 @@ mod tests {
 ";
 
     #[test]
-    fn each_controller_where_it_is_mounted() {
+    fn finds_mount_of_each_controller() {
         let mut found = Hierarchies::parse(HYBRID);
         found.v2.as_mut().unwrap().1 = vec!["pids".to_owned(), "memory".to_owned()];
         assert_eq!(found.controller("cpu"), Some((Path::new("/sys/fs/cgroup/cpu,cpuacct"), false)));
@@ -207,26 +207,29 @@ mod tests {
         assert_eq!(found.controller("hugetlb"), None);
         assert_eq!(found.paths("/a/b").len(), 4);
         assert_eq!(found.v1_mounts(), ["/sys/fs/cgroup/cpu,cpuacct", "/sys/fs/cgroup/memory"].map(PathBuf::from));
-        assert!(!found.unified());
+        assert!(!found.is_unified());
     }
 
     #[test]
-    fn groups_are_made_everywhere_and_delegated_in_v2() {
-        let delegated = |fake: &Fake, path: &str| fake.read(&format!("{path}cgroup.subtree_control"));
-        let v2 = Fake::new(Kind::V2);
+    fn creates_cgroups_in_all_hierarchies_and_delegates_on_v2() {
+        let delegated = |fake: &FakeCgroups, path: &str| fake.read(&format!("{path}cgroup.subtree_control"));
+        let v2 = FakeCgroups::new(CgroupMode::V2);
         v2.hierarchies.create("/pod", true).unwrap();
-        // A file of a fake keeps the last word only.
+        // A fake control file keeps only the last write.
         assert_eq!((delegated(&v2, "").as_str(), delegated(&v2, "pod/").as_str()), ("+pids", "+pids"));
         v2.hierarchies.create("/pod/leaf", false).unwrap();
-        assert!(!v2.files().iter().any(|(name, _)| name == "pod/leaf/cgroup.subtree_control"), "it takes processes");
-        let v1 = Fake::new(Kind::V1);
+        assert!(
+            !v2.files().iter().any(|(name, _)| name == "pod/leaf/cgroup.subtree_control"),
+            "a leaf must accept processes"
+        );
+        let v1 = FakeCgroups::new(CgroupMode::V1);
         v1.hierarchies.create("/pod", true).unwrap();
         assert_eq!(
             (v1.read("cpuset/pod/cpuset.cpus"), v1.read("cpuset/pod/cpuset.mems")),
             ("0-1\n".into(), "0\n".into())
         );
         assert!(!v1.files().iter().any(|(name, _)| name.ends_with("subtree_control")));
-        let hybrid = Fake::new(Kind::Hybrid);
+        let hybrid = FakeCgroups::new(CgroupMode::Hybrid);
         hybrid.hierarchies.create("/pod", true).unwrap();
         hybrid.hierarchies.enter("/pod", 77).unwrap();
         for mount in ["cpu", "cpuset", "unified"] {
@@ -235,25 +238,28 @@ mod tests {
     }
 
     #[test]
-    fn controllers_apart_from_the_others_are_named() {
-        let apart = |kind| Fake::new(kind).hierarchies.out_of_reach(&["memory", "cpu", "pids"]);
-        assert_eq!(apart(Kind::Hybrid), ["memory", "pids"]);
-        assert_eq!((apart(Kind::V1), apart(Kind::V2)), (Vec::new(), Vec::new()));
+    fn lists_v2_controllers_of_hybrid_host_as_unusable() {
+        let v2_only = |kind| FakeCgroups::new(kind).hierarchies.unusable_controllers(&["memory", "cpu", "pids"]);
+        assert_eq!(v2_only(CgroupMode::Hybrid), ["memory", "pids"]);
+        assert_eq!((v2_only(CgroupMode::V1), v2_only(CgroupMode::V2)), (Vec::new(), Vec::new()));
     }
 
     #[test]
-    fn containers_die_as_a_whole_where_v2_is_alone_and_has_memory() {
-        let whole = |kind| Fake::new(kind).hierarchies.oom_groups();
-        assert_eq!([whole(Kind::V1), whole(Kind::V2), whole(Kind::Hybrid)], [false, true, false]);
+    fn oom_group_needs_pure_v2_with_memory_controller() {
+        let supported = |kind| FakeCgroups::new(kind).hierarchies.supports_oom_group();
+        assert_eq!(
+            [supported(CgroupMode::V1), supported(CgroupMode::V2), supported(CgroupMode::Hybrid)],
+            [false, true, false]
+        );
         let bare = Hierarchies::parse("30 23 0:28 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n");
-        assert!(bare.unified() && !bare.oom_groups());
+        assert!(bare.is_unified() && !bare.supports_oom_group());
     }
 
     #[test]
-    fn v2_alone() {
+    fn detects_pure_v2() {
         let found =
             Hierarchies::parse("30 23 0:28 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n");
-        assert!(found.unified());
+        assert!(found.is_unified());
         assert_eq!(found.paths("/x"), [PathBuf::from("/sys/fs/cgroup/x")]);
     }
 }

@@ -1,75 +1,76 @@
-//! Who may use an image that is here already. As the kubelet: what a pod's secret opened is not given to a pod that could not have
-//! pulled it.
+//! Access control for cached images. As in the kubelet, an image pulled with a pod's pull secret is not available to
+//! pods that could not have pulled it.
 
-use crate::border::{PullSecret, RuntimeError};
-use crate::images::disk;
+use crate::images::io_error;
 use crate::images::layout::{Layout, RefRecord};
 use crate::images::reference::repository;
-use crate::images::registry::{Candidate, Holder, of_secrets};
+use crate::images::registry::{Credential, SecretRef, keyring_from_secrets};
+use crate::interface::{PullSecret, RuntimeError};
 use crate::supervisor::record;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// More secrets than these are not kept: a pod with another one pulls again, which costs one question.
-const MOST: usize = 100;
+/// Limit on remembered secrets per image. A pod with a further secret pulls again, which costs one registry request.
+const MAX_SECRETS: usize = 100;
 
-/// Who may use an image of one repository.
+/// The pods that may use an image of one repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Access {
-    /// Every pod: the registry gave it to anybody, or to this machine.
+    /// All pods may use the image: it was pulled anonymously or with the host's credentials.
     everybody: bool,
-    /// And every other machine: it was anybody.
+    /// The image was pulled anonymously, so it may also be served to peers.
     anybody: bool,
-    /// Pods that have one of these.
-    secrets: Vec<Key>,
+    /// Pods with one of these secrets may use the image.
+    secrets: Vec<SecretRecord>,
 }
 
-/// A secret that has opened it, and with what.
+/// A pull secret that the registry accepted, with the hash of its credentials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Key {
+struct SecretRecord {
     #[serde(flatten)]
-    holder: Holder,
+    holder: SecretRef,
     hash: String,
 }
 
-impl Key {
-    fn of(candidate: &Candidate) -> Option<Self> {
-        Some(Self { holder: candidate.holder.clone()?, hash: candidate.login.hash() })
+impl SecretRecord {
+    fn from_candidate(candidate: &Credential) -> Option<Self> {
+        Some(Self { holder: candidate.secret.clone()?, hash: candidate.login.hash() })
     }
 }
 
 impl Access {
-    /// The registry has just given it to these credentials, or to nobody in particular.
-    pub(crate) fn given_to(&mut self, candidate: Option<&Candidate>) {
-        match candidate.and_then(Key::of) {
+    /// Records a successful pull with these credentials, or an anonymous one if `None`.
+    pub(crate) fn record_pull(&mut self, candidate: Option<&Credential>) {
+        match candidate.and_then(SecretRecord::from_candidate) {
             None => {
-                let anybody = self.anybody || candidate.is_none();
-                *self = Self { everybody: true, anybody, secrets: Vec::new() };
+                let anonymous = self.anybody || candidate.is_none();
+                *self = Self { everybody: true, anybody: anonymous, secrets: Vec::new() };
             }
             Some(_) if self.everybody => {}
             Some(key) => {
                 self.secrets.retain(|known| known.holder != key.holder);
-                if self.secrets.len() < MOST {
+                if self.secrets.len() < MAX_SECRETS {
                     self.secrets.push(key);
                 }
             }
         }
     }
 
-    /// Whether a pod with these credentials may use it. A secret may have got new content, and another one have the same: both are
-    /// remembered.
-    fn admits(&mut self, offered: &[Candidate]) -> bool {
+    /// Whether a pod with these credentials may use the image. Matches on either the secret's identity or its content,
+    /// and remembers the match, so rotated and copied secrets both work.
+    fn admits(&mut self, offered: &[Credential]) -> bool {
         if self.everybody {
             return true;
         }
-        let known = |candidate: &&Candidate| {
-            let key = Key::of(candidate);
-            let same =
-                |key: &Key| self.secrets.iter().any(|known| known.hash == key.hash || known.holder == key.holder);
+        let known = |candidate: &&Credential| {
+            let key = SecretRecord::from_candidate(candidate);
+            let same = |key: &SecretRecord| {
+                self.secrets.iter().any(|known| known.hash == key.hash || known.holder == key.holder)
+            };
             key.as_ref().is_some_and(same)
         };
         let Some(candidate) = offered.iter().find(known) else { return false };
-        self.given_to(Some(candidate));
+        self.record_pull(Some(candidate));
         true
     }
 }
@@ -80,26 +81,26 @@ impl Layout {
         self.directory("access").join(format!("{name}.json"))
     }
 
-    /// Records that a registry gave an image to these credentials.
-    pub(crate) fn put_access(&self, record: &RefRecord, candidate: Option<&Candidate>) -> Result<(), RuntimeError> {
+    /// Records that the image was pulled with these credentials.
+    pub(crate) fn put_access(&self, record: &RefRecord, candidate: Option<&Credential>) -> Result<(), RuntimeError> {
         let file = self.access_file(&record.reference, &record.image);
         let before: Option<Access> = record::read(&file).ok().flatten();
         let mut access = before.clone().unwrap_or_default();
-        access.given_to(candidate);
+        access.record_pull(candidate);
         if before.as_ref() == Some(&access) {
             return Ok(());
         }
-        record::write(&file, &access).map_err(disk("image access"))
+        record::write(&file, &access).map_err(io_error("image access"))
     }
 
-    /// Whether other machines may have it that have shown a registry nothing.
-    pub(crate) fn is_for_anybody(&self, record: &RefRecord) -> bool {
+    /// Whether the image may be served to peers that have not authenticated to a registry.
+    pub(crate) fn is_public(&self, record: &RefRecord) -> bool {
         let file = self.access_file(&record.reference, &record.image);
         !record.pulled
             || record::read(&file).is_ok_and(|access: Option<Access>| access.is_none_or(|access| access.anybody))
     }
 
-    /// Whether a pod with these secrets may use what a reference stands for.
+    /// Whether a pod with these secrets may use the referenced image.
     pub(crate) fn admits(&self, record: &RefRecord, secrets: &[PullSecret]) -> bool {
         if !record.pulled {
             return true;
@@ -107,15 +108,15 @@ impl Layout {
         let file = self.access_file(&record.reference, &record.image);
         let mut access: Access = match record::read(&file) {
             Ok(Some(access)) => access,
-            // It was pulled by a version that had no credentials to show.
+            // Pulled by an earlier version that did not support credentials.
             Ok(None) => return true,
             Err(_) => return false,
         };
         let before = access.clone();
-        let offered = of_secrets(secrets, &mut Vec::new()).lookup(repository(&record.reference));
+        let offered = keyring_from_secrets(secrets, &mut Vec::new()).lookup(repository(&record.reference));
         let admitted = access.admits(&offered);
         if access != before {
-            // Without this the pod is asked for its secret again.
+            // If this write fails, the pod's secret is just verified again.
             let _ = record::write(&file, &access);
         }
         admitted
@@ -132,12 +133,12 @@ mod tests {
         PullSecret { name: name.to_owned(), uid: uid.to_owned(), config: config.into_bytes() }
     }
 
-    fn candidate(secret: &PullSecret) -> Candidate {
-        of_secrets(std::slice::from_ref(secret), &mut Vec::new()).lookup("r.example.com/a").remove(0)
+    fn candidate(secret: &PullSecret) -> Credential {
+        keyring_from_secrets(std::slice::from_ref(secret), &mut Vec::new()).lookup("r.example.com/a").remove(0)
     }
 
     #[test]
-    fn only_who_could_have_pulled_it_gets_it() {
+    fn admits_only_pods_that_could_have_pulled() {
         let dir = tempfile::tempdir().unwrap();
         let layout = Layout::open(dir.path()).unwrap();
         let record = |reference: &str, pulled| RefRecord {
@@ -148,26 +149,29 @@ mod tests {
             pulled,
         };
         let image = record("r.example.com/a:1", true);
-        assert!(layout.admits(&image, &[]), "of an earlier version");
+        assert!(layout.admits(&image, &[]), "pulled by an earlier version");
         let first = secret("default/a", "1", "old");
         layout.put_access(&image, Some(&candidate(&first))).unwrap();
         assert!(layout.admits(&image, std::slice::from_ref(&first)));
         assert!(!layout.admits(&image, &[]));
         assert!(!layout.admits(&image, &[secret("other/a", "2", "guess")]));
-        assert!(layout.admits(&record("r.example.com/a:2", true), std::slice::from_ref(&first)), "another tag of it");
-        assert!(layout.admits(&record("r.example.com/b:1", true), &[]), "another repository has its own");
-        assert!(layout.admits(&record("r.example.com/a:1", false), &[]), "it was loaded");
-        // The same credentials in another namespace, which then change there, and in the first secret.
+        assert!(
+            layout.admits(&record("r.example.com/a:2", true), std::slice::from_ref(&first)),
+            "another tag of the same repository"
+        );
+        assert!(layout.admits(&record("r.example.com/b:1", true), &[]), "access is tracked per repository");
+        assert!(layout.admits(&record("r.example.com/a:1", false), &[]), "loaded from an archive");
+        // The same credentials in another namespace; then rotated there, and in the first secret.
         assert!(layout.admits(&image, &[secret("other/b", "3", "old")]));
         assert!(layout.admits(&image, &[secret("other/b", "3", "new")]));
         assert!(layout.admits(&image, &[secret("third/c", "4", "new")]));
         assert!(layout.admits(&image, &[secret("default/a", "1", "newer")]));
         assert!(!layout.admits(&image, &[secret("default/a", "made anew", "wrong")]));
         layout.put_access(&image, None).unwrap();
-        assert!(layout.admits(&image, &[]), "the registry gives it to anybody now");
-        assert!(layout.is_for_anybody(&image));
-        let own = record("r.example.com/c:1", true);
-        layout.put_access(&own, Some(&Candidate { holder: None, ..candidate(&first) })).unwrap();
-        assert!(layout.admits(&own, &[]) && !layout.is_for_anybody(&own), "with the machine's credentials");
+        assert!(layout.admits(&image, &[]), "now pulled anonymously");
+        assert!(layout.is_public(&image));
+        let private = record("r.example.com/c:1", true);
+        layout.put_access(&private, Some(&Credential { secret: None, ..candidate(&first) })).unwrap();
+        assert!(layout.admits(&private, &[]) && !layout.is_public(&private), "with the machine's credentials");
     }
 }

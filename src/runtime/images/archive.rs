@@ -1,10 +1,10 @@
-//! Archives: OCI image layouts in a tar, and what `docker save` writes. Plain, gzip or zstd.
+//! Image import from OCI layout tars and `docker save` archives, uncompressed, gzip or zstd.
 
-use crate::border::RuntimeError;
 use crate::images::layout::{RefRecord, parse};
 use crate::images::model::{Descriptor, Index, Manifest};
 use crate::images::store::decompressed;
-use crate::images::{ImageStore, disk, reference};
+use crate::images::{ImageStore, io_error, reference};
+use crate::interface::RuntimeError;
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::fs::File;
@@ -12,16 +12,16 @@ use std::io::Read;
 use std::path::Path;
 
 /// Full name of an image (containerd's annotation).
-const NAME: &str = "io.containerd.image.name";
+const NAME_ANNOTATION: &str = "io.containerd.image.name";
 /// Name or tag of an image (OCI image-spec, annotations).
-const REF_NAME: &str = "org.opencontainers.image.ref.name";
+const REF_NAME_ANNOTATION: &str = "org.opencontainers.image.ref.name";
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
-const DEEPEST_INDEX: u32 = 4;
+const MAX_INDEX_DEPTH: u32 = 4;
 
 /// One image in `manifest.json` of `docker save`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Saved {
+struct DockerSaveEntry {
     config: String,
     #[serde(default)]
     repo_tags: Option<Vec<String>>,
@@ -31,25 +31,25 @@ struct Saved {
 
 /// The files of an archive, already in the store.
 #[derive(Default)]
-struct Files {
+struct ArchiveFiles {
     /// Path in the archive → digest and size.
     stored: HashMap<String, (String, u64)>,
 }
 
 /// Loads every image of an archive.
 pub(crate) fn load(store: &ImageStore, path: &Path) -> Result<Vec<String>, RuntimeError> {
-    let what = format!("image archive {}", path.display());
-    let file = File::open(path).map_err(|error| RuntimeError::Invalid(format!("{what}: {error}")))?;
-    load_from(store, &what, file)
+    let context = format!("image archive {}", path.display());
+    let file = File::open(path).map_err(|error| RuntimeError::Invalid(format!("{context}: {error}")))?;
+    load_from(store, &context, file)
 }
 
-/// The same, of what is read from anywhere; `what` it is in errors.
+/// Loads every image of a streamed archive. `context` prefixes error messages.
 pub(crate) fn load_from(
     store: &ImageStore,
-    what: &str,
+    context: &str,
     archive: impl Read + Send + 'static,
 ) -> Result<Vec<String>, RuntimeError> {
-    let invalid = |problem: &str| RuntimeError::Invalid(format!("{what}: {problem}"));
+    let invalid = |problem: &str| RuntimeError::Invalid(format!("{context}: {problem}"));
     let _lock = store.layout().lock("store", false)?;
     let stream = decompressed(archive).map_err(|error| invalid(&error.to_string()))?;
     let files = spool(store, stream).map_err(|error| invalid(&error.to_string()))?;
@@ -58,28 +58,28 @@ pub(crate) fn load_from(
     if let Some((digest, _)) = files.stored.get("index.json") {
         let index: Index = parse(&store.layout().read_blob(digest)?, "index.json")?;
         for descriptor in &index.manifests {
-            load_descriptor(store, descriptor, &descriptor.annotations, DEEPEST_INDEX, &mut names)?;
+            load_descriptor(store, descriptor, &descriptor.annotations, MAX_INDEX_DEPTH, &mut names)?;
         }
     } else if let Some((digest, _)) = files.stored.get("manifest.json") {
-        let saved: Vec<Saved> = parse(&store.layout().read_blob(digest)?, "manifest.json")?;
+        let saved: Vec<DockerSaveEntry> = parse(&store.layout().read_blob(digest)?, "manifest.json")?;
         for image in &saved {
-            load_saved(store, &files, image, &mut names).map_err(|error| invalid(&error.to_string()))?;
+            load_docker_save(store, &files, image, &mut names).map_err(|error| invalid(&error.to_string()))?;
         }
     } else {
-        return Err(invalid("it has neither index.json (OCI layout) nor manifest.json (docker save)"));
+        return Err(invalid("contains neither index.json (OCI layout) nor manifest.json (docker save)"));
     }
     if names.is_empty() {
-        return Err(invalid("it has no image for this machine's platform"));
+        return Err(invalid("contains no image for this host's platform"));
     }
     Ok(names)
 }
 
-fn spool(store: &ImageStore, stream: impl Read) -> Result<Files, RuntimeError> {
-    let mut files = Files::default();
+fn spool(store: &ImageStore, stream: impl Read) -> Result<ArchiveFiles, RuntimeError> {
+    let mut files = ArchiveFiles::default();
     let mut archive = tar::Archive::new(stream);
-    for entry in archive.entries().map_err(disk("read"))? {
-        let entry = entry.map_err(disk("read"))?;
-        let name = entry.path().map_err(disk("read"))?.to_string_lossy().trim_start_matches("./").to_owned();
+    for entry in archive.entries().map_err(io_error("read"))? {
+        let entry = entry.map_err(io_error("read"))?;
+        let name = entry.path().map_err(io_error("read"))?.to_string_lossy().trim_start_matches("./").to_owned();
         if entry.header().entry_type() != tar::EntryType::Regular {
             continue;
         }
@@ -89,9 +89,9 @@ fn spool(store: &ImageStore, stream: impl Read) -> Result<Files, RuntimeError> {
         {
             return Err(RuntimeError::Invalid(format!("{name} is damaged: its content is sha256:{hex}")));
         }
-        let held = std::fs::metadata(store.layout().blob(&hex)).map(|found| found.len());
-        if held.ok() != Some(size) {
-            store.layout().adopt(file, &hex)?;
+        let existing_size = std::fs::metadata(store.layout().blob(&hex)).map(|found| found.len());
+        if existing_size.ok() != Some(size) {
+            store.layout().commit_blob(file, &hex)?;
         }
         files.stored.insert(name, (format!("sha256:{hex}"), size));
     }
@@ -105,7 +105,7 @@ fn load_descriptor(
     depth: u32,
     names: &mut Vec<String>,
 ) -> Result<(), RuntimeError> {
-    if descriptor.is_for_this() == Some(false) {
+    if descriptor.matches_host() == Some(false) {
         return Ok(());
     }
     let bytes = store.layout().read_blob(&descriptor.digest)?;
@@ -116,7 +116,7 @@ fn load_descriptor(
         }
         let before = names.len();
         for inner in &index.candidates() {
-            // The first one: further ones of the same name are for other variants of this machine, or no images.
+            // Load only the first match. Later entries are other platform variants, or not images.
             if names.len() == before {
                 load_descriptor(store, inner, annotations, depth - 1, names)?;
             }
@@ -124,18 +124,25 @@ fn load_descriptor(
         return Ok(());
     }
     let manifest: Manifest = parse(&bytes, &descriptor.digest)?;
-    if descriptor.platform.is_none() && !store.layout().config(&manifest.config.digest)?.runs_here() {
+    if descriptor.platform.is_none() && !store.layout().config(&manifest.config.digest)?.matches_host() {
         return Ok(());
     }
     let image = store.unpack(&manifest)?;
-    let name = annotations.get(NAME).or_else(|| annotations.get(REF_NAME));
-    finish(store, name.map(String::as_str), &descriptor.digest, image, names)
+    let name = annotations.get(NAME_ANNOTATION).or_else(|| annotations.get(REF_NAME_ANNOTATION));
+    register_image(store, name.map(String::as_str), &descriptor.digest, image, names)
 }
 
-fn load_saved(store: &ImageStore, files: &Files, image: &Saved, names: &mut Vec<String>) -> Result<(), RuntimeError> {
+fn load_docker_save(
+    store: &ImageStore,
+    files: &ArchiveFiles,
+    image: &DockerSaveEntry,
+    names: &mut Vec<String>,
+) -> Result<(), RuntimeError> {
     let find = |path: &String| {
         let found = files.stored.get(path).cloned();
-        found.ok_or_else(|| RuntimeError::Invalid(format!("manifest.json names {path}, which is not in it")))
+        found.ok_or_else(|| {
+            RuntimeError::Invalid(format!("manifest.json references {path}, which is not in the archive"))
+        })
     };
     let describe =
         |path: &String| find(path).map(|(digest, size)| Descriptor { digest, size, ..Descriptor::default() });
@@ -146,20 +153,20 @@ fn load_saved(store: &ImageStore, files: &Files, image: &Saved, names: &mut Vec<
         layers: image.layers.iter().map(describe).collect::<Result<_, _>>()?,
     };
     let id = store.unpack(&manifest)?;
-    let json = serde_json::to_vec(&manifest).map_err(std::io::Error::other).map_err(disk("manifest"))?;
+    let json = serde_json::to_vec(&manifest).map_err(std::io::Error::other).map_err(io_error("manifest"))?;
     let digest = store.layout().put_blob(&json)?;
     let tags = image.repo_tags.clone().unwrap_or_default();
     if tags.is_empty() {
-        return finish(store, None, &digest, id, names);
+        return register_image(store, None, &digest, id, names);
     }
     for tag in &tags {
-        finish(store, Some(tag), &digest, id.clone(), names)?;
+        register_image(store, Some(tag), &digest, id.clone(), names)?;
     }
     Ok(())
 }
 
-/// Names the image; without a name it is known by its id alone.
-fn finish(
+/// Stores a reference to the image. An unnamed image is referenced by its ID.
+fn register_image(
     store: &ImageStore,
     name: Option<&str>,
     manifest: &str,

@@ -1,12 +1,12 @@
-//! Content on its way into the store: a file that grows, and that goes on where a cut connection has left it.
+//! Resumable blob downloads from peers and registries.
 
-use crate::border::{Content, RuntimeError};
-use crate::images::layout::{Layout, hex_of};
+use crate::images::layout::{Layout, digest_hex};
 use crate::images::model::Descriptor;
-use crate::images::registry::{self, Failure, Session};
-use crate::images::share::Arrival;
+use crate::images::registry::{self, RegistryError, Session};
+use crate::images::share::DownloadGuard;
 use crate::images::store::blocking;
-use crate::images::{ImageStore, disk};
+use crate::images::{ImageStore, io_error};
+use crate::interface::{BlobStream, RuntimeError};
 use crate::sys;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -18,15 +18,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// So often in a row a connection may bring nothing.
-const TRIES: u32 = 3;
-/// Before the second of them; before the third it is twice that.
-const PAUSE: Duration = Duration::from_millis(500);
-/// Pieces between the network and the disk.
-const QUEUE: usize = 16;
+/// Maximum number of consecutive connections that make no progress.
+const MAX_ATTEMPTS: u32 = 3;
+/// Delay before the second attempt; doubled before the third.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Chunks buffered between the network and the disk.
+const CHUNK_QUEUE_SIZE: usize = 16;
 
-/// The beginning of some content. Nobody else brings the same meanwhile.
-struct Partial {
+/// A partially downloaded blob, locked against concurrent downloads.
+struct PartialBlob {
     file: File,
     path: PathBuf,
     hash: Sha256,
@@ -34,39 +34,39 @@ struct Partial {
     size: u64,
 }
 
-impl Partial {
-    /// Waits for whoever is bringing the same. `None`: it is here.
+impl PartialBlob {
+    /// Waits for any concurrent download of the blob. Returns `None` if the blob is already stored.
     fn open(layout: &Layout, hex: &str, size: u64) -> Result<Option<Self>, RuntimeError> {
         let path = layout.directory("partial").join(hex);
-        let about = format!("image content {hex}");
+        let context = format!("image content {hex}");
         loop {
-            let mut file = sys::file_lock(&path, true).map_err(disk(&about))?;
+            let mut file = sys::file_lock(&path, true).map_err(io_error(&context))?;
             let inode = |found: fs::Metadata| found.ino();
-            // Who had it before has put it in its place, or thrown it away.
-            let current =
-                fs::metadata(&path).map(inode).ok() == Some(file.metadata().map(inode).map_err(disk(&about))?);
+            // The previous lock holder may have renamed or removed the file.
+            let is_current =
+                fs::metadata(&path).map(inode).ok() == Some(file.metadata().map(inode).map_err(io_error(&context))?);
             if layout.blob(hex).exists() {
-                if current {
-                    fs::remove_file(&path).map_err(disk(&about))?;
+                if is_current {
+                    fs::remove_file(&path).map_err(io_error(&context))?;
                 }
                 return Ok(None);
             }
-            if !current {
+            if !is_current {
                 continue;
             }
             let mut hash = Sha256::new();
             let written =
-                File::open(&path).and_then(|mut file| io::copy(&mut file, &mut hash)).map_err(disk(&about))?;
-            file.seek(SeekFrom::Start(written)).map_err(disk(&about))?;
+                File::open(&path).and_then(|mut file| io::copy(&mut file, &mut hash)).map_err(io_error(&context))?;
+            file.seek(SeekFrom::Start(written)).map_err(io_error(&context))?;
             let mut partial = Self { file, path, hash, written, size };
             if written > size {
-                partial.begin_again().map_err(disk(&about))?;
+                partial.reset().map_err(io_error(&context))?;
             }
             return Ok(Some(partial));
         }
     }
 
-    fn begin_again(&mut self) -> io::Result<()> {
+    fn reset(&mut self) -> io::Result<()> {
         self.file.set_len(0)?;
         self.file.rewind()?;
         (self.hash, self.written) = (Sha256::new(), 0);
@@ -81,152 +81,157 @@ impl Partial {
     }
 }
 
-/// Where a layer may come from.
-pub(super) struct Source<'a> {
+/// The places from which a layer can be downloaded.
+pub(super) struct BlobSource<'a> {
     pub store: &'a ImageStore,
-    /// `None`: only from other machines.
+    /// `None` to use only peers.
     pub session: Option<&'a Session>,
-    /// The image's name in full.
+    /// The normalized image reference.
     pub image: &'a str,
 }
 
-/// One connection's content.
+/// The response body of one connection.
 enum Body {
-    Registry(registry::Body),
-    Peer(Content),
+    Registry(registry::BlobBody),
+    Peer(BlobStream),
 }
 
 impl Body {
-    async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn next(&mut self) -> Result<Option<Bytes>, RegistryError> {
         match self {
             Self::Registry(body) => body.next().await,
             Self::Peer(content) => {
-                content.next().await.transpose().map_err(|error| Failure::new("another node", error))
+                content.next().await.transpose().map_err(|error| RegistryError::new("another node", error))
             }
         }
     }
 }
 
-impl Source<'_> {
-    /// The content from a byte on, with where it begins.
-    async fn open(&self, digest: &str, from: u64, peers: bool) -> Result<(Body, u64), Failure> {
+impl BlobSource<'_> {
+    /// Requests the blob from a byte offset. Returns the body and the offset at which it really starts.
+    async fn open(&self, digest: &str, offset: u64, peers: bool) -> Result<(Body, u64), RegistryError> {
         if let (true, Some(peers)) = (peers, self.store.peers())
-            && let Some(content) = peers.content(self.image, digest, from).await
+            && let Some(content) = peers.fetch_blob(self.image, digest, offset).await
         {
-            return Ok((Body::Peer(content), from));
+            return Ok((Body::Peer(content), offset));
         }
-        let session = self.session.ok_or_else(|| Failure::new("the other nodes", format!("none has {digest}")))?;
-        let body = session.blob(digest, from).await?;
-        let from = body.from;
-        Ok((Body::Registry(body), from))
+        let session =
+            self.session.ok_or_else(|| RegistryError::new("the other nodes", format!("none has {digest}")))?;
+        let body = session.blob(digest, offset).await?;
+        let offset = body.offset;
+        Ok((Body::Registry(body), offset))
     }
 }
 
-/// Brings content that is not here yet.
-pub(super) async fn download(source: &Source<'_>, descriptor: &Descriptor) -> Result<(), RuntimeError> {
+/// Downloads a blob unless it is already stored.
+pub(super) async fn download(source: &BlobSource<'_>, descriptor: &Descriptor) -> Result<(), RuntimeError> {
     let (digest, size) = (&descriptor.digest, descriptor.size);
-    let hex = hex_of(digest)?.to_owned();
+    let hex = digest_hex(digest)?.to_owned();
     let layout = source.store.layout().clone();
-    let opened = blocking(move || Partial::open(&layout, &hex, size)).await?;
+    let opened = blocking(move || PartialBlob::open(&layout, &hex, size)).await?;
     let Some(mut partial) = opened else { return Ok(()) };
-    // What was left by another pull may have been damaged since, and other machines err as this one does.
-    let mut doubtful = partial.written > 0;
-    let mut peers = true;
+    // After a digest mismatch, retry once if the data came from an earlier pull or a peer: either may be corrupt.
+    let mut may_retry = partial.written > 0;
+    let mut use_peers = true;
     loop {
-        let arrival = source.store.arriving().begin(hex_of(digest)?, partial.written);
-        let shared;
-        (partial, shared) = fill(source, digest, partial, &arrival, peers).await?;
-        doubtful |= shared;
+        let arrival = source.store.downloads().begin(digest_hex(digest)?, partial.written);
+        let from_peer;
+        (partial, from_peer) = fetch_remaining(source, digest, partial, &arrival, use_peers).await?;
+        may_retry |= from_peer;
         let found = crate::hex::encode(&partial.hash.clone().finalize());
         let layout = source.store.layout().clone();
-        if found == hex_of(digest)? {
+        if found == digest_hex(digest)? {
             return blocking(move || {
-                partial.file.sync_data().map_err(disk("image content"))?;
-                fs::rename(&partial.path, layout.blob(&found)).map_err(disk("image content"))
+                partial.file.sync_data().map_err(io_error("image content"))?;
+                fs::rename(&partial.path, layout.blob(&found)).map_err(io_error("image content"))
             })
             .await;
         }
         drop(arrival);
-        partial = blocking(move || partial.begin_again().map(|()| partial).map_err(disk("image content"))).await?;
-        if !std::mem::take(&mut doubtful) {
-            return Err(wrong(digest, &format!("what came is sha256:{found}")));
+        partial = blocking(move || partial.reset().map(|()| partial).map_err(io_error("image content"))).await?;
+        if !std::mem::take(&mut may_retry) {
+            return Err(pull_error(digest, &format!("digest mismatch: received sha256:{found}")));
         }
-        peers = source.session.is_none();
+        use_peers = source.session.is_none();
     }
 }
 
-fn wrong(digest: &str, why: &str) -> RuntimeError {
-    RuntimeError::ImagePull(format!("content {digest}: {why}"))
+fn pull_error(digest: &str, reason: &str) -> RuntimeError {
+    RuntimeError::ImagePull(format!("content {digest}: {reason}"))
 }
 
-/// Until it has its size: over one connection after the other, if they break. Says whether another machine has given any of it.
-async fn fill(
-    source: &Source<'_>,
+/// Downloads until the blob has its full size, resuming after broken connections. Also returns whether any data came
+/// from a peer.
+async fn fetch_remaining(
+    source: &BlobSource<'_>,
     digest: &str,
-    mut partial: Partial,
-    arrival: &Arrival,
-    mut peers: bool,
-) -> Result<(Partial, bool), RuntimeError> {
-    let (mut idle, mut shared) = (0, false);
+    mut partial: PartialBlob,
+    arrival: &DownloadGuard,
+    mut use_peers: bool,
+) -> Result<(PartialBlob, bool), RuntimeError> {
+    let (mut failures, mut from_peer) = (0, false);
     while partial.written != partial.size {
         let before = partial.written;
-        let (body, from) = match source.open(digest, before, peers).await {
+        let (body, offset) = match source.open(digest, before, use_peers).await {
             Ok(opened) => opened,
-            Err(failure) if failure.passes() && idle + 1 < TRIES => {
-                idle += 1;
-                tokio::time::sleep(PAUSE * idle).await;
+            Err(failure) if failure.is_retryable() && failures + 1 < MAX_ATTEMPTS => {
+                failures += 1;
+                tokio::time::sleep(RETRY_DELAY * failures).await;
                 continue;
             }
-            Err(failure) => return Err(wrong(digest, &failure.text)),
+            Err(failure) => return Err(pull_error(digest, &failure.text)),
         };
-        let peer = matches!(body, Body::Peer(_));
+        let is_peer = matches!(body, Body::Peer(_));
         let failure;
-        (partial, failure) = write(digest, partial, body, from, arrival).await?;
+        (partial, failure) = write_body(digest, partial, body, offset, arrival).await?;
         if partial.written > partial.size {
             let size = partial.size;
-            // It must not be gone on with.
-            blocking(move || partial.begin_again().map_err(disk("image content"))).await?;
-            return Err(wrong(digest, &format!("what came is longer than the {size} bytes that its manifest says")));
+            // Discard the data so that no later download resumes from it.
+            blocking(move || partial.reset().map_err(io_error("image content"))).await?;
+            return Err(pull_error(
+                digest,
+                &format!("response is longer than the {size} bytes declared in the manifest"),
+            ));
         }
         let progress = partial.written > before;
-        shared |= peer && progress;
+        from_peer |= is_peer && progress;
         if partial.written == partial.size {
             break;
         }
         let ended = || format!("the connection ended after {} of {} bytes", partial.written, partial.size);
-        let why = failure.as_ref().map_or_else(ended, Failure::to_string);
-        tracing::info!(digest, why, "image content is fetched on from where it was");
-        if peer && !progress && source.session.is_some() {
-            // The registry's turn.
-            peers = false;
+        let reason = failure.as_ref().map_or_else(ended, RegistryError::to_string);
+        tracing::info!(digest, reason, "resuming interrupted blob download");
+        if is_peer && !progress && source.session.is_some() {
+            // Fall back to the registry.
+            use_peers = false;
             continue;
         }
-        idle = if progress { 0 } else { idle + 1 };
-        if idle == TRIES {
-            return Err(wrong(digest, &why));
+        failures = if progress { 0 } else { failures + 1 };
+        if failures == MAX_ATTEMPTS {
+            return Err(pull_error(digest, &reason));
         }
-        tokio::time::sleep(PAUSE * idle).await;
+        tokio::time::sleep(RETRY_DELAY * failures).await;
     }
-    Ok((partial, shared))
+    Ok((partial, from_peer))
 }
 
-/// What one connection brings.
-async fn write(
+/// Writes one response body to the partial blob.
+async fn write_body(
     digest: &str,
-    mut partial: Partial,
+    mut partial: PartialBlob,
     mut body: Body,
-    from: u64,
-    arrival: &Arrival,
-) -> Result<(Partial, Option<Failure>), RuntimeError> {
-    let (sender, mut pieces) = mpsc::channel::<Bytes>(QUEUE);
-    let there = arrival.written();
+    offset: u64,
+    arrival: &DownloadGuard,
+) -> Result<(PartialBlob, Option<RegistryError>), RuntimeError> {
+    let (sender, mut chunks) = mpsc::channel::<Bytes>(CHUNK_QUEUE_SIZE);
+    let progress = arrival.progress_sender();
     let writer = tokio::task::spawn_blocking(move || {
-        if from != partial.written {
-            partial.begin_again()?;
+        if offset != partial.written {
+            partial.reset()?;
         }
-        while let Some(bytes) = pieces.blocking_recv() {
+        while let Some(bytes) = chunks.blocking_recv() {
             partial.write(&bytes)?;
-            there.send_replace(partial.written);
+            progress.send_replace(partial.written);
             if partial.written > partial.size {
                 break;
             }
@@ -245,6 +250,7 @@ async fn write(
         }
     };
     drop(sender);
-    let partial = writer.await.map_err(io::Error::other).flatten().map_err(disk(format!("image content {digest}")))?;
+    let partial =
+        writer.await.map_err(io::Error::other).flatten().map_err(io_error(format!("image content {digest}")))?;
     Ok((partial, failure))
 }

@@ -1,9 +1,9 @@
-//! Where things are in a store, and how they get there.
+//! On-disk layout of the image store, and its low-level reads and writes.
 
-use crate::border::RuntimeError;
-use crate::images::disk;
+use crate::images::fingerprint::Fingerprint;
+use crate::images::io_error;
 use crate::images::model::{Config, Manifest};
-use crate::images::seal::Seal;
+use crate::interface::RuntimeError;
 use crate::supervisor::record;
 use crate::sys;
 use serde::{Deserialize, Serialize};
@@ -12,38 +12,38 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// What a reference stands for.
+/// The stored mapping from a reference to an image.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct RefRecord {
-    /// The full reference.
+    /// The normalized reference.
     pub reference: String,
     /// The manifest's digest, `sha256:…`.
     pub manifest: String,
-    /// The image's id: its configuration's digest.
+    /// The image ID: the digest of its configuration.
     pub image: String,
-    /// What the registry has under the reference: the manifest, or an index that lists it. Absent in records of earlier
-    /// versions.
+    /// The digest that the reference resolved to in the registry: the manifest or an index that lists it. Absent in
+    /// records of earlier versions.
     #[serde(default)]
     pub target: Option<String>,
-    /// It came from a registry.
+    /// The image was pulled from a registry rather than loaded.
     pub pulled: bool,
 }
 
-/// The directory of a store. Cheap to copy around.
+/// The root directory of an image store. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
     root: PathBuf,
 }
 
 impl Layout {
-    /// Makes the directories.
+    /// Creates the store's directories if necessary.
     pub(crate) fn open(root: &Path) -> Result<Self, RuntimeError> {
         let layout = Self { root: root.to_owned() };
-        let about = format!("image store {}", root.display());
-        // Layers hold set-user-id programs, which are for containers only.
-        sys::private_directory(root).map_err(disk(&about))?;
+        let context = format!("image store {}", root.display());
+        // Layers contain setuid binaries, which host users must not be able to run.
+        sys::ensure_private_dir(root).map_err(io_error(&context))?;
         for name in ["blobs", "partial", "layers", "seals", "refs", "images", "access", "leases", "locks", "tmp"] {
-            fs::create_dir_all(root.join(name)).map_err(disk(&about))?;
+            fs::create_dir_all(root.join(name)).map_err(io_error(&context))?;
         }
         Ok(layout)
     }
@@ -62,58 +62,57 @@ impl Layout {
         self.root.join("layers").join(layer_name(chain_hex))
     }
 
-    fn seal_file(&self, chain_hex: &str) -> PathBuf {
-        self.root.join("seals").join(seal_name(layer_name(chain_hex)))
+    fn fingerprint_file(&self, chain_hex: &str) -> PathBuf {
+        self.root.join("seals").join(fingerprint_file_name(layer_name(chain_hex)))
     }
 
-    /// What an unpacked layer held when it was whole. Absent: nobody has made sure of it yet.
-    pub(crate) fn seal(&self, chain_hex: &str) -> Option<Seal> {
-        record::read(&self.seal_file(chain_hex)).ok().flatten()
+    /// The fingerprint recorded when the unpacked layer was intact. `None` if the layer has not been verified yet.
+    pub(crate) fn layer_fingerprint(&self, chain_hex: &str) -> Option<Fingerprint> {
+        record::read(&self.fingerprint_file(chain_hex)).ok().flatten()
     }
 
-    /// Records that a layer is whole and on the disk.
-    pub(crate) fn put_seal(&self, chain_hex: &str, seal: &Seal) -> Result<(), RuntimeError> {
-        record::write(&self.seal_file(chain_hex), seal).map_err(disk("image layer"))
+    /// Records that a layer is complete and synced to disk.
+    pub(crate) fn put_layer_fingerprint(&self, chain_hex: &str, fingerprint: &Fingerprint) -> Result<(), RuntimeError> {
+        record::write(&self.fingerprint_file(chain_hex), fingerprint).map_err(io_error("image layer"))
     }
 
-    fn record(&self, kind: &str, key: &str) -> PathBuf {
+    fn record_path(&self, kind: &str, key: &str) -> PathBuf {
         self.root.join(kind).join(format!("{}.json", crate::hex::sha256(key.as_bytes())))
     }
 
-    /// Waits for a lock: `store` shared by those who add and exclusive for who collects, others exclusive.
+    /// Acquires a file lock, blocking. `store` is shared by writers and exclusive for garbage collection; all other
+    /// locks are exclusive.
     pub(crate) fn lock(&self, name: &str, exclusive: bool) -> Result<File, RuntimeError> {
-        sys::file_lock(&self.root.join("locks").join(name), exclusive).map_err(disk("image store lock"))
+        sys::file_lock(&self.root.join("locks").join(name), exclusive).map_err(io_error("image store lock"))
     }
 
-    /// What a full reference stands for.
+    /// Looks up a normalized reference.
     pub(crate) fn reference(&self, reference: &str) -> Result<Option<RefRecord>, RuntimeError> {
-        read_record(&self.record("refs", reference))
+        read_record(&self.record_path("refs", reference))
     }
 
-    /// What an image id stands for.
+    /// Looks up an image ID.
     pub(crate) fn image(&self, id: &str) -> Result<Option<RefRecord>, RuntimeError> {
-        read_record(&self.record("images", id))
+        read_record(&self.record_path("images", id))
     }
 
-    /// Names an image whose blobs and layers are all here.
+    /// Stores a reference. All blobs and layers of the image must be present.
     pub(crate) fn put_reference(&self, record: &RefRecord) -> Result<(), RuntimeError> {
-        let json = serde_json::to_vec(record).map_err(io::Error::other).map_err(disk("image reference"))?;
-        sys::write_atomic(&self.record("images", &record.image), &json).map_err(disk("image record"))?;
-        sys::write_atomic(&self.record("refs", &record.reference), &json).map_err(disk("image reference"))
+        let json = serde_json::to_vec(record).map_err(io::Error::other).map_err(io_error("image reference"))?;
+        sys::write_atomic(&self.record_path("images", &record.image), &json).map_err(io_error("image record"))?;
+        sys::write_atomic(&self.record_path("refs", &record.reference), &json).map_err(io_error("image reference"))
     }
 
-    /// Forgets a reference.
-    pub(crate) fn drop_reference(&self, reference: &str) -> Result<(), RuntimeError> {
-        match fs::remove_file(self.record("refs", reference)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(disk("image reference")(error)),
+    pub(crate) fn remove_reference(&self, reference: &str) -> Result<(), RuntimeError> {
+        match fs::remove_file(self.record_path("refs", reference)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error("image reference")(error)),
             _ => Ok(()),
         }
     }
 
-    /// All references.
     pub(crate) fn references(&self) -> Result<Vec<RefRecord>, RuntimeError> {
         let mut records = Vec::new();
-        for entry in fs::read_dir(self.root.join("refs")).map_err(disk("image references"))?.flatten() {
+        for entry in fs::read_dir(self.root.join("refs")).map_err(io_error("image references"))?.flatten() {
             records.extend(read_record(&entry.path())?);
         }
         Ok(records)
@@ -121,74 +120,72 @@ impl Layout {
 
     /// Reads a JSON blob. A damaged one is removed, so that it is fetched again.
     pub(crate) fn read_blob(&self, digest: &str) -> Result<Vec<u8>, RuntimeError> {
-        let (hex, about) = (hex_of(digest)?, format!("image blob {digest}"));
-        let bytes = fs::read(self.blob(hex)).map_err(disk(&about))?;
+        let (hex, context) = (digest_hex(digest)?, format!("image blob {digest}"));
+        let bytes = fs::read(self.blob(hex)).map_err(io_error(&context))?;
         if crate::hex::sha256(&bytes) == hex {
             return Ok(bytes);
         }
         let _ = fs::remove_file(self.blob(hex));
-        Err(disk(about)(io::Error::new(io::ErrorKind::InvalidData, "was damaged on the disk")))
+        Err(io_error(context)(io::Error::new(io::ErrorKind::InvalidData, "was damaged on the disk")))
     }
 
-    /// Removes a blob whose content is not what its name says. True: it was such a one.
-    pub(crate) fn drop_if_damaged(&self, digest: &str) -> Result<bool, RuntimeError> {
-        let (hex, about) = (hex_of(digest)?, format!("image blob {digest}"));
+    /// Removes a blob whose content does not match its digest. Returns true if it did.
+    pub(crate) fn remove_if_corrupt(&self, digest: &str) -> Result<bool, RuntimeError> {
+        let (hex, context) = (digest_hex(digest)?, format!("image blob {digest}"));
         let mut hash = Sha256::new();
-        let mut file = File::open(self.blob(hex)).map_err(disk(&about))?;
-        io::copy(&mut file, &mut hash).map_err(disk(&about))?;
+        let mut file = File::open(self.blob(hex)).map_err(io_error(&context))?;
+        io::copy(&mut file, &mut hash).map_err(io_error(&context))?;
         let damaged = crate::hex::encode(&hash.finalize()) != hex;
         if damaged {
-            fs::remove_file(self.blob(hex)).map_err(disk(&about))?;
+            fs::remove_file(self.blob(hex)).map_err(io_error(&context))?;
         }
         Ok(damaged)
     }
 
-    /// Reads a manifest.
     pub(crate) fn manifest(&self, digest: &str) -> Result<Manifest, RuntimeError> {
         parse(&self.read_blob(digest)?, digest)
     }
 
-    /// Reads a configuration.
     pub(crate) fn config(&self, digest: &str) -> Result<Config, RuntimeError> {
         parse(&self.read_blob(digest)?, digest)
     }
 
-    /// A place to write before the rename.
-    pub(crate) fn temporary(&self) -> Result<tempfile::NamedTempFile, RuntimeError> {
-        tempfile::NamedTempFile::new_in(self.root.join("tmp")).map_err(disk("image store"))
+    /// Creates a temporary file in the store, to be renamed into place.
+    pub(crate) fn temp_file(&self) -> Result<tempfile::NamedTempFile, RuntimeError> {
+        tempfile::NamedTempFile::new_in(self.root.join("tmp")).map_err(io_error("image store"))
     }
 
-    /// Stores bytes under their digest, which is given back.
+    /// Stores a blob and returns its digest.
     pub(crate) fn put_blob(&self, content: &[u8]) -> Result<String, RuntimeError> {
         let hex = crate::hex::sha256(content);
-        if !fs::read(self.blob(&hex)).is_ok_and(|held| held == content) {
-            sys::write_atomic(&self.blob(&hex), content).map_err(disk("image blob"))?;
+        if !fs::read(self.blob(&hex)).is_ok_and(|existing| existing == content) {
+            sys::write_atomic(&self.blob(&hex), content).map_err(io_error("image blob"))?;
         }
         Ok(format!("sha256:{hex}"))
     }
 
-    /// Copies a stream to a temporary file and gives it with its digest in hexadecimal and its size.
+    /// Copies a stream to a temporary file. Returns the file, its hex digest and its size.
     pub(crate) fn spool(&self, mut source: impl Read) -> Result<(tempfile::NamedTempFile, String, u64), RuntimeError> {
-        let mut file = self.temporary()?;
+        let mut file = self.temp_file()?;
         let mut hash = Sha256::new();
         let mut buffer = vec![0u8; 128 * 1024];
         let mut size = 0;
         loop {
-            let read = source.read(&mut buffer).map_err(disk("read image content"))?;
+            let read = source.read(&mut buffer).map_err(io_error("read image content"))?;
             if read == 0 {
                 break;
             }
             hash.update(&buffer[..read]);
-            file.write_all(&buffer[..read]).map_err(disk("write image content"))?;
+            file.write_all(&buffer[..read]).map_err(io_error("write image content"))?;
             size += read as u64;
         }
         Ok((file, crate::hex::encode(&hash.finalize()), size))
     }
 
-    /// Moves a spooled file, whose digest was checked, to its place.
-    pub(crate) fn adopt(&self, file: tempfile::NamedTempFile, hex: &str) -> Result<(), RuntimeError> {
-        file.as_file().sync_data().map_err(disk("image blob"))?;
-        file.persist(self.blob(hex)).map_err(|error| disk("image blob")(error.error))?;
+    /// Moves a spooled file, whose digest has been verified, into place.
+    pub(crate) fn commit_blob(&self, file: tempfile::NamedTempFile, hex: &str) -> Result<(), RuntimeError> {
+        file.as_file().sync_data().map_err(io_error("image blob"))?;
+        file.persist(self.blob(hex)).map_err(|error| io_error("image blob")(error.error))?;
         Ok(())
     }
 }
@@ -198,26 +195,24 @@ pub(crate) fn layer_name(chain_hex: &str) -> &str {
     chain_hex.get(..32).unwrap_or(chain_hex)
 }
 
-/// The file name of a layer's seal.
-pub(crate) fn seal_name(layer_name: &str) -> String {
+pub(crate) fn fingerprint_file_name(layer_name: &str) -> String {
     format!("{layer_name}.json")
 }
 
 /// The hexadecimal part of a `sha256:` digest.
-pub(crate) fn hex_of(digest: &str) -> Result<&str, RuntimeError> {
+pub(crate) fn digest_hex(digest: &str) -> Result<&str, RuntimeError> {
     crate::images::reference::image_id(digest)
         .ok_or_else(|| RuntimeError::ImagePull(format!("image content has a digest that is not sha256: \"{digest}\"")))
 }
 
-/// Parses image JSON.
-pub(crate) fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T, RuntimeError> {
-    serde_json::from_slice(bytes).map_err(|error| RuntimeError::ImagePull(format!("image content {what}: {error}")))
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8], context: &str) -> Result<T, RuntimeError> {
+    serde_json::from_slice(bytes).map_err(|error| RuntimeError::ImagePull(format!("image content {context}: {error}")))
 }
 
 fn read_record(path: &Path) -> Result<Option<RefRecord>, RuntimeError> {
     match fs::read(path) {
         Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(disk(path.display())(error)),
+        Err(error) => Err(io_error(path.display())(error)),
     }
 }

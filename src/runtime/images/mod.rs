@@ -1,38 +1,38 @@
-//! The content store: blobs by digest, references, and each layer unpacked once for overlayfs.
+//! The image store: blobs by digest, references, and layers unpacked once for overlayfs.
 //!
-//! Several agents of one machine may share a store: every write is a rename, and locks on files keep two from doing
-//! the same work twice and a collection from taking what another one is just adding.
+//! Several agents on one host may share a store. Every write is an atomic rename, and file locks prevent duplicate work
+//! and keep garbage collection from deleting content that is being added.
 
 mod access;
-mod aging;
 mod archive;
-mod collect;
 mod download;
+mod fingerprint;
+mod gc;
+mod gc_policy;
 mod layout;
-mod lookup;
 pub(crate) mod merged;
 mod model;
-mod names;
-mod own;
 mod pull;
 mod reference;
 mod registry;
-mod seal;
+mod resolver;
+mod self_image;
 mod share;
 mod store;
+mod tag;
 mod tar_reader;
 mod unpack;
 mod volume;
 mod zstd;
 
-pub use own::OWN_IMAGE;
+pub use self_image::SELF_IMAGE;
 pub(crate) use store::blocking;
 pub use store::{ImageStore, ImageStoreConfig};
 
-use crate::border::RuntimeError;
+use crate::interface::RuntimeError;
 
-/// A disk or archive problem, worth another try or a look at the disk.
-pub(crate) fn disk(what: impl std::fmt::Display) -> impl FnOnce(std::io::Error) -> RuntimeError {
-    let what = what.to_string();
-    move |error| RuntimeError::Transient(format!("{what}: {error}"))
+/// Maps an I/O error to [`RuntimeError::Transient`], prefixed with `context`.
+pub(crate) fn io_error(context: impl std::fmt::Display) -> impl FnOnce(std::io::Error) -> RuntimeError {
+    let context = context.to_string();
+    move |error| RuntimeError::Transient(format!("{context}: {error}"))
 }

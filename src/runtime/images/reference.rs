@@ -1,44 +1,43 @@
 //! Image references, normalised as Docker does: `nginx` is `docker.io/library/nginx:latest`.
 
-use crate::border::RuntimeError;
+use crate::interface::RuntimeError;
 use oci_spec::distribution::Reference;
 
-/// A reference in full.
 pub(crate) fn parse(text: &str) -> Result<Reference, RuntimeError> {
     text.parse::<Reference>()
         .map_err(|error| RuntimeError::InvalidImageName(format!("image reference \"{text}\" is not valid: {error}")))
 }
 
-/// The one spelling under which a reference is stored.
+/// The canonical form in which a reference is stored.
 pub(crate) fn normalise(text: &str) -> Result<String, RuntimeError> {
     let reference = parse(text)?;
-    let mut full = format!("{}/{}", reference.registry(), reference.repository());
+    let mut normalized = format!("{}/{}", reference.registry(), reference.repository());
     if let Some(digest) = reference.digest() {
-        full.push('@');
-        full.push_str(digest);
+        normalized.push('@');
+        normalized.push_str(digest);
     } else {
-        full.push(':');
-        full.push_str(reference.tag().unwrap_or("latest"));
+        normalized.push(':');
+        normalized.push_str(reference.tag().unwrap_or("latest"));
     }
-    Ok(full)
+    Ok(normalized)
 }
 
-/// What a full reference names without its tag or digest: registry and repository.
-pub(crate) fn repository(full: &str) -> &str {
-    let name = full.split('@').next().unwrap_or_default();
+/// The registry and repository of a normalized reference, without tag or digest.
+pub(crate) fn repository(normalized: &str) -> &str {
+    let name = normalized.split('@').next().unwrap_or_default();
     match name.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => name,
         _ => name,
     }
 }
 
-/// The text is an image id (`sha256:` and 64 hexadecimal digits in lower case), not a reference.
+/// Returns the hex part if `text` is an image ID (`sha256:` and 64 lower-case hex digits) rather than a reference.
 pub(crate) fn image_id(text: &str) -> Option<&str> {
     let hex = text.strip_prefix("sha256:")?;
     (hex.len() == 64 && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))).then_some(hex)
 }
 
-/// The registry speaks plain http: it is this machine, or was listed.
+/// Whether the registry uses plain HTTP: it is on loopback or listed in `insecure`.
 pub(crate) fn is_plain_http(registry: &str, insecure: &[String]) -> bool {
     if insecure.iter().any(|listed| listed == registry) {
         return true;
@@ -58,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_names_become_full() {
+    fn normalizes_short_names() {
         for (short, full) in [
             ("nginx", "docker.io/library/nginx:latest"),
             ("nginx:1.27", "docker.io/library/nginx:1.27"),
@@ -75,14 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn bad_names_say_so() {
+    fn rejects_invalid_names() {
         for bad in ["", "Nginx", "a b", "nginx:", "a/../b"] {
             assert!(matches!(normalise(bad), Err(RuntimeError::InvalidImageName(_))), "{bad}");
         }
     }
 
     #[test]
-    fn plain_http_only_here_or_where_listed() {
+    fn plain_http_only_for_loopback_or_listed_hosts() {
         let listed = vec!["10.0.0.9:5000".to_owned(), "registry.local".to_owned()];
         for (registry, plain) in [
             ("localhost:5000", true),

@@ -1,10 +1,10 @@
-//! What other machines get of this store: layers, which only those know by their digests who have seen the manifest, and of
-//! everything else what every pod may use.
+//! Serves blobs to peers. Layers are always served, because only a client that has seen the manifest knows their
+//! digests. Manifests and configurations are served only for public images.
 
-use crate::border::{Content, RuntimeError};
-use crate::images::layout::{Layout, hex_of};
+use crate::images::layout::{Layout, digest_hex};
 use crate::images::store::blocking;
-use crate::images::{ImageStore, disk};
+use crate::images::{ImageStore, io_error};
+use crate::interface::{BlobStream, RuntimeError};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
@@ -14,124 +14,128 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Read and sent at a time.
-const PIECE: u64 = 256 << 10;
+const CHUNK_SIZE: u64 = 256 << 10;
 
-/// What images that are being pulled consist of, by digests in hexadecimal.
+/// State of the pulls in progress, keyed by hex digest.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Arriving {
-    /// Content that is on its way: how many bytes of it are there.
-    coming: Arc<Mutex<HashMap<String, watch::Receiver<u64>>>>,
-    /// Manifests and configurations that a registry has given to nobody in particular.
-    open: Arc<Mutex<HashSet<String>>>,
+pub(crate) struct ActiveDownloads {
+    /// Bytes written so far for each blob being downloaded.
+    progress: Arc<Mutex<HashMap<String, watch::Receiver<u64>>>>,
+    /// Manifests and configurations that were fetched anonymously.
+    public: Arc<Mutex<HashSet<String>>>,
 }
 
-/// One that is; when this is dropped, no more comes.
-pub(crate) struct Arrival {
-    all: Arriving,
+/// Registers one download. Dropping it signals that no more data will arrive.
+pub(crate) struct DownloadGuard {
+    downloads: ActiveDownloads,
     hex: String,
     written: Arc<watch::Sender<u64>>,
 }
 
-impl Arriving {
-    pub(crate) fn begin(&self, hex: &str, written: u64) -> Arrival {
+impl ActiveDownloads {
+    pub(crate) fn begin(&self, hex: &str, written: u64) -> DownloadGuard {
         let (sender, receiver) = watch::channel(written);
-        self.coming.lock().insert(hex.to_owned(), receiver);
-        Arrival { all: self.clone(), hex: hex.to_owned(), written: Arc::new(sender) }
+        self.progress.lock().insert(hex.to_owned(), receiver);
+        DownloadGuard { downloads: self.clone(), hex: hex.to_owned(), written: Arc::new(sender) }
     }
 
     fn find(&self, hex: &str) -> Option<watch::Receiver<u64>> {
-        self.coming.lock().get(hex).cloned()
+        self.progress.lock().get(hex).cloned()
     }
 
-    /// Everybody may have this.
-    pub(crate) fn open_to_all(&self, hex: &str) {
-        self.open.lock().insert(hex.to_owned());
+    pub(crate) fn mark_public(&self, hex: &str) {
+        self.public.lock().insert(hex.to_owned());
     }
 }
 
-impl Arrival {
-    /// Where it is said how many bytes are there.
-    pub(crate) fn written(&self) -> Arc<watch::Sender<u64>> {
+impl DownloadGuard {
+    /// The channel on which to publish the number of bytes written.
+    pub(crate) fn progress_sender(&self) -> Arc<watch::Sender<u64>> {
         Arc::clone(&self.written)
     }
 }
 
-impl Drop for Arrival {
+impl Drop for DownloadGuard {
     fn drop(&mut self) {
-        self.all.coming.lock().remove(&self.hex);
+        self.downloads.progress.lock().remove(&self.hex);
     }
 }
 
-/// What there is of some content.
-enum Held {
-    All(File),
-    Beginning(File),
-    /// It is here, and not for everybody.
-    Closed,
-    Nothing,
+enum BlobState {
+    Complete(File),
+    Partial(File),
+    /// Stored, but not public.
+    Private,
+    Absent,
 }
 
 impl ImageStore {
-    /// Content from a byte on, also while it is still coming. `None`: it is not here, or not for everybody.
-    pub(super) async fn shared(&self, digest: &str, from: u64) -> Result<Option<Content>, RuntimeError> {
-        let hex = hex_of(digest)?.to_owned();
+    /// Streams a blob from a byte offset, even while it is being downloaded. Returns `None` if it is absent or not
+    /// public.
+    pub(super) async fn stream_blob(&self, digest: &str, offset: u64) -> Result<Option<BlobStream>, RuntimeError> {
+        let hex = digest_hex(digest)?.to_owned();
         loop {
-            // Looked for first: what is gone from there is in its place.
-            let arriving = self.arriving().find(&hex);
-            let open = self.arriving().open.lock().contains(&hex);
+            // Check downloads first: once a download is deregistered, its blob is in place.
+            let download = self.downloads().find(&hex);
+            let is_public = self.downloads().public.lock().contains(&hex);
             let (layout, hex, digest) = (self.layout().clone(), hex.clone(), digest.to_owned());
-            match (blocking(move || look(&layout, &hex, &digest, open)).await?, arriving) {
-                (Held::All(file), _) => {
-                    let length = file.metadata().map_err(disk("image content"))?.len();
-                    // Its sender is gone: no more comes.
-                    return Ok(Some(read(Arc::new(file), watch::channel(length).1, from)));
+            match (blocking(move || blob_state(&layout, &hex, &digest, is_public)).await?, download) {
+                (BlobState::Complete(file), _) => {
+                    let length = file.metadata().map_err(io_error("image content"))?.len();
+                    // The sender is dropped, so the stream ends at `length`.
+                    return Ok(Some(tail_file(Arc::new(file), watch::channel(length).1, offset)));
                 }
-                (Held::Beginning(file), Some(written)) => return Ok(Some(read(Arc::new(file), written, from))),
-                // Manifests and configurations have no beginnings. They do not take long.
-                (Held::Nothing, Some(mut written)) => while written.changed().await.is_ok() {},
+                (BlobState::Partial(file), Some(written)) => {
+                    return Ok(Some(tail_file(Arc::new(file), written, offset)));
+                }
+                // Manifests and configurations have no partial file. They are small, so wait for them.
+                (BlobState::Absent, Some(mut written)) => while written.changed().await.is_ok() {},
                 _ => return Ok(None),
             }
         }
     }
 }
 
-fn look(layout: &Layout, hex: &str, digest: &str, open: bool) -> Result<Held, RuntimeError> {
+fn blob_state(layout: &Layout, hex: &str, digest: &str, is_public: bool) -> Result<BlobState, RuntimeError> {
     if let Ok(file) = File::open(layout.blob(hex)) {
-        return Ok(if open || is_for_all(layout, &file, digest)? { Held::All(file) } else { Held::Closed });
+        return Ok(if is_public || is_shareable(layout, &file, digest)? {
+            BlobState::Complete(file)
+        } else {
+            BlobState::Private
+        });
     }
-    Ok(File::open(layout.directory("partial").join(hex)).map_or(Held::Nothing, Held::Beginning))
+    Ok(File::open(layout.directory("partial").join(hex)).map_or(BlobState::Absent, BlobState::Partial))
 }
 
-/// Manifests and configurations are what opens an image: they begin like the JSON that they are, and no layer does.
-fn is_for_all(layout: &Layout, file: &File, digest: &str) -> Result<bool, RuntimeError> {
+/// Only manifests and configurations need protection. They are JSON and begin with `{`, which no layer does.
+fn is_shareable(layout: &Layout, file: &File, digest: &str) -> Result<bool, RuntimeError> {
     let mut first = [0];
-    if file.read_at(&mut first, 0).map_err(disk("image content"))? == 0 || first != *b"{" {
+    if file.read_at(&mut first, 0).map_err(io_error("image content"))? == 0 || first != *b"{" {
         return Ok(true);
     }
     let records = layout.references()?;
-    let mut named = records.iter().filter(|record| {
+    let mut referrers = records.iter().filter(|record| {
         [Some(&record.manifest), Some(&record.image), record.target.as_ref()]
             .into_iter()
             .flatten()
-            .any(|one| one == digest)
+            .any(|candidate| candidate == digest)
     });
-    Ok(named.any(|record| layout.is_for_anybody(record)))
+    Ok(referrers.any(|record| layout.is_public(record)))
 }
 
-fn read(file: Arc<File>, written: watch::Receiver<u64>, from: u64) -> Content {
-    futures::stream::try_unfold((file, written, from), |(file, mut written, at)| async move {
+fn tail_file(file: Arc<File>, written: watch::Receiver<u64>, offset: u64) -> BlobStream {
+    futures::stream::try_unfold((file, written, offset), |(file, mut written, position)| async move {
         loop {
-            let there = *written.borrow_and_update();
-            if there > at {
-                let (source, length) = (Arc::clone(&file), (there - at).min(PIECE));
-                let piece = blocking(move || {
-                    let mut piece = vec![0; length as usize];
-                    source.read_exact_at(&mut piece, at).map(|()| piece).map_err(disk("image content"))
+            let available = *written.borrow_and_update();
+            if available > position {
+                let (source, length) = (Arc::clone(&file), (available - position).min(CHUNK_SIZE));
+                let chunk = blocking(move || {
+                    let mut chunk = vec![0; length as usize];
+                    source.read_exact_at(&mut chunk, position).map(|()| chunk).map_err(io_error("image content"))
                 });
-                return Ok(Some((Bytes::from(piece.await?), (file, written, at + length))));
+                return Ok(Some((Bytes::from(chunk.await?), (file, written, position + length))));
             }
-            // What comes may begin anew: whoever reads it sees that by its digest.
+            // The download may restart from zero; the reader detects that by the digest.
             if written.changed().await.is_err() {
                 return Ok(None);
             }

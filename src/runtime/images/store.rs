@@ -1,16 +1,16 @@
-//! The store itself.
+//! [`ImageStore`], the implementation of [`Images`], and layer unpacking.
 
-use crate::border::{
-    Collected, Collection, Content, ImageInfo, Images, Peers, PullSecret, Registries, ResolvedImage, RuntimeError,
-};
-use crate::images::layout::{Layout, RefRecord, hex_of, layer_name};
+use crate::images::fingerprint::Fingerprint;
+use crate::images::layout::{Layout, RefRecord, digest_hex, layer_name};
 use crate::images::model::Manifest;
-use crate::images::registry::Answers;
-use crate::images::seal::Seal;
-use crate::images::share::Arriving;
-use crate::images::zstd::Zstd;
-use crate::images::{aging, archive, collect, disk, own, pull, reference, unpack};
-use crate::supervisor::{MOST_LAYERS, record};
+use crate::images::registry::ProviderCache;
+use crate::images::share::ActiveDownloads;
+use crate::images::zstd::ZstdReader;
+use crate::images::{archive, gc, gc_policy, io_error, pull, reference, self_image, unpack};
+use crate::interface::{
+    BlobStream, GcPolicy, GcResult, ImageInfo, ImagePeers, Images, PullSecret, Registries, ResolvedImage, RuntimeError,
+};
+use crate::supervisor::{MAX_LAYERS, record};
 use crate::sys;
 use flate2::read::MultiGzDecoder;
 use parking_lot::Mutex;
@@ -22,51 +22,51 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Where a store is, and how it gets images.
 #[derive(Debug, Clone, Default)]
 pub struct ImageStoreConfig {
-    /// The directory of the store; several agents of one machine may share it.
+    /// The store directory. Several agents on one host may share it.
     pub root: PathBuf,
-    /// How registries are reached.
     pub registries: Registries,
-    /// So many images are pulled at the same time; any number when absent.
+    /// Maximum number of concurrent pulls; unlimited if `None`.
     pub parallel_pulls: Option<usize>,
 }
 
 impl ImageStoreConfig {
-    /// A store in this directory that knows nothing of registries.
+    /// A store at `root` with the default registry configuration.
     pub fn at(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into(), ..Self::default() }
     }
 }
 
-/// The content store: layers by digest, references, unpacked layers for overlayfs. Cloning shares it.
+/// The content store: layers by digest, references, and unpacked layers for overlayfs. Clones share state.
 #[derive(Clone)]
 pub struct ImageStore {
     layout: Layout,
     registries: Arc<Registries>,
-    answers: Arc<Answers>,
-    turns: Option<Arc<Semaphore>>,
-    arriving: Arriving,
-    peers: Arc<OnceLock<Arc<dyn Peers>>>,
-    /// Layers that this process has looked at and found whole.
-    whole: Arc<Mutex<HashSet<String>>>,
+    credential_cache: Arc<ProviderCache>,
+    pull_permits: Option<Arc<Semaphore>>,
+    downloads: ActiveDownloads,
+    peers: Arc<OnceLock<Arc<dyn ImagePeers>>>,
+    /// Layers that this process has verified as intact.
+    verified_layers: Arc<Mutex<HashSet<String>>>,
 }
 
 impl ImageStore {
-    /// Opens a store and makes its directory if it is new.
+    /// Opens a store, creating its directory if necessary.
     ///
     /// # Errors
-    /// When the directory cannot be made.
+    /// The directory cannot be created.
     pub fn open(config: ImageStoreConfig) -> Result<Self, RuntimeError> {
         Ok(Self {
             layout: Layout::open(&config.root)?,
             registries: Arc::new(config.registries),
-            answers: Arc::default(),
-            turns: config.parallel_pulls.map(|most| Arc::new(Semaphore::new(most.clamp(1, Semaphore::MAX_PERMITS)))),
-            arriving: Arriving::default(),
+            credential_cache: Arc::default(),
+            pull_permits: config
+                .parallel_pulls
+                .map(|limit| Arc::new(Semaphore::new(limit.clamp(1, Semaphore::MAX_PERMITS)))),
+            downloads: ActiveDownloads::default(),
             peers: Arc::default(),
-            whole: Arc::default(),
+            verified_layers: Arc::default(),
         })
     }
 
@@ -78,43 +78,41 @@ impl ImageStore {
         &self.registries
     }
 
-    pub(crate) fn answers(&self) -> &Answers {
-        &self.answers
+    pub(crate) fn credential_cache(&self) -> &ProviderCache {
+        &self.credential_cache
     }
 
-    pub(crate) fn arriving(&self) -> &Arriving {
-        &self.arriving
+    pub(crate) fn downloads(&self) -> &ActiveDownloads {
+        &self.downloads
     }
 
-    /// Other machines, if there are any to ask.
-    pub(crate) fn peers(&self) -> Option<&Arc<dyn Peers>> {
+    pub(crate) fn peers(&self) -> Option<&Arc<dyn ImagePeers>> {
         self.peers.get()
     }
 
-    /// Waits until another image may be pulled; that may go on until what this gives is dropped.
-    pub(crate) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        self.turns.as_ref()?.acquire().await.ok()
+    /// Waits for a slot under the parallel pull limit. Returns `None` if there is no limit.
+    pub(crate) async fn acquire_pull_permit(&self) -> Option<SemaphorePermit<'_>> {
+        self.pull_permits.as_ref()?.acquire().await.ok()
     }
 
-    /// The unpacked layers of an image, the topmost first, as overlayfs wants them.
+    /// The unpacked layers of an image, topmost first, as overlayfs expects.
     pub(crate) fn layers(&self, image_id: &str) -> Result<Vec<PathBuf>, RuntimeError> {
         let config = self.layout.config(image_id)?;
-        Ok(config.chain()?.iter().rev().map(|chain| self.layout.layer(chain)).collect())
+        Ok(config.chain_ids()?.iter().rev().map(|chain| self.layout.layer(chain)).collect())
     }
 
-    /// An image by its id.
     pub(crate) fn by_id(&self, id: &str) -> Result<Option<ResolvedImage>, RuntimeError> {
-        Ok(self.layout.image(id)?.and_then(|record| self.usable(&record)))
+        Ok(self.layout.image(id)?.and_then(|record| self.verify_and_resolve(&record)))
     }
 
-    /// An image whose content is all here, unpacked anew where the disk has lost something of it. `None`: more is lost than can
-    /// be made of what is here, so it must be pulled again.
-    fn usable(&self, record: &RefRecord) -> Option<ResolvedImage> {
+    /// Resolves an image, unpacking damaged layers again from their blobs. Returns `None` if it cannot be repaired and
+    /// must be pulled again.
+    fn verify_and_resolve(&self, record: &RefRecord) -> Option<ResolvedImage> {
         let manifest = self.layout.manifest(&record.manifest);
         match manifest.and_then(|manifest| self.unpack(&manifest)).and_then(|_| self.resolved(record)) {
             Ok(image) => Some(image),
             Err(error) => {
-                tracing::warn!(image = record.reference, %error, "the image is damaged and counts as absent");
+                tracing::warn!(image = record.reference, %error, "image is corrupt; treating it as absent");
                 None
             }
         }
@@ -125,10 +123,10 @@ impl ImageStore {
         let repository = reference::repository(&record.reference);
         let target = record.target.as_ref().unwrap_or(&record.manifest);
         let digest = if record.pulled { format!("{repository}@{target}") } else { record.image.clone() };
-        Ok(ResolvedImage { id: record.image.clone(), digest, config: config.to_border() })
+        Ok(ResolvedImage { id: record.image.clone(), digest, config: config.to_image_config() })
     }
 
-    /// Unpacks every layer of a manifest whose blobs are here, each once. Gives the image's id.
+    /// Unpacks the layers of a manifest from stored blobs, skipping those already unpacked. Returns the image ID.
     pub(crate) fn unpack(&self, manifest: &Manifest) -> Result<String, RuntimeError> {
         let config = self.layout.config(&manifest.config.digest)?;
         if config.rootfs.diff_ids.len() != manifest.layers.len() {
@@ -139,104 +137,108 @@ impl ImageStore {
                 config.rootfs.diff_ids.len()
             )));
         }
-        if manifest.layers.len() > MOST_LAYERS {
+        if manifest.layers.len() > MAX_LAYERS {
             return Err(RuntimeError::ImagePull(format!(
-                "image {}: it has {} layers; overlayfs takes {MOST_LAYERS}",
+                "image {}: it has {} layers; overlayfs supports at most {MAX_LAYERS}",
                 manifest.config.digest,
                 manifest.layers.len()
             )));
         }
-        let chain = config.chain()?;
+        let chain = config.chain_ids()?;
         for (position, layer) in manifest.layers.iter().enumerate() {
-            let below: Vec<PathBuf> = chain[..position].iter().rev().map(|id| self.layout.layer(id)).collect();
-            self.unpack_layer(&layer.digest, &chain[position], &config.rootfs.diff_ids[position], &below)?;
+            let lower: Vec<PathBuf> = chain[..position].iter().rev().map(|id| self.layout.layer(id)).collect();
+            self.unpack_layer(&layer.digest, &chain[position], &config.rootfs.diff_ids[position], &lower)?;
         }
         Ok(manifest.config.digest.clone())
     }
 
-    /// The layer is unpacked, and nothing of it was lost since.
-    fn is_whole(&self, chain: &str) -> bool {
+    /// Whether the layer is unpacked and matches its fingerprint.
+    fn is_intact(&self, chain: &str) -> bool {
         let (directory, name) = (self.layout.layer(chain), layer_name(chain));
         if !directory.is_dir() {
-            self.whole.lock().remove(name);
+            self.verified_layers.lock().remove(name);
             return false;
         }
-        if self.whole.lock().contains(name) {
+        if self.verified_layers.lock().contains(name) {
             return true;
         }
-        let whole = self.layout.seal(chain).is_some_and(|seal| Seal::of(&directory).is_ok_and(|found| found == seal));
-        if whole {
-            self.whole.lock().insert(name.to_owned());
+        let intact = self
+            .layout
+            .layer_fingerprint(chain)
+            .is_some_and(|fingerprint| Fingerprint::compute(&directory).is_ok_and(|found| found == fingerprint));
+        if intact {
+            self.verified_layers.lock().insert(name.to_owned());
         }
-        whole
+        intact
     }
 
-    fn unpack_layer(&self, digest: &str, chain: &str, diff_id: &str, below: &[PathBuf]) -> Result<(), RuntimeError> {
-        if self.is_whole(chain) {
+    fn unpack_layer(&self, digest: &str, chain: &str, diff_id: &str, lower: &[PathBuf]) -> Result<(), RuntimeError> {
+        if self.is_intact(chain) {
             return Ok(());
         }
-        let _store = self.layout.lock("store", false)?;
-        let _layer = self.layout.lock(&format!("layer-{}", layer_name(chain)), true)?;
-        // Somebody else may have done it meanwhile.
-        if self.is_whole(chain) {
+        let _store_lock = self.layout.lock("store", false)?;
+        let _layer_lock = self.layout.lock(&format!("layer-{}", layer_name(chain)), true)?;
+        // Another process may have unpacked it while we waited for the locks.
+        if self.is_intact(chain) {
             return Ok(());
         }
-        let fresh = match self.unpack_blob(digest, diff_id, below) {
-            Err(_) if self.layout.drop_if_damaged(digest)? => {
+        let staging = match self.unpack_blob(digest, diff_id, lower) {
+            Err(_) if self.layout.remove_if_corrupt(digest)? => {
                 return Err(RuntimeError::Transient(format!("layer {digest} was damaged on the disk")));
             }
             unpacked => unpacked?,
         };
-        self.put_layer(chain, fresh).map_err(disk(format!("layer {digest}")))?;
-        self.whole.lock().insert(layer_name(chain).to_owned());
+        self.put_layer(chain, staging).map_err(io_error(format!("layer {digest}")))?;
+        self.verified_layers.lock().insert(layer_name(chain).to_owned());
         Ok(())
     }
 
-    /// Puts an unpacked layer in its place, whole also after a power cut.
-    fn put_layer(&self, chain: &str, fresh: tempfile::TempDir) -> io::Result<()> {
+    /// Syncs an unpacked layer and moves it into place, safely against power loss.
+    fn put_layer(&self, chain: &str, staging: tempfile::TempDir) -> io::Result<()> {
         let target = self.layout.layer(chain);
-        let seal = Seal::of(fresh.path())?;
-        sys::sync_file_system(&File::open(fresh.path())?)?;
-        match Seal::of(&target) {
-            // It is of an earlier version, which left no seal.
-            Ok(found) if found == seal => {}
+        let fingerprint = Fingerprint::compute(staging.path())?;
+        sys::sync_file_system(&File::open(staging.path())?)?;
+        match Fingerprint::compute(&target) {
+            // Unpacked by an earlier version that wrote no fingerprint.
+            Ok(found) if found == fingerprint => {}
             found => {
                 if found.is_ok() {
-                    // Containers that run may still use what it has.
-                    let worn =
-                        tempfile::Builder::new().prefix(&worn_prefix()).tempdir_in(self.layout.directory("tmp"))?;
-                    fs::rename(&target, worn.keep())?;
+                    // Running containers may still use the old directory.
+                    let discarded = tempfile::Builder::new()
+                        .prefix(&discarded_layer_prefix())
+                        .tempdir_in(self.layout.directory("tmp"))?;
+                    fs::rename(&target, discarded.keep())?;
                 }
-                fs::rename(fresh.keep(), &target)?;
+                fs::rename(staging.keep(), &target)?;
             }
         }
-        self.layout.put_seal(chain, &seal).map_err(io::Error::other)
+        self.layout.put_layer_fingerprint(chain, &fingerprint).map_err(io::Error::other)
     }
 
-    fn unpack_blob(&self, digest: &str, diff_id: &str, below: &[PathBuf]) -> Result<tempfile::TempDir, RuntimeError> {
-        let path = self.layout.blob(hex_of(digest)?);
-        let blob = File::open(&path).map_err(disk(format!("layer {digest}")))?;
-        let fresh = tempfile::Builder::new()
+    fn unpack_blob(&self, digest: &str, diff_id: &str, lower: &[PathBuf]) -> Result<tempfile::TempDir, RuntimeError> {
+        let path = self.layout.blob(digest_hex(digest)?);
+        let blob = File::open(&path).map_err(io_error(format!("layer {digest}")))?;
+        let staging = tempfile::Builder::new()
             .prefix("layer-")
             .tempdir_in(self.layout.directory("tmp"))
-            .map_err(disk("image store"))?;
-        let mut stream = Hashing { inner: decompressed(blob).map_err(disk(digest))?, hash: Sha256::new() };
-        let unpacked = unpack::unpack(&mut stream, fresh.path(), below)
-            // What follows the end of the archive belongs to the digest too.
+            .map_err(io_error("image store"))?;
+        let mut stream = HashingReader { inner: decompressed(blob).map_err(io_error(digest))?, hash: Sha256::new() };
+        let unpacked = unpack::unpack(&mut stream, staging.path(), lower)
+            // Bytes after the end of the archive count towards the digest.
             .and_then(|()| io::copy(&mut stream, &mut io::sink()));
-        unpacked.map_err(disk(format!("unpack layer {digest}")))?;
+        unpacked.map_err(io_error(format!("unpack layer {digest}")))?;
         let found = format!("sha256:{}", crate::hex::encode(&stream.hash.finalize()));
         if found != diff_id {
             return Err(RuntimeError::ImagePull(format!(
                 "layer {digest} unpacks to {found}, but the image's configuration says {diff_id}"
             )));
         }
-        Ok(fresh)
+        Ok(staging)
     }
 }
 
-/// Names of layers that were replaced while containers may have been using them: those stay until the machine is started again.
-pub(crate) fn worn_prefix() -> String {
+/// Directory name prefix for replaced layers that containers may still use. They are kept until the next reboot.
+pub(crate) fn discarded_layer_prefix() -> String {
     format!("worn-{}-", record::boot_id())
 }
 
@@ -247,17 +249,17 @@ pub(crate) fn decompressed(mut file: impl Read + Send + 'static) -> io::Result<B
     let file = BufReader::with_capacity(128 * 1024, io::Cursor::new(magic.clone()).chain(file));
     match &magic[..] {
         [0x1f, 0x8b, ..] => Ok(Box::new(BufReader::with_capacity(128 * 1024, MultiGzDecoder::new(file)))),
-        [0x28, 0xb5, 0x2f, 0xfd] => Ok(Box::new(BufReader::with_capacity(128 * 1024, Zstd::new(file)))),
+        [0x28, 0xb5, 0x2f, 0xfd] => Ok(Box::new(BufReader::with_capacity(128 * 1024, ZstdReader::new(file)))),
         _ => Ok(Box::new(file)),
     }
 }
 
-struct Hashing<R> {
+struct HashingReader<R> {
     inner: R,
     hash: Sha256,
 }
 
-impl<R: Read> Read for Hashing<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
         self.hash.update(&buffer[..read]);
@@ -271,7 +273,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T, RuntimeError> {
     tokio::task::spawn_blocking(work)
         .await
-        .unwrap_or_else(|error| Err(RuntimeError::Transient(format!("a worker thread ended: {error}"))))
+        .unwrap_or_else(|error| Err(RuntimeError::Transient(format!("blocking task failed: {error}"))))
 }
 
 #[async_trait::async_trait]
@@ -280,18 +282,18 @@ impl Images for ImageStore {
         let (store, text, secrets) = (self.clone(), text.to_owned(), secrets.to_vec());
         blocking(move || {
             let found: Vec<RefRecord> = match reference::image_id(&text) {
-                // Any of its names will do.
+                // Any reference to the image is sufficient.
                 Some(_) => store.layout.references()?.into_iter().filter(|record| record.image == text).collect(),
                 None => Vec::from_iter(store.layout.reference(&reference::normalise(&text)?)?),
             };
             let admitted = found.iter().find(|record| store.layout.admits(record, &secrets));
-            Ok(admitted.and_then(|record| store.usable(record)))
+            Ok(admitted.and_then(|record| store.verify_and_resolve(record)))
         })
         .await
     }
 
     async fn pull(&self, text: &str, secrets: &[PullSecret]) -> Result<ResolvedImage, RuntimeError> {
-        if own::is_own(text)
+        if self_image::is_self_image(text)
             && let Some(image) = self.resolve(text, secrets).await?
         {
             return Ok(image);
@@ -299,13 +301,13 @@ impl Images for ImageStore {
         pull::pull(self, text, secrets).await
     }
 
-    fn ask_first(&self, peers: Arc<dyn Peers>) {
-        // Whoever came first stays.
+    fn set_peers(&self, peers: Arc<dyn ImagePeers>) {
+        // The first call wins.
         let _ = self.peers.set(peers);
     }
 
-    async fn give(&self, digest: &str, from: u64) -> Result<Option<Content>, RuntimeError> {
-        self.shared(digest, from).await
+    async fn serve_blob(&self, digest: &str, offset: u64) -> Result<Option<BlobStream>, RuntimeError> {
+        self.stream_blob(digest, offset).await
     }
 
     async fn load(&self, path: &Path) -> Result<Vec<String>, RuntimeError> {
@@ -320,7 +322,7 @@ impl Images for ImageStore {
 
     async fn tag(&self, image: &str, name: &str) -> Result<String, RuntimeError> {
         let (store, image, name) = (self.clone(), image.to_owned(), name.to_owned());
-        blocking(move || store.tag_now(&image, &name)).await
+        blocking(move || store.tag_blocking(&image, &name)).await
     }
 
     async fn mount(&self, image_id: &str, at: &Path) -> Result<(), RuntimeError> {
@@ -330,21 +332,21 @@ impl Images for ImageStore {
 
     async fn list(&self) -> Result<Vec<ImageInfo>, RuntimeError> {
         let store = self.clone();
-        blocking(move || collect::list(&store)).await
+        blocking(move || gc::list(&store)).await
     }
 
-    async fn collect(&self, when: Collection) -> Result<Collected, RuntimeError> {
+    async fn collect(&self, policy: GcPolicy) -> Result<GcResult, RuntimeError> {
         let store = self.clone();
-        blocking(move || aging::collect(&store, &when)).await
+        blocking(move || gc_policy::collect(&store, &policy)).await
     }
 
     async fn prune(&self) -> Result<usize, RuntimeError> {
         let store = self.clone();
-        blocking(move || collect::prune(&store)).await
+        blocking(move || gc::prune(&store)).await
     }
 
     async fn remove(&self, text: &str) -> Result<bool, RuntimeError> {
         let (store, text) = (self.clone(), text.to_owned());
-        blocking(move || collect::remove(&store, &text)).await
+        blocking(move || gc::remove(&store, &text)).await
     }
 }

@@ -36,7 +36,7 @@ struct Sparse {
     map: Vec<u64>,
 }
 
-/// What PAX and GNU extension headers say about the next entry.
+/// Values from PAX and GNU extension headers that apply to the next entry.
 #[derive(Default)]
 struct Extensions {
     path: Option<PathBuf>,

@@ -1,6 +1,6 @@
-//! One layer's tar into a directory that overlayfs can stack (OCI image-spec, "Image Layer Filesystem Changeset").
+//! Unpacks a layer tar into a directory that overlayfs can stack (OCI image-spec, "Image Layer Filesystem Changeset").
 //!
-//! Nothing leads out of the directory: every parent is opened as if the layer were the root file system.
+//! No entry can escape the directory: every parent is resolved as if the layer were the root file system.
 
 use crate::images::merged::{self, OPAQUE_XATTR, is_whiteout};
 use crate::images::tar_reader::{Entry, TarReader, invalid};
@@ -29,13 +29,13 @@ const SPACE_CHECK_INTERVAL: u64 = 16 << 20;
 /// Bytes charged for an entry besides its content.
 const ENTRY_OVERHEAD: u64 = 4096;
 
-/// Unpacks a tar stream into `target`, an empty directory. `below` are the unpacked layers under it, nearest first: a
-/// directory that this layer only implies takes its owner and mode from there.
-pub(crate) fn unpack(stream: impl Read, target: &Path, below: &[PathBuf]) -> io::Result<()> {
+/// Unpacks a tar stream into `target`, an empty directory. `lower_layers` are the unpacked layers beneath it, nearest
+/// first. A parent directory without its own entry takes its owner and mode from them.
+pub(crate) fn unpack(stream: impl Read, target: &Path, lower_layers: &[PathBuf]) -> io::Result<()> {
     let root = File::open(target)?;
     let root_depth = host_depth(&root)?;
     let mut unpacker =
-        Unpacker { root, root_depth, below, parent: None, directory_times: HashMap::new(), allowance: 0 };
+        Unpacker { root, root_depth, lower_layers, parent: None, directory_times: HashMap::new(), allowance: 0 };
     fs::set_permissions(target, fs::Permissions::from_mode(0o755))?;
     let mut archive = TarReader::new(stream);
     while let Some(entry) = archive.next()? {
@@ -49,7 +49,7 @@ pub(crate) fn unpack(stream: impl Read, target: &Path, below: &[PathBuf]) -> io:
 struct Unpacker<'a> {
     root: File,
     root_depth: usize,
-    below: &'a [PathBuf],
+    lower_layers: &'a [PathBuf],
     parent: Option<(PathBuf, OwnedFd)>,
     directory_times: HashMap<PathBuf, i64>,
     /// Bytes that may be written before the free space is checked again.
@@ -58,14 +58,14 @@ struct Unpacker<'a> {
 
 /// Components of an open directory's real path.
 fn host_depth(directory: &impl AsRawFd) -> io::Result<usize> {
-    Ok(fs::read_link(sys::by_descriptor(directory))?.components().count())
+    Ok(fs::read_link(sys::proc_fd_path(directory))?.components().count())
 }
 
 fn check_depth(depth: usize) -> io::Result<()> {
     if depth > MAX_DEPTH { Err(invalid(format!("is nested in more than {MAX_DEPTH} directories"))) } else { Ok(()) }
 }
 
-/// The path inside the layer: no root, no `.`; `..` is refused.
+/// Normalizes an entry path: strips the root and `.`, and rejects `..`.
 fn clean(path: &Path) -> io::Result<PathBuf> {
     let mut clean = PathBuf::new();
     for component in path.components() {
@@ -73,15 +73,15 @@ fn clean(path: &Path) -> io::Result<PathBuf> {
             Component::Normal(name) => clean.push(name),
             Component::RootDir | Component::CurDir => {}
             Component::ParentDir | Component::Prefix(_) => {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "leads out of the layer"));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "escapes the layer"));
             }
         }
     }
     Ok(clean)
 }
 
-fn through(fd: &impl AsRawFd, name: &OsStr) -> PathBuf {
-    sys::by_descriptor(fd).join(name)
+fn fd_path(fd: &impl AsRawFd, name: &OsStr) -> PathBuf {
+    sys::proc_fd_path(fd).join(name)
 }
 
 impl Unpacker<'_> {
@@ -92,15 +92,15 @@ impl Unpacker<'_> {
         };
         self.reserve(entry.stored.saturating_add(ENTRY_OVERHEAD))?;
         if name.as_bytes() == OPAQUE {
-            return sys::set_xattr(&self.place(parent, OsStr::new("."))?, OPAQUE_XATTR, b"y");
+            return sys::set_xattr(&self.destination(parent, OsStr::new("."))?, OPAQUE_XATTR, b"y");
         }
         match name.as_bytes().strip_prefix(WHITEOUT) {
-            Some(b"." | b"..") => Err(invalid("is a whiteout that leads out of its directory")),
+            Some(b"." | b"..") => Err(invalid("is a whiteout that escapes its directory")),
             Some(hidden) if hidden.is_empty() || hidden.starts_with(WHITEOUT) => Ok(()),
-            Some(hidden) => whiteout(&self.place(parent, OsStr::from_bytes(hidden))?),
+            Some(hidden) => whiteout(&self.destination(parent, OsStr::from_bytes(hidden))?),
             None => {
-                let place = self.place(parent, name)?;
-                self.make(entry, archive, &path, &place)
+                let dest = self.destination(parent, name)?;
+                self.create_entry(entry, archive, &path, &dest)
             }
         }
     }
@@ -123,79 +123,85 @@ impl Unpacker<'_> {
     }
 
     fn root_entry(&self, entry: &Entry) -> io::Result<()> {
-        let place = through(&self.root, OsStr::new("."));
-        lchown(&place, Some(entry.uid), Some(entry.gid))?;
-        fs::set_permissions(&place, fs::Permissions::from_mode(entry.mode))
+        let dest = fd_path(&self.root, OsStr::new("."));
+        lchown(&dest, Some(entry.uid), Some(entry.gid))?;
+        fs::set_permissions(&dest, fs::Permissions::from_mode(entry.mode))
     }
 
-    fn make(&mut self, entry: &Entry, archive: &mut TarReader<impl Read>, path: &Path, place: &Path) -> io::Result<()> {
+    fn create_entry(
+        &mut self,
+        entry: &Entry,
+        archive: &mut TarReader<impl Read>,
+        path: &Path,
+        dest: &Path,
+    ) -> io::Result<()> {
         let is_directory = entry.kind == EntryType::Directory;
-        let existing = fs::symlink_metadata(place).ok();
+        let existing = fs::symlink_metadata(dest).ok();
         let merges = is_directory && existing.as_ref().is_some_and(fs::Metadata::is_dir);
         if existing.is_some() && !merges {
-            sys::remove_tree(place)?;
+            sys::remove_tree(dest)?;
         }
         let link = || entry.link.as_deref().ok_or_else(|| invalid("link without target"));
         match entry.kind {
             EntryType::Directory => {
                 if !merges {
-                    fs::create_dir(place)?;
+                    fs::create_dir(dest)?;
                 }
                 if existing.as_ref().is_some_and(is_whiteout) {
-                    sys::set_xattr(place, OPAQUE_XATTR, b"y")?;
+                    sys::set_xattr(dest, OPAQUE_XATTR, b"y")?;
                 }
                 self.directory_times.insert(path.to_owned(), entry.mtime);
             }
-            EntryType::Regular => archive.extract(entry, &mut File::create_new(place)?)?,
-            EntryType::Symlink => symlink(link()?, place)?,
-            EntryType::Link => return self.hard_link(link()?, place),
-            EntryType::Char => mknod(place, SFlag::S_IFCHR, Mode::empty(), entry.device)?,
-            EntryType::Block => mknod(place, SFlag::S_IFBLK, Mode::empty(), entry.device)?,
-            EntryType::Fifo => mknod(place, SFlag::S_IFIFO, Mode::empty(), 0)?,
+            EntryType::Regular => archive.extract(entry, &mut File::create_new(dest)?)?,
+            EntryType::Symlink => symlink(link()?, dest)?,
+            EntryType::Link => return self.hard_link(link()?, dest),
+            EntryType::Char => mknod(dest, SFlag::S_IFCHR, Mode::empty(), entry.device)?,
+            EntryType::Block => mknod(dest, SFlag::S_IFBLK, Mode::empty(), entry.device)?,
+            EntryType::Fifo => mknod(dest, SFlag::S_IFIFO, Mode::empty(), 0)?,
             other => {
                 return Err(io::Error::new(io::ErrorKind::Unsupported, format!("unknown kind {other:?}")));
             }
         }
-        lchown(place, Some(entry.uid), Some(entry.gid))?;
+        lchown(dest, Some(entry.uid), Some(entry.gid))?;
         if entry.kind != EntryType::Symlink {
             // After the owner: chown clears set-user-id.
-            fs::set_permissions(place, fs::Permissions::from_mode(entry.mode))?;
+            fs::set_permissions(dest, fs::Permissions::from_mode(entry.mode))?;
         }
-        // `trusted.` attributes steer overlayfs and host services, in which an image has no say.
+        // `trusted.` attributes control overlayfs and host services, so images must not set them.
         for (name, value) in entry.xattrs.iter().filter(|(name, _)| !name.starts_with("trusted.")) {
-            if let Err(error) = sys::set_xattr(place, name, value)
+            if let Err(error) = sys::set_xattr(dest, name, value)
                 && name == "security.capability"
             {
                 return Err(error);
             }
         }
         if !is_directory {
-            set_mtime(place, entry.mtime)?;
+            set_mtime(dest, entry.mtime)?;
         }
         Ok(())
     }
 
-    fn hard_link(&mut self, target: &Path, place: &Path) -> io::Result<()> {
+    fn hard_link(&mut self, target: &Path, dest: &Path) -> io::Result<()> {
         let target = clean(target)?;
         let (Some(name), Some(parent)) = (target.file_name(), target.parent()) else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "hard link to the root"));
         };
         let flags = libc::O_PATH | libc::O_DIRECTORY;
         let directory = sys::open_in_root(&self.root, parent, flags)?;
-        fs::hard_link(through(&directory, name), place)
+        fs::hard_link(fd_path(&directory, name), dest)
     }
 
-    /// Where `name` in the directory `parent` is to be made.
-    fn place(&mut self, parent: &Path, name: &OsStr) -> io::Result<PathBuf> {
+    /// The host path at which to create `name` in the directory `parent`.
+    fn destination(&mut self, parent: &Path, name: &OsStr) -> io::Result<PathBuf> {
         if self.parent.as_ref().is_none_or(|(open, _)| open != parent) {
             check_depth(parent.components().count())?;
             let opened = self.open_directory(parent)?;
-            // Links on the way can lead deeper than the name says.
+            // Symlinks can make the real path deeper than the entry name.
             check_depth(host_depth(&opened)?.saturating_sub(self.root_depth))?;
             self.parent = Some((parent.to_owned(), opened));
         }
         match &self.parent {
-            Some((_, directory)) => Ok(through(directory, name)),
+            Some((_, directory)) => Ok(fd_path(directory, name)),
             None => Err(io::Error::other("no parent")),
         }
     }
@@ -207,13 +213,14 @@ impl Unpacker<'_> {
             opened => return opened,
         }
         let name: OsString = path.file_name().map(OsStr::to_owned).unwrap_or_default();
-        let above = self.open_directory(path.parent().unwrap_or(Path::new("")))?;
-        let place = through(&above, &name);
-        fs::create_dir(&place)?;
-        let lower = merged::resolve(self.below, path).ok().filter(|found| found.path == Path::new("/").join(path));
-        if let Some((_, like)) = lower.and_then(|found| found.file).filter(|(_, metadata)| metadata.is_dir()) {
-            lchown(&place, Some(like.uid()), Some(like.gid()))?;
-            fs::set_permissions(&place, fs::Permissions::from_mode(like.mode() & 0o7777))?;
+        let parent = self.open_directory(path.parent().unwrap_or(Path::new("")))?;
+        let dest = fd_path(&parent, &name);
+        fs::create_dir(&dest)?;
+        let lower =
+            merged::resolve(self.lower_layers, path).ok().filter(|found| found.path == Path::new("/").join(path));
+        if let Some((_, template)) = lower.and_then(|found| found.file).filter(|(_, metadata)| metadata.is_dir()) {
+            lchown(&dest, Some(template.uid()), Some(template.gid()))?;
+            fs::set_permissions(&dest, fs::Permissions::from_mode(template.mode() & 0o7777))?;
         }
         sys::open_in_root(&self.root, path, flags)
     }
@@ -222,25 +229,25 @@ impl Unpacker<'_> {
         for (path, mtime) in &self.directory_times {
             // A directory may have been replaced since.
             if let Ok(directory) = sys::open_in_root(&self.root, path, libc::O_PATH | libc::O_DIRECTORY) {
-                set_mtime(&through(&directory, OsStr::new(".")), *mtime)?;
+                set_mtime(&fd_path(&directory, OsStr::new(".")), *mtime)?;
             }
         }
         Ok(())
     }
 }
 
-/// Hides what lower layers have at `place`. What this layer has there itself stays (image-spec, "Whiteouts").
-fn whiteout(place: &Path) -> io::Result<()> {
-    match fs::symlink_metadata(place) {
-        Ok(found) if found.is_dir() => sys::set_xattr(place, OPAQUE_XATTR, b"y"),
+/// Hides the lower layers' entry at `dest`. An entry of this layer is kept (image-spec, "Whiteouts").
+fn whiteout(dest: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(dest) {
+        Ok(found) if found.is_dir() => sys::set_xattr(dest, OPAQUE_XATTR, b"y"),
         Ok(_) => Ok(()),
-        Err(_) => Ok(mknod(place, SFlag::S_IFCHR, Mode::empty(), 0)?),
+        Err(_) => Ok(mknod(dest, SFlag::S_IFCHR, Mode::empty(), 0)?),
     }
 }
 
-fn set_mtime(place: &Path, seconds: i64) -> io::Result<()> {
+fn set_mtime(dest: &Path, seconds: i64) -> io::Result<()> {
     let time = TimeSpec::new(seconds, 0);
-    utimensat(None, place, &time, &time, UtimensatFlags::NoFollowSymlink)?;
+    utimensat(None, dest, &time, &time, UtimensatFlags::NoFollowSymlink)?;
     Ok(())
 }
 

@@ -13,7 +13,7 @@ fn add(builder: &mut Builder, path: &str, kind: EntryType, mode: u32, content: &
     header.set_gid(34);
     header.set_mtime(1_000_000);
     header.set_size(content.len() as u64);
-    // The builder refuses paths that lead out; a hostile archive does not.
+    // Set the name directly, because the builder rejects paths that escape.
     header.as_gnu_mut().unwrap().name[..path.len()].copy_from_slice(path.as_bytes());
     header.set_cksum();
     builder.append(&header, content).unwrap();
@@ -73,9 +73,9 @@ fn whiteouts_become_overlay_whiteouts() {
 }
 
 #[test]
-fn nothing_leads_out() {
+fn entries_cannot_escape_layer() {
     let (_, result) = run(|tar| add(tar, "../evil", EntryType::Regular, 0o644, b"x"));
-    assert!(result.unwrap_err().to_string().contains("leads out"));
+    assert!(result.unwrap_err().to_string().contains("escapes"));
 
     let outside = tempfile::tempdir().unwrap();
     let link = outside.path().to_str().unwrap().to_owned();
@@ -93,19 +93,19 @@ fn nothing_leads_out() {
 }
 
 #[test]
-fn an_implied_directory_is_like_the_one_below() {
-    let below = tempfile::tempdir().unwrap();
-    fs::create_dir(below.path().join("tmp")).unwrap();
-    fs::set_permissions(below.path().join("tmp"), fs::Permissions::from_mode(0o1777)).unwrap();
+fn implied_directory_inherits_from_lower_layer() {
+    let lower = tempfile::tempdir().unwrap();
+    fs::create_dir(lower.path().join("tmp")).unwrap();
+    fs::set_permissions(lower.path().join("tmp"), fs::Permissions::from_mode(0o1777)).unwrap();
     let mut builder = Builder::new(Vec::new());
     add(&mut builder, "tmp/x", EntryType::Regular, 0o644, b"");
     let target = tempfile::tempdir().unwrap();
-    unpack(&builder.into_inner().unwrap()[..], target.path(), &[below.path().to_owned()]).unwrap();
+    unpack(&builder.into_inner().unwrap()[..], target.path(), &[lower.path().to_owned()]).unwrap();
     assert_eq!(fs::metadata(target.path().join("tmp")).unwrap().mode() & 0o7777, 0o1777);
 }
 
 #[test]
-fn a_whiteout_deletes_nothing_beside_or_above_itself() {
+fn whiteout_cannot_delete_outside_its_directory() {
     for name in [".wh...", ".wh..", "d/.wh...", "d/.wh.."] {
         let store = tempfile::tempdir().unwrap();
         let (target, marker) = (store.path().join("tmp/layer"), store.path().join("tmp/marker"));
@@ -116,7 +116,7 @@ fn a_whiteout_deletes_nothing_beside_or_above_itself() {
         add(&mut builder, name, EntryType::Regular, 0, b"");
         let error = unpack(&builder.into_inner().unwrap()[..], &target, &[]).unwrap_err().to_string();
         assert!(marker.exists() && target.join("d/file").exists(), "{name}");
-        assert!(error.contains("leads out"), "{name}: {error}");
+        assert!(error.contains("escapes"), "{name}: {error}");
     }
 }
 
@@ -216,11 +216,11 @@ fn sizes_owners_and_depth_are_bounded() {
 }
 
 #[test]
-fn an_implied_directory_takes_nothing_from_the_host() {
-    let (below, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    symlink("/", below.path().join("host")).unwrap();
+fn implied_directory_does_not_inherit_from_host() {
+    let (lower, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    symlink("/", lower.path().join("host")).unwrap();
     let mut builder = Builder::new(Vec::new());
     add(&mut builder, "host/tmp/x", EntryType::Regular, 0o644, b"");
-    unpack(&builder.into_inner().unwrap()[..], target.path(), &[below.path().to_owned()]).unwrap();
+    unpack(&builder.into_inner().unwrap()[..], target.path(), &[lower.path().to_owned()]).unwrap();
     assert_eq!(fs::metadata(target.path().join("host/tmp")).unwrap().mode() & 0o1000, 0);
 }

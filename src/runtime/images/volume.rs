@@ -1,7 +1,7 @@
-//! An image's files as a volume: nobody writes to them or runs them.
+//! Image volumes: mounts an image's file system read-only and noexec.
 
-use crate::border::RuntimeError;
-use crate::images::{ImageStore, disk};
+use crate::images::{ImageStore, io_error};
+use crate::interface::RuntimeError;
 use crate::sys;
 use nix::mount::{MsFlags, mount};
 use std::fs::{self, File, OpenOptions};
@@ -11,30 +11,31 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 impl ImageStore {
-    /// Mounts what an image has at `at`, which is made; the image stays as long as that directory. Again: it stays as it is.
-    pub(crate) fn mount_at(&self, image_id: &str, at: &Path) -> Result<(), RuntimeError> {
-        let about = format!("image volume {}", at.display());
-        fs::create_dir_all(at).map_err(disk(&about))?;
-        if sys::is_mount_point(at) {
+    /// Creates `target` and mounts the image there. The image is leased for as long as the directory exists.
+    /// Idempotent.
+    pub(crate) fn mount_at(&self, image_id: &str, target: &Path) -> Result<(), RuntimeError> {
+        let context = format!("image volume {}", target.display());
+        fs::create_dir_all(target).map_err(io_error(&context))?;
+        if sys::is_mount_point(target) {
             return Ok(());
         }
-        if self.hold(image_id, at)?.is_none() {
-            return Err(RuntimeError::ImageAbsent(format!("{about}: its image {image_id} is gone")));
+        if self.acquire_lease(image_id, target)?.is_none() {
+            return Err(RuntimeError::ImageAbsent(format!("{context}: image {image_id} no longer exists")));
         }
-        mount_layers(&self.layers(image_id)?, at).map_err(disk(&about))
+        mount_layers(&self.layers(image_id)?, target).map_err(io_error(&context))
     }
 }
 
-fn mount_layers(layers: &[PathBuf], at: &Path) -> io::Result<()> {
-    // The empty directory itself is the lowest: overlayfs wants two at least. Named by their descriptors, more of them fit into the
-    // one page that the kernel takes.
+fn mount_layers(layers: &[PathBuf], target: &Path) -> io::Result<()> {
+    // overlayfs needs at least two layers, so the empty target serves as the lowest. Descriptor paths are short, so
+    // more layers fit into the one page of mount options.
     let open = |layer: &Path| OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(layer);
-    let all = layers.iter().map(PathBuf::as_path).chain([at]);
+    let all = layers.iter().map(PathBuf::as_path).chain([target]);
     let opened: Vec<File> = all.map(open).collect::<io::Result<_>>()?;
     let names: Vec<String> = opened.iter().map(|layer| format!("/proc/self/fd/{}", layer.as_raw_fd())).collect();
     let options = format!("lowerdir={}", names.join(":"));
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    Ok(mount(Some("overlay"), at, Some("overlay"), flags, Some(options.as_str()))?)
+    Ok(mount(Some("overlay"), target, Some("overlay"), flags, Some(options.as_str()))?)
 }
 
 #[cfg(test)]
@@ -43,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn layers_are_seen_as_one_and_stay_as_they_are() {
+    fn merges_layers_read_only() {
         let dir = tempfile::tempdir().unwrap();
         let layers: Vec<PathBuf> = ["top", "base"].map(|name| dir.path().join(name)).to_vec();
         for layer in &layers {
@@ -52,13 +53,13 @@ mod tests {
         }
         fs::write(layers[1].join("old"), "x").unwrap();
         for count in [1, 2] {
-            let at = dir.path().join(count.to_string());
-            fs::create_dir(&at).unwrap();
-            mount_layers(&layers[..count], &at).unwrap();
-            let seen = (fs::read_to_string(at.join("name")).unwrap(), at.join("old").exists());
-            let refused = fs::write(at.join("new"), "x").is_err();
-            sys::detach(&at).unwrap();
-            assert_eq!((seen, refused), (("top".to_owned(), count == 2), true));
+            let target = dir.path().join(count.to_string());
+            fs::create_dir(&target).unwrap();
+            mount_layers(&layers[..count], &target).unwrap();
+            let contents = (fs::read_to_string(target.join("name")).unwrap(), target.join("old").exists());
+            let write_failed = fs::write(target.join("new"), "x").is_err();
+            sys::detach(&target).unwrap();
+            assert_eq!((contents, write_failed), (("top".to_owned(), count == 2), true));
         }
     }
 }

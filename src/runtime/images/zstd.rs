@@ -1,21 +1,21 @@
-//! Zstandard as layers come in it: frames one after another, among them such as hold no content (RFC 8878, 3.1).
+//! Zstandard decoder for layers: handles concatenated and skippable frames (RFC 8878, 3.1).
 
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use std::io::{self, BufRead, Read};
 
-/// What all frames of a stream hold together.
-pub(super) struct Zstd<R> {
+/// Reads the concatenated content of all frames.
+pub(super) struct ZstdReader<R> {
     source: R,
     decoder: FrameDecoder,
 }
 
-impl<R: BufRead> Zstd<R> {
+impl<R: BufRead> ZstdReader<R> {
     pub(super) fn new(source: R) -> Self {
         Self { source, decoder: FrameDecoder::new() }
     }
 
-    /// Begins the next frame, or passes one without content over.
+    /// Starts the next frame, or skips a skippable frame.
     fn next_frame(&mut self) -> io::Result<()> {
         match self.decoder.reset(&mut self.source) {
             Ok(()) => Ok(()),
@@ -28,7 +28,7 @@ impl<R: BufRead> Zstd<R> {
     }
 }
 
-impl<R: BufRead> Read for Zstd<R> {
+impl<R: BufRead> Read for ZstdReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             if self.decoder.can_collect() > 0 || buffer.is_empty() {
@@ -54,18 +54,18 @@ mod tests {
 
     fn read(bytes: &[u8]) -> io::Result<Vec<u8>> {
         let mut out = Vec::new();
-        Zstd::new(bytes).read_to_end(&mut out).map(|_| out)
+        ZstdReader::new(bytes).read_to_end(&mut out).map(|_| out)
     }
 
     #[test]
     fn all_frames_are_one_stream() {
-        let part = |text: &[u8]| compress_to_vec(text, CompressionLevel::Fastest);
+        let frame = |text: &[u8]| compress_to_vec(text, CompressionLevel::Fastest);
         let long = vec![7u8; 300_000];
-        let mut bytes = part(b"one ");
-        // Eight bytes of something else, as images that can be read in parts have them.
+        let mut bytes = frame(b"one ");
+        // A skippable frame of eight bytes, as found in seekable layers.
         bytes.extend([0x50, 0x2a, 0x4d, 0x18, 8, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8]);
-        bytes.extend(part(b""));
-        bytes.extend(part(&long));
+        bytes.extend(frame(b""));
+        bytes.extend(frame(&long));
         assert_eq!(read(&bytes).unwrap(), [b"one ".as_slice(), &long].concat());
         assert!(read(&bytes[..bytes.len() - 3]).is_err(), "cut off");
         assert!(read(b"(\xb5/\xfd nonsense").is_err());

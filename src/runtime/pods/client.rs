@@ -1,8 +1,8 @@
-//! Talking to a supervisor.
+//! Client for the supervisor's Unix socket protocol.
 
-use crate::border::RuntimeError;
+use crate::interface::RuntimeError;
 use crate::supervisor::protocol::{Reply, Request, SOCKET};
-use crate::supervisor::wire::{Inbox, frame};
+use crate::supervisor::wire::{FrameReader, encode_frame};
 use crate::sys;
 use std::io;
 use std::os::fd::{OwnedFd, RawFd};
@@ -11,13 +11,13 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
-/// A supervisor that does not answer for so long is broken.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A supervisor that takes longer than this to reply is considered broken.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One connection to a supervisor.
 pub(crate) struct Client {
     stream: UnixStream,
-    inbox: Inbox,
+    inbox: FrameReader,
 }
 
 impl Client {
@@ -25,12 +25,12 @@ impl Client {
     pub(crate) fn connect(directory: &Path) -> io::Result<Self> {
         let stream = sys::connect_path(&directory.join(SOCKET))?;
         stream.set_nonblocking(true)?;
-        Ok(Self { stream: UnixStream::from_std(stream)?, inbox: Inbox::default() })
+        Ok(Self { stream: UnixStream::from_std(stream)?, inbox: FrameReader::default() })
     }
 
     /// Sends a request with descriptors.
     pub(crate) async fn send(&mut self, request: &Request, fds: &[RawFd]) -> io::Result<()> {
-        let bytes = frame(request)?;
+        let bytes = encode_frame(request)?;
         let mut sent = 0;
         while sent < bytes.len() {
             let fds = if sent == 0 { fds } else { &[] };
@@ -63,58 +63,57 @@ impl Client {
         }
     }
 
-    /// A descriptor that came with the last reply.
-    pub(crate) fn fd(&mut self) -> Option<OwnedFd> {
-        self.inbox.fd()
+    /// Takes a file descriptor received with the last reply.
+    pub(crate) fn take_fd(&mut self) -> Option<OwnedFd> {
+        self.inbox.take_fd()
     }
 
     /// Sends a request and waits for its reply.
-    pub(crate) async fn ask(&mut self, request: &Request, fds: &[RawFd]) -> Result<Reply, Refused> {
-        let answer = async {
+    pub(crate) async fn call(&mut self, request: &Request, fds: &[RawFd]) -> Result<Reply, RequestError> {
+        let exchange = async {
             self.send(request, fds).await?;
             self.receive().await?.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionReset))
         };
-        let reply = tokio::time::timeout(PATIENCE, answer).await;
+        let reply = tokio::time::timeout(REQUEST_TIMEOUT, exchange).await;
         match reply.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut))) {
-            Ok(Reply::Failed { message, code }) => Err(Refused::Failed { message, code }),
-            Ok(Reply::Frozen) => Err(Refused::Frozen),
+            Ok(Reply::Failed { message, code }) => Err(RequestError::Failed { message, code }),
+            Ok(Reply::Frozen) => Err(RequestError::Frozen),
             Ok(reply) => Ok(reply),
-            Err(error) => Err(Refused::Gone(error)),
+            Err(error) => Err(RequestError::Unreachable(error)),
         }
     }
 }
 
-/// No good reply.
+/// A failed supervisor request.
 #[derive(Debug)]
-pub(crate) enum Refused {
-    /// The supervisor says no.
+pub(crate) enum RequestError {
+    /// The supervisor replied with an error.
     Failed {
-        /// Why.
         message: String,
-        /// The exit code to show.
+        /// The exit code to report.
         code: i32,
     },
     /// The pod is fenced and may not run now.
     Frozen,
-    /// There is no supervisor.
-    Gone(io::Error),
+    /// The connection failed or timed out.
+    Unreachable(io::Error),
 }
 
-impl Refused {
-    /// As an error about `what`.
-    pub(crate) fn about(self, what: &str) -> RuntimeError {
+impl RequestError {
+    /// Converts to a [`RuntimeError`] prefixed with `context`.
+    pub(crate) fn into_runtime_error(self, context: &str) -> RuntimeError {
         match self {
-            Self::Failed { message, .. } => RuntimeError::Invalid(format!("{what}: {message}")),
-            Self::Frozen => {
-                RuntimeError::Transient(format!("{what}: the pod is frozen until a leader says that it may run"))
+            Self::Failed { message, .. } => RuntimeError::Invalid(format!("{context}: {message}")),
+            Self::Frozen => RuntimeError::Transient(format!("{context}: the pod is frozen until a leader admits it")),
+            Self::Unreachable(error) => {
+                RuntimeError::Transient(format!("{context}: the pod's supervisor is not responding: {error}"))
             }
-            Self::Gone(error) => RuntimeError::Transient(format!("{what}: its supervisor does not answer: {error}")),
         }
     }
 }
 
-/// One request on a connection of its own.
-pub(crate) async fn ask(directory: &Path, request: &Request) -> Result<Reply, Refused> {
-    let mut client = Client::connect(directory).map_err(Refused::Gone)?;
-    client.ask(request, &[]).await
+/// Sends one request on a new connection.
+pub(crate) async fn call(directory: &Path, request: &Request) -> Result<Reply, RequestError> {
+    let mut client = Client::connect(directory).map_err(RequestError::Unreachable)?;
+    client.call(request, &[]).await
 }

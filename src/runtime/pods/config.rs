@@ -1,34 +1,34 @@
-//! Where an agent's pods live.
+//! Configuration and on-disk paths of an agent's pods.
 
 use std::path::{Path, PathBuf};
 
-/// What [`crate::LocalPods`] needs to know of its machine. Two agents of one machine differ in `state_dir`, `log_dir` and
-/// `cgroup_parent`; nothing else of theirs can collide.
+/// Configuration of [`crate::LocalPods`]. Two agents can share a host if they differ in `state_dir`, `log_dir` and
+/// `cgroup_parent`.
 #[derive(Debug, Clone)]
 pub struct PodsConfig {
     /// Records and file systems of pods. An absolute path without `,`, `:` or `\`.
     pub state_dir: PathBuf,
-    /// Where logs are for collectors, in `pods` and `containers`: `/var/log`, or a directory of this agent's own if it is not the
-    /// only one of its machine.
+    /// Parent of the `pods` and `containers` log directories: `/var/log`, or a separate directory if several agents
+    /// share the host.
     pub log_dir: PathBuf,
-    /// The cgroup above all of this agent's pods, such as `/raftsman/local-n1`.
+    /// The parent cgroup of all of this agent's pods, such as `/raftsman/local-n1`.
     pub cgroup_parent: String,
-    /// The program that is the supervisor: this one.
+    /// The supervisor binary; by default the current one.
     pub supervisor_exe: PathBuf,
-    /// Its arguments before the pod's directory.
+    /// Supervisor arguments that precede the pod directory.
     pub supervisor_args: Vec<String>,
-    /// The page of memory with the promise that fenced pods run by; on a tmpfs that every process of the machine sees.
-    pub promise_page: PathBuf,
-    /// Where the machine's own seccomp profiles are.
+    /// The shared memory page with the fencing lease. Must be on a tmpfs visible to all processes of the host.
+    pub lease_page: PathBuf,
+    /// The directory of `Localhost` seccomp profiles.
     pub seccomp_dir: PathBuf,
 }
 
 impl PodsConfig {
-    /// This program as its own supervisor, by [`crate::supervisor::COMMAND`].
+    /// Uses the current binary as the supervisor, through [`crate::supervisor::COMMAND`].
     pub fn new(state_dir: impl Into<PathBuf>, cgroup_parent: impl Into<String>) -> Self {
         let state_dir: PathBuf = state_dir.into();
         Self {
-            promise_page: state_dir.join("promise"),
+            lease_page: state_dir.join("promise"),
             log_dir: state_dir.join("log"),
             seccomp_dir: state_dir.join("seccomp"),
             state_dir,
@@ -46,7 +46,7 @@ impl PodsConfig {
         self.state_dir.join("namespaces")
     }
 
-    /// Pods on their way out; in the pods' own mount, for a rename does not cross mounts.
+    /// Pods being deleted. Inside the pods mount, because a rename cannot cross mounts.
     pub(crate) fn trash(&self) -> PathBuf {
         self.pods().join(".trash")
     }
@@ -55,21 +55,20 @@ impl PodsConfig {
         PodPaths { directory: self.pods().join(uid), pins: self.pins().join(uid) }
     }
 
-    pub(crate) fn supervisors_group(&self) -> String {
+    pub(crate) fn supervisors_cgroup(&self) -> String {
         format!("{}/supervisors", self.cgroup_parent.trim_end_matches('/'))
     }
 
-    pub(crate) fn pod_group(&self, uid: &str) -> String {
+    pub(crate) fn pod_cgroup(&self, uid: &str) -> String {
         format!("{}/pod{uid}", self.cgroup_parent.trim_end_matches('/'))
     }
 }
 
-/// The places of one pod.
+/// The paths of one pod.
 #[derive(Debug, Clone)]
 pub(crate) struct PodPaths {
-    /// Everything of the pod.
     pub directory: PathBuf,
-    /// Its namespaces, pinned.
+    /// The directory of bind mounts that pin the pod's namespaces.
     pub pins: PathBuf,
 }
 
@@ -78,12 +77,12 @@ impl PodPaths {
         self.directory.join("pod.json")
     }
 
-    /// Since when the pod's namespaces are as they are.
-    pub(crate) fn root(&self) -> PathBuf {
+    /// Records when the pod's current namespaces were created.
+    pub(crate) fn sandbox_record(&self) -> PathBuf {
         self.directory.join("root.json")
     }
 
-    /// Is there once the pod will never run again and nobody may revive it.
+    /// Marker file: the pod was released and must not be restarted.
     pub(crate) fn released(&self) -> PathBuf {
         self.directory.join("released")
     }
@@ -100,22 +99,22 @@ impl PodPaths {
         self.directory.join(crate::supervisor::protocol::CONTAINERS).join(id)
     }
 
-    /// Where earlier versions kept the log of a run.
-    pub(crate) fn old_log(&self, name: &str, attempt: u32) -> PathBuf {
+    /// Where earlier versions kept a container's log.
+    pub(crate) fn legacy_log(&self, name: &str, attempt: u32) -> PathBuf {
         self.directory.join("logs").join(name).join(format!("{attempt}.log"))
     }
 }
 
-/// A uid names a directory and a cgroup: it must be one plain word.
-pub(crate) fn is_plain(word: &str) -> bool {
-    !word.is_empty()
-        && word.len() <= 253
-        && !word.starts_with('.')
-        && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'))
+/// Whether `name` is safe to use as a directory and cgroup name.
+pub(crate) fn is_safe_name(name: &str) -> bool {
+    !name.is_empty()
+        && name.len() <= 253
+        && !name.starts_with('.')
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'))
 }
 
-/// An absolute path that overlayfs can use.
-pub(crate) fn is_usable(path: &Path) -> bool {
+/// Whether the path is absolute and free of characters that are special in overlayfs options.
+pub(crate) fn is_overlay_safe(path: &Path) -> bool {
     path.is_absolute() && path.to_str().is_some_and(|text| !text.contains([',', ':', '\\']))
 }
 
@@ -124,8 +123,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn uids_cannot_lead_out() {
-        for (uid, plain) in [
+    fn rejects_uids_unsafe_as_paths() {
+        for (uid, expected) in [
             ("3f2a-77", true),
             ("a.b", true),
             ("", false),
@@ -134,7 +133,7 @@ mod tests {
             (".hidden", false),
             ("a b", false),
         ] {
-            assert_eq!(is_plain(uid), plain, "{uid}");
+            assert_eq!(is_safe_name(uid), expected, "{uid}");
         }
     }
 }

@@ -1,24 +1,24 @@
-//! Waiting for something to become true of a pod.
+//! Waits for a condition on pod state.
 
 use crate::pods::local::Inner;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Should a supervisor's word be lost, the files are looked at this often.
-const FALLBACK: Duration = Duration::from_millis(500);
+/// Fallback in case a supervisor notification is lost.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Waits until `is_true`, looking whenever something changes. `false` when the time is over.
-pub(crate) async fn wait_until(inner: &Inner, patience: Duration, mut is_true: impl FnMut() -> bool) -> bool {
+/// Waits until `condition` holds, rechecking on every runtime event. Returns false on timeout.
+pub(crate) async fn wait_until(inner: &Inner, timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let mut events = inner.events.subscribe();
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     loop {
-        if is_true() {
+        if condition() {
             return true;
         }
         let now = Instant::now();
         if now >= deadline {
             return false;
         }
-        let _ = tokio::time::timeout(FALLBACK.min(deadline - now), events.recv()).await;
+        let _ = tokio::time::timeout(POLL_INTERVAL.min(deadline - now), events.recv()).await;
     }
 }

@@ -1,13 +1,13 @@
-//! Commands in a container, and its own streams.
+//! Exec and attach.
 
-use crate::border::{AttachIo, ExecRequest, RuntimeError, TerminalSize};
-use crate::images::disk;
+use crate::images::io_error;
+use crate::interface::{AttachIo, ExecRequest, RuntimeError, TerminalSize};
 use crate::pods::client::Client;
-use crate::pods::io::{Stream, copy_in, copy_out, pipe};
+use crate::pods::io::{FdStream, copy_in, copy_out, pipe};
 use crate::pods::local::Inner;
-use crate::pods::status::{self, Found};
+use crate::pods::status::{self, StoredContainer};
 use crate::pods::users::User;
-use crate::pods::{ids, plan};
+use crate::pods::{id_ranges, oci};
 use crate::supervisor::protocol::{Reply, Request, StartExec};
 use crate::sys;
 use bytes::Bytes;
@@ -17,21 +17,21 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// Ctrl-D: how a terminal's input ends.
+/// Ctrl-D, which signals EOF on a terminal.
 const END_OF_TRANSMISSION: &[u8] = b"\x04";
 
 /// The tasks that copy a process's output.
-struct Outputs {
+struct OutputTasks {
     tasks: JoinSet<()>,
     running: watch::Sender<()>,
 }
 
-impl Outputs {
+impl OutputTasks {
     fn new() -> Self {
         Self { tasks: JoinSet::new(), running: watch::Sender::new(()) }
     }
 
-    fn copy(&mut self, stream: Arc<Stream>, sender: Option<mpsc::Sender<Bytes>>) {
+    fn copy(&mut self, stream: Arc<FdStream>, sender: Option<mpsc::Sender<Bytes>>) {
         let running = self.running.subscribe();
         self.tasks.spawn(async move { copy_out(&stream, sender, running).await });
     }
@@ -43,42 +43,42 @@ impl Outputs {
     }
 }
 
-/// Our ends of a process's streams, and the descriptors to send.
+/// The agent's ends of a process's stdio pipes, and the descriptors to send to the supervisor.
 #[derive(Default)]
-struct Ends {
-    theirs: Vec<OwnedFd>,
-    given: [bool; 3],
-    stdin: Option<(mpsc::Receiver<Bytes>, Stream)>,
-    outputs: Vec<(Stream, mpsc::Sender<Bytes>)>,
+struct StdioPipes {
+    child_fds: Vec<OwnedFd>,
+    requested: [bool; 3],
+    stdin: Option<(mpsc::Receiver<Bytes>, FdStream)>,
+    outputs: Vec<(FdStream, mpsc::Sender<Bytes>)>,
 }
 
-impl Ends {
-    fn pipes(stdin: Option<mpsc::Receiver<Bytes>>, outputs: [Option<mpsc::Sender<Bytes>>; 2]) -> io::Result<Self> {
-        let mut ends = Self::default();
+impl StdioPipes {
+    fn new(stdin: Option<mpsc::Receiver<Bytes>>, outputs: [Option<mpsc::Sender<Bytes>>; 2]) -> io::Result<Self> {
+        let mut pipes = Self::default();
         if let Some(receiver) = stdin {
             let (read, write) = pipe()?;
-            ends.theirs.push(read);
-            ends.given[0] = true;
-            ends.stdin = Some((receiver, Stream::new(write)?));
+            pipes.child_fds.push(read);
+            pipes.requested[0] = true;
+            pipes.stdin = Some((receiver, FdStream::new(write)?));
         }
-        for (which, sender) in outputs.into_iter().enumerate() {
+        for (index, sender) in outputs.into_iter().enumerate() {
             let Some(sender) = sender else { continue };
             let (read, write) = pipe()?;
-            ends.theirs.push(write);
-            ends.given[which + 1] = true;
-            ends.outputs.push((Stream::new(read)?, sender));
+            pipes.child_fds.push(write);
+            pipes.requested[index + 1] = true;
+            pipes.outputs.push((FdStream::new(read)?, sender));
         }
-        Ok(ends)
+        Ok(pipes)
     }
 
-    fn raw(&self) -> Vec<RawFd> {
-        self.theirs.iter().map(AsRawFd::as_raw_fd).collect()
+    fn raw_fds(&self) -> Vec<RawFd> {
+        self.child_fds.iter().map(AsRawFd::as_raw_fd).collect()
     }
 
-    /// Starts copying: input in one set (ends with the client), output in the other (ends with the process).
-    fn copy(self, input: &mut JoinSet<()>, output: &mut Outputs) {
-        // Theirs are closed here, or the end would never be seen.
-        drop(self.theirs);
+    /// Starts the copy tasks. Input tasks end with the client, output tasks with the process.
+    fn copy(self, input: &mut JoinSet<()>, output: &mut OutputTasks) {
+        // Close our copies of the child's ends, or EOF would never arrive.
+        drop(self.child_fds);
         if let Some((receiver, stream)) = self.stdin {
             input.spawn(async move { copy_in(receiver, &stream).await });
         }
@@ -88,9 +88,9 @@ impl Ends {
     }
 }
 
-fn running(inner: &Inner, uid: &str, name: &str) -> Result<Found, RuntimeError> {
+fn running_container(inner: &Inner, uid: &str, name: &str) -> Result<StoredContainer, RuntimeError> {
     let paths = inner.config.pod(uid);
-    status::record_of(&paths, uid)?;
+    status::read_record(&paths, uid)?;
     let newest = status::newest(&paths, name)
         .ok_or_else(|| RuntimeError::NotFound(format!("container \"{name}\" of pod {uid}")))?;
     if newest.is_running() {
@@ -99,23 +99,23 @@ fn running(inner: &Inner, uid: &str, name: &str) -> Result<Found, RuntimeError> 
     Err(RuntimeError::Invalid(format!("container \"{name}\" of pod {uid} is not running")))
 }
 
-/// Runs a command to its end. Dropping the future kills it, unless the request sets `outlives_agent`.
+/// Runs a command and returns its exit code. Dropping the future kills it, unless the request sets `outlives_agent`.
 pub(crate) async fn exec(
     inner: &Arc<Inner>,
     uid: &str,
     request: ExecRequest,
     io: AttachIo,
 ) -> Result<i32, RuntimeError> {
-    let found = running(inner, uid, &request.container)?;
+    let found = running_container(inner, uid, &request.container)?;
     let record = &found.record;
-    let about = format!("exec in container \"{}\" of pod {uid}", request.container);
+    let context = format!("exec in container \"{}\" of pod {uid}", request.container);
     if request.command.is_empty() {
-        return Err(RuntimeError::Invalid(format!("{about}: no command is given")));
+        return Err(RuntimeError::Invalid(format!("{context}: no command specified")));
     }
     let mut user = User::from(&record.user);
-    if let Some(first) = status::record_of(&inner.config.pod(uid), uid)?.first_id {
-        // The command takes its ids first, and enters the user namespace last.
-        user = ids::on_host(&user, first)?;
+    if let Some(first) = status::read_record(&inner.config.pod(uid), uid)?.first_id {
+        // The process sets its IDs before it enters the user namespace, so it needs host IDs.
+        user = id_ranges::to_host_user(&user, first)?;
     }
     let no_new_privileges = record.spec.security.no_new_privileges && !record.spec.security.privileged;
     let mut env = record.env.clone();
@@ -123,30 +123,35 @@ pub(crate) async fn exec(
         env.push("TERM=xterm".to_owned());
     }
     let process =
-        plan::process(&user, &request.command, &env, request.tty, no_new_privileges, record.app_armor.as_deref());
-    let process = serde_json::from_value(process).map_err(io::Error::from).map_err(disk(&about))?;
+        oci::process(&user, &request.command, &env, request.tty, no_new_privileges, record.app_armor.as_deref());
+    let process = serde_json::from_value(process).map_err(io::Error::from).map_err(io_error(&context))?;
     let AttachIo { stdin, stdout, stderr, resize } = io;
-    let (ends, stdin, stdout) = match request.tty {
-        true => (Ends::default(), stdin, stdout),
-        false => (Ends::pipes(stdin, [stdout, stderr]).map_err(disk(&about))?, None, None),
+    let (pipes, stdin, stdout) = match request.tty {
+        true => (StdioPipes::default(), stdin, stdout),
+        false => (StdioPipes::new(stdin, [stdout, stderr]).map_err(io_error(&context))?, None, None),
     };
-    let mut client = Client::connect(&inner.config.pod(uid).directory).map_err(disk(&about))?;
+    let mut client = Client::connect(&inner.config.pod(uid).directory).map_err(io_error(&context))?;
     let start = StartExec {
         id: record.id.clone(),
         process: Box::new(process),
         privileges: record.privileges.clone(),
         cwd: record.cwd.clone(),
-        streams: ends.given,
+        streams: pipes.requested,
         outlives_agent: request.outlives_agent,
     };
-    client.ask(&Request::Exec(Box::new(start)), &ends.raw()).await.map_err(|error| error.about(&about))?;
-    let (mut input, mut output) = (JoinSet::new(), Outputs::new());
-    ends.copy(&mut input, &mut output);
+    client
+        .call(&Request::Exec(Box::new(start)), &pipes.raw_fds())
+        .await
+        .map_err(|error| error.into_runtime_error(&context))?;
+    let (mut input, mut output) = (JoinSet::new(), OutputTasks::new());
+    pipes.copy(&mut input, &mut output);
     if request.tty {
-        let master = client.fd().ok_or_else(|| RuntimeError::Transient(format!("{about}: no terminal came")))?;
-        let terminal = Arc::new(Stream::new(master).map_err(disk(&about))?);
+        let master = client
+            .take_fd()
+            .ok_or_else(|| RuntimeError::Transient(format!("{context}: the supervisor sent no terminal")))?;
+        let terminal = Arc::new(FdStream::new(master).map_err(io_error(&context))?);
         let mut resize = resize;
-        // The first size before anything is typed.
+        // Apply the initial size before any input.
         if let Some(size) = resize.as_mut().and_then(|sizes| sizes.try_recv().ok()) {
             let _ = sys::set_terminal_size(terminal.file(), size.width, size.height);
         }
@@ -163,57 +168,58 @@ pub(crate) async fn exec(
             input.spawn(resize_terminal(sizes, terminal));
         }
     }
-    let code = exit_code(&mut client, &about).await?;
+    let code = exit_code(&mut client, &context).await?;
     output.finish().await;
     Ok(code)
 }
 
-async fn resize_terminal(mut sizes: mpsc::Receiver<TerminalSize>, terminal: Arc<Stream>) {
+async fn resize_terminal(mut sizes: mpsc::Receiver<TerminalSize>, terminal: Arc<FdStream>) {
     while let Some(size) = sizes.recv().await {
         let _ = sys::set_terminal_size(terminal.file(), size.width, size.height);
     }
 }
 
-async fn exit_code(client: &mut Client, about: &str) -> Result<i32, RuntimeError> {
+async fn exit_code(client: &mut Client, context: &str) -> Result<i32, RuntimeError> {
     loop {
         match client.receive().await {
             Ok(Some(Reply::Exited { code })) => return Ok(code),
             Ok(Some(_)) => {}
             Ok(None) => {
-                return Err(RuntimeError::Transient(format!("{about}: the supervisor has ended")));
+                return Err(RuntimeError::Transient(format!("{context}: the supervisor exited")));
             }
-            Err(error) => return Err(disk(about)(error)),
+            Err(error) => return Err(io_error(context)(error)),
         }
     }
 }
 
-/// Connects to a container's own streams until it ends, or the client has gone.
+/// Attaches to a container's standard streams until it exits or the client disconnects.
 pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: AttachIo) -> Result<(), RuntimeError> {
-    let found = running(inner, uid, name)?;
-    let about = format!("attach to container \"{name}\" of pod {uid}");
+    let found = running_container(inner, uid, name)?;
+    let context = format!("attach to container \"{name}\" of pod {uid}");
     let AttachIo { stdin, stdout, stderr, mut resize } = io;
     let stdin = stdin.filter(|_| found.record.spec.stdin || found.record.spec.tty);
     let stderr = stderr.filter(|_| !found.record.spec.tty);
-    // At the end of such input the supervisor ends the session itself; leaving earlier would lose what it has not read yet.
+    // With piped input, the supervisor ends the session at EOF. Returning earlier would lose input that it has not read
+    // yet.
     let piped_input = stdin.is_some() && !found.record.spec.tty;
     let listeners: Vec<mpsc::Sender<Bytes>> = [&stdout, &stderr].into_iter().flatten().cloned().collect();
-    let ends = Ends::pipes(stdin, [stdout, stderr]).map_err(disk(&about))?;
-    let mut client = Client::connect(&inner.config.pod(uid).directory).map_err(disk(&about))?;
-    let request = Request::Attach { id: found.record.id.clone(), streams: ends.given };
-    client.ask(&request, &ends.raw()).await.map_err(|error| error.about(&about))?;
+    let pipes = StdioPipes::new(stdin, [stdout, stderr]).map_err(io_error(&context))?;
+    let mut client = Client::connect(&inner.config.pod(uid).directory).map_err(io_error(&context))?;
+    let request = Request::Attach { id: found.record.id.clone(), streams: pipes.requested };
+    client.call(&request, &pipes.raw_fds()).await.map_err(|error| error.into_runtime_error(&context))?;
     if let Some(size) = resize.as_mut().and_then(|sizes| sizes.try_recv().ok()) {
         let first = Request::Resize { width: size.width, height: size.height };
-        client.send(&first, &[]).await.map_err(disk(&about))?;
+        client.send(&first, &[]).await.map_err(io_error(&context))?;
     }
-    let (mut input, mut output) = (JoinSet::new(), Outputs::new());
-    ends.copy(&mut input, &mut output);
-    let gone = async {
+    let (mut input, mut output) = (JoinSet::new(), OutputTasks::new());
+    pipes.copy(&mut input, &mut output);
+    let disconnected = async {
         for listener in &listeners {
             listener.closed().await;
         }
         while input.join_next().await.is_some() {}
     };
-    tokio::pin!(gone);
+    tokio::pin!(disconnected);
     loop {
         let size = async {
             match &mut resize {
@@ -226,11 +232,11 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
                 Ok(Some(Reply::Exited { .. }) | None) | Err(_) => break,
                 Ok(Some(_)) => {}
             },
-            () = &mut gone, if !piped_input => return Ok(()),
+            () = &mut disconnected, if !piped_input => return Ok(()),
             size = size => match size {
                 Some(size) => {
                     let resized = Request::Resize { width: size.width, height: size.height };
-                    client.send(&resized, &[]).await.map_err(disk(&about))?;
+                    client.send(&resized, &[]).await.map_err(io_error(&context))?;
                 }
                 None => resize = None,
             },

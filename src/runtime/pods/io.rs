@@ -1,4 +1,4 @@
-//! Descriptors of pipes and terminals as async streams, and back.
+//! Async I/O on pipes and terminals.
 
 use crate::sys;
 use bytes::Bytes;
@@ -10,20 +10,19 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::{mpsc, watch};
 
-/// Bytes per read.
-const CHUNK: usize = 32 << 10;
-/// After a process has exited, output of its background children is awaited for this long.
+const CHUNK_SIZE: usize = 32 << 10;
+/// How long to wait for output of background children after a process has exited.
 const EXIT_GRACE: Duration = Duration::from_secs(1);
-/// The most that a pipe holds (`fs.pipe-max-size`).
+/// Maximum pipe capacity (`fs.pipe-max-size`).
 const MAX_PIPE_SIZE: usize = 1 << 20;
-/// Pause after each chunk that has no reader, so that an abandoned `yes` does not take a CPU of the agent.
+/// Delay after each discarded chunk, so that an abandoned `yes` does not use a whole CPU in the agent.
 const DISCARD_DELAY: Duration = Duration::from_millis(5);
 
-/// A pipe's end or a terminal's own side.
-pub(crate) struct Stream(AsyncFd<File>);
+/// A pipe end or a pseudoterminal master.
+pub(crate) struct FdStream(AsyncFd<File>);
 
-impl Stream {
-    /// Takes over a descriptor. Inside a Tokio runtime.
+impl FdStream {
+    /// Takes ownership of a descriptor. Must be called within a Tokio runtime.
     pub(crate) fn new(fd: OwnedFd) -> io::Result<Self> {
         use nix::fcntl::{FcntlArg, OFlag, fcntl};
         use std::os::fd::AsRawFd as _;
@@ -32,9 +31,9 @@ impl Stream {
         Ok(Self(sys::register(File::from(fd), Interest::READABLE | Interest::WRITABLE)?))
     }
 
-    /// What has arrived; `None` at the end.
+    /// Reads the next chunk; `None` at EOF.
     pub(crate) async fn read(&self) -> Option<Bytes> {
-        let mut buffer = vec![0u8; CHUNK];
+        let mut buffer = vec![0u8; CHUNK_SIZE];
         loop {
             let mut ready = self.0.readable().await.ok()?;
             match ready.try_io(|file| file.get_ref().read(&mut buffer)) {
@@ -44,22 +43,22 @@ impl Stream {
                     return Some(buffer.into());
                 }
                 Ok(Err(error)) if error.kind() == io::ErrorKind::Interrupted => {}
-                // A terminal whose other side is closed says EIO.
+                // A terminal returns EIO once its other side is closed.
                 Ok(Err(_)) => return None,
                 Err(_would_block) => {}
             }
         }
     }
 
-    /// What can be read without waiting.
+    /// Reads a chunk if one is available without waiting.
     fn read_buffered(&self) -> Option<Bytes> {
-        let mut buffer = vec![0u8; CHUNK];
+        let mut buffer = vec![0u8; CHUNK_SIZE];
         let read = self.file().read(&mut buffer).ok().filter(|read| *read > 0)?;
         buffer.truncate(read);
         Some(buffer.into())
     }
 
-    /// Writes all of it.
+    /// Writes all of `bytes`.
     pub(crate) async fn write(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let mut ready = self.0.writable().await?;
@@ -73,20 +72,20 @@ impl Stream {
         Ok(())
     }
 
-    /// The file itself.
     pub(crate) fn file(&self) -> &File {
         self.0.get_ref()
     }
 }
 
-/// A pipe: the end to read from, the end to write to.
+/// Returns (read end, write end).
 pub(crate) fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
     Ok(nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)?)
 }
 
-/// Copies a process's output to a channel; without a receiver it is discarded, so that the process runs on. The sender of
-/// `running` is dropped when the process has exited. What it wrote before is delivered however slow the receiver is.
-pub(crate) async fn copy_out(stream: &Stream, sender: Option<mpsc::Sender<Bytes>>, mut running: watch::Receiver<()>) {
+/// Copies a process's output to a channel, or discards it if there is no receiver, so that the process does not block.
+/// The sender of `running` is dropped when the process exits. Output written before that is delivered however slow the
+/// receiver is.
+pub(crate) async fn copy_out(stream: &FdStream, sender: Option<mpsc::Sender<Bytes>>, mut running: watch::Receiver<()>) {
     let mut grace = std::pin::pin!(async {
         let _ = running.changed().await;
         tokio::time::sleep(EXIT_GRACE).await;
@@ -118,8 +117,8 @@ async fn deliver(sender: Option<&mpsc::Sender<Bytes>>, bytes: Bytes) {
     tokio::time::sleep(DISCARD_DELAY).await;
 }
 
-/// Copies from a channel until it ends, or nobody reads any more.
-pub(crate) async fn copy_in(mut receiver: mpsc::Receiver<Bytes>, stream: &Stream) {
+/// Copies from a channel until it closes or a write fails.
+pub(crate) async fn copy_in(mut receiver: mpsc::Receiver<Bytes>, stream: &FdStream) {
     while let Some(bytes) = receiver.recv().await {
         if stream.write(&bytes).await.is_err() {
             return;
@@ -137,8 +136,8 @@ mod tests {
         let (read, write) = pipe().unwrap();
         // A background child keeps the pipe open.
         let mut child = File::from(write);
-        child.write_all(&[b'x'; CHUNK + 100]).unwrap();
-        let (stream, (sender, mut receiver)) = (Stream::new(read).unwrap(), mpsc::channel(1));
+        child.write_all(&[b'x'; CHUNK_SIZE + 100]).unwrap();
+        let (stream, (sender, mut receiver)) = (FdStream::new(read).unwrap(), mpsc::channel(1));
         sender.send(Bytes::new()).await.unwrap();
         let exited = watch::channel(()).1;
         let client = async {
@@ -149,6 +148,6 @@ mod tests {
                 received += bytes.len();
             }
         };
-        assert_eq!(tokio::join!(copy_out(&stream, Some(sender), exited), client).1, CHUNK + 100);
+        assert_eq!(tokio::join!(copy_out(&stream, Some(sender), exited), client).1, CHUNK_SIZE + 100);
     }
 }

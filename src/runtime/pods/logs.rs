@@ -1,12 +1,12 @@
-//! Reading a container's log, and following it.
+//! Reads and follows container logs.
 
-use crate::border::{LogOptions, RuntimeError};
-use crate::images::{blocking, disk};
+use crate::images::{blocking, io_error};
+use crate::interface::{LogOptions, RuntimeError};
 use crate::pods::local::Inner;
-use crate::pods::logview::{View, tail_start};
+use crate::pods::log_filter::{LogFilter, tail_start};
 use crate::pods::status;
 use crate::supervisor::log_older;
-use crate::supervisor::protocol::{STATE_FILE, State};
+use crate::supervisor::protocol::{ContainerState, STATE_FILE};
 use crate::supervisor::record;
 use crate::sys::{self, Inotify};
 use bytes::Bytes;
@@ -22,12 +22,11 @@ use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Bytes per read.
-const CHUNK: usize = 64 << 10;
-/// Should an inotify event be lost, a follower looks this often.
-const FALLBACK: Duration = Duration::from_secs(2);
-/// More old files than this are never kept.
-const MOST_OLD_FILES: u32 = 8;
+const CHUNK_SIZE: usize = 64 << 10;
+/// Fallback in case an inotify event is lost.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Upper bound on the number of files of one log.
+const MAX_ROTATED_FILES: u32 = 8;
 
 type Sender = mpsc::Sender<Result<Bytes, RuntimeError>>;
 
@@ -39,7 +38,7 @@ pub(crate) async fn logs(
     options: LogOptions,
 ) -> Result<BoxStream<'static, Result<Bytes, RuntimeError>>, RuntimeError> {
     let (worker, uid, name) = (inner.clone(), uid.to_owned(), name.to_owned());
-    let reader = blocking(move || Reader::open(&worker, &uid, &name, &options)).await?;
+    let reader = blocking(move || LogReader::open(&worker, &uid, &name, &options)).await?;
     let (sender, receiver) = mpsc::channel(16);
     tokio::spawn(async move {
         if let Err(error) = reader.run(&sender).await {
@@ -59,64 +58,64 @@ impl Boxed for ReceiverStream<Result<Bytes, RuntimeError>> {
     }
 }
 
-struct Reader {
+struct LogReader {
     /// The current file's path.
     path: PathBuf,
     /// The container's directory.
     container: PathBuf,
-    /// Files to read, the oldest first.
+    /// Files to read, oldest first, with their start offsets.
     files: Vec<(File, u64)>,
-    view: View,
+    view: LogFilter,
     follow: bool,
     inotify: Option<Inotify>,
-    /// The beginning of a line whose end is not read yet.
-    open: Vec<u8>,
-    about: String,
+    /// The start of a line whose end has not been read yet.
+    partial_line: Vec<u8>,
+    context: String,
 }
 
-impl Reader {
+impl LogReader {
     fn open(inner: &Inner, uid: &str, name: &str, options: &LogOptions) -> Result<Self, RuntimeError> {
         let paths = inner.config.pod(uid);
-        status::record_of(&paths, uid)?;
-        let mut runs = status::containers(&paths);
-        runs.retain(|run| run.record.spec.name == name);
-        runs.sort_by_key(|run| run.record.spec.attempt);
-        let newest = runs.pop();
-        let run = if options.previous { runs.pop() } else { newest };
-        let run = run.ok_or_else(|| {
+        status::read_record(&paths, uid)?;
+        let mut attempts = status::containers(&paths);
+        attempts.retain(|attempt| attempt.record.spec.name == name);
+        attempts.sort_by_key(|attempt| attempt.record.spec.attempt);
+        let newest = attempts.pop();
+        let attempt = if options.previous { attempts.pop() } else { newest };
+        let attempt = attempt.ok_or_else(|| {
             let which = if options.previous { "previous terminated container" } else { "container" };
             RuntimeError::NotFound(format!("{which} \"{name}\" of pod {uid}"))
         })?;
-        let path = run.log(&paths);
-        let about = format!("log of container \"{name}\" of pod {uid}");
+        let path = attempt.log(&paths);
+        let context = format!("log of container \"{name}\" of pod {uid}");
         let mut inotify = None;
         if options.follow {
-            // Before the first read, so that nothing falls between.
-            let watcher = Inotify::new().map_err(disk(&about))?;
+            // Watch before the first read, so that no write is missed.
+            let watcher = Inotify::new().map_err(io_error(&context))?;
             if let Some(directory) = path.parent() {
-                fs::create_dir_all(directory).map_err(disk(&about))?;
-                watcher.watch(directory).map_err(disk(&about))?;
+                fs::create_dir_all(directory).map_err(io_error(&context))?;
+                watcher.watch(directory).map_err(io_error(&context))?;
             }
-            watcher.watch(&run.directory).map_err(disk(&about))?;
+            watcher.watch(&attempt.directory).map_err(io_error(&context))?;
             inotify = Some(watcher);
         }
         Ok(Self {
-            files: files(&path, options.tail_lines).map_err(disk(&about))?,
+            files: open_log_files(&path, options.tail_lines).map_err(io_error(&context))?,
             path,
-            container: run.directory,
-            view: View::new(options, SystemTime::now()),
+            container: attempt.directory,
+            view: LogFilter::new(options, SystemTime::now()),
             follow: options.follow,
             inotify,
-            open: Vec::new(),
-            about,
+            partial_line: Vec::new(),
+            context,
         })
     }
 
     async fn run(mut self, sender: &Sender) -> Result<(), RuntimeError> {
-        let about = self.about.clone();
+        let context = self.context.clone();
         let mut current = None;
         for (mut file, start) in std::mem::take(&mut self.files) {
-            file.seek(SeekFrom::Start(start)).map_err(disk(&about))?;
+            file.seek(SeekFrom::Start(start)).map_err(io_error(&context))?;
             if !self.drain(&mut file, sender).await? {
                 return Ok(());
             }
@@ -125,15 +124,15 @@ impl Reader {
         let Some(inotify) = self.inotify.take().filter(|_| self.follow) else {
             return Ok(());
         };
-        let inotify = sys::register(inotify, Interest::READABLE).map_err(disk(&about))?;
+        let inotify = sys::register(inotify, Interest::READABLE).map_err(io_error(&context))?;
         loop {
-            // Asked before reading: what was written before the end is read then.
-            let over = has_ended(&self.container);
-            if !self.catch_up(&mut current, sender).await? || over {
+            // Check before reading, so that everything written before the exit is read.
+            let exited = has_exited(&self.container);
+            if !self.catch_up(&mut current, sender).await? || exited {
                 return Ok(());
             }
             tokio::select! {
-                ready = tokio::time::timeout(FALLBACK, inotify.readable()) => {
+                ready = tokio::time::timeout(POLL_INTERVAL, inotify.readable()) => {
                     if let Ok(Ok(mut ready)) = ready {
                         let _ = ready.try_io(|inner| inner.get_ref().drain());
                     }
@@ -143,7 +142,7 @@ impl Reader {
         }
     }
 
-    /// Reads what was added, also over a rotation. `false`: the reader wants no more.
+    /// Reads new output, following rotations. Returns false if the client has gone or the byte limit is reached.
     async fn catch_up(&mut self, current: &mut Option<File>, sender: &Sender) -> Result<bool, RuntimeError> {
         loop {
             if let Some(file) = current
@@ -151,12 +150,12 @@ impl Reader {
             {
                 return Ok(false);
             }
-            let open = current.as_ref().and_then(|file| file.metadata().ok()).map(|found| found.ino());
+            let open_inode = current.as_ref().and_then(|file| file.metadata().ok()).map(|found| found.ino());
             let newest = fs::metadata(&self.path).ok().map(|found| found.ino());
-            if newest.is_none() || open == newest {
+            if newest.is_none() || open_inode == newest {
                 return Ok(true);
             }
-            // Rotated: what the old file got last is read before the new one.
+            // The log was rotated: finish the old file before opening the new one.
             if let Some(file) = current
                 && !self.drain(file, sender).await?
             {
@@ -170,53 +169,53 @@ impl Reader {
     }
 
     async fn drain(&mut self, file: &mut File, sender: &Sender) -> Result<bool, RuntimeError> {
-        let mut buffer = vec![0u8; CHUNK];
+        let mut buffer = vec![0u8; CHUNK_SIZE];
         loop {
-            let read = file.read(&mut buffer).map_err(disk(&self.about))?;
+            let read = file.read(&mut buffer).map_err(io_error(&self.context))?;
             if read == 0 {
                 return Ok(true);
             }
             let mut out = Vec::new();
             for piece in buffer[..read].split_inclusive(|byte| *byte == b'\n') {
-                self.open.extend_from_slice(piece);
-                if self.open.last() == Some(&b'\n') {
-                    self.open.pop();
-                    self.view.put(&self.open, &mut out);
-                    self.open.clear();
+                self.partial_line.extend_from_slice(piece);
+                if self.partial_line.last() == Some(&b'\n') {
+                    self.partial_line.pop();
+                    self.view.push(&self.partial_line, &mut out);
+                    self.partial_line.clear();
                 }
             }
             if !out.is_empty() && sender.send(Ok(out.into())).await.is_err() {
                 return Ok(false);
             }
-            if self.view.is_full() {
+            if self.view.is_done() {
                 return Ok(false);
             }
         }
     }
 }
 
-/// The files of a log, the oldest first, each with where to begin.
-fn files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>> {
+/// Opens the files of a log, oldest first, each with its start offset.
+fn open_log_files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>> {
     let mut found = Vec::new();
-    let mut wanted = tail;
-    for n in 0..MOST_OLD_FILES {
+    let mut remaining = tail;
+    for n in 0..MAX_ROTATED_FILES {
         let name = if n == 0 { path.to_owned() } else { log_older(path, n) };
         let mut file = match File::open(name) {
             Ok(file) => file,
-            // A run that has written nothing yet may have no file.
+            // A container that has written nothing may have no file yet.
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
             Err(error) => return Err(error),
         };
         let mut start = 0;
-        if let Some(lines) = wanted {
+        if let Some(lines) = remaining {
             let mut content = Vec::new();
             file.read_to_end(&mut content)?;
-            let (from, have) = tail_start(&content, lines);
+            let (from, found_lines) = tail_start(&content, lines);
             start = from as u64;
-            wanted = Some(lines - have);
+            remaining = Some(lines - found_lines);
         }
         found.push((file, start));
-        if wanted == Some(0) {
+        if remaining == Some(0) {
             break;
         }
     }
@@ -224,11 +223,11 @@ fn files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>> {
     Ok(found)
 }
 
-fn has_ended(container: &Path) -> bool {
-    let state: Option<State> = record::read(&container.join(STATE_FILE)).unwrap_or_default();
+fn has_exited(container: &Path) -> bool {
+    let state: Option<ContainerState> = record::read(&container.join(STATE_FILE)).unwrap_or_default();
     match state {
         Some(state) => state.exit.is_some(),
-        // Removed.
+        // The container was removed.
         None => !container.exists(),
     }
 }

@@ -1,33 +1,33 @@
-//! The agent's side: [`LocalPods`] implements [`crate::border::Pods`] by the files of a state directory and one
-//! supervisor per pod.
+//! The agent side of the runtime: [`LocalPods`] implements [`crate::interface::Pods`] with a state directory and one
+//! supervisor process per pod.
 
-mod adopt;
 mod app_armor;
 mod client;
 mod config;
+mod container;
+mod etc_files;
 mod events;
 mod exec;
-mod files;
 #[cfg(test)]
 mod golden_tests;
-mod ids;
+mod id_ranges;
 mod io;
-mod lifecycle;
+mod lease_page;
 mod local;
-mod log_place;
+pub(crate) mod log_filter;
+mod log_paths;
 mod logs;
-pub(crate) mod logview;
+mod monitor;
 mod mount_guard;
 mod mounts;
 mod nursery;
+mod oci;
 mod pidfd;
 mod pipes;
-mod plan;
-mod promise;
 mod purge;
 mod resize;
 mod rootfs;
-mod run;
+mod sandbox;
 mod seccomp;
 mod staging;
 mod status;
@@ -36,6 +36,6 @@ mod users;
 
 pub use app_armor::has_app_armor;
 pub use config::PodsConfig;
+pub(crate) use lease_page::LeasePage;
 pub use local::LocalPods;
-pub(crate) use promise::PromisePage;
 pub use purge::purge;

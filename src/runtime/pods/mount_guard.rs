@@ -13,10 +13,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// In a container's directory.
+/// Relative to the container's directory.
 const SOURCE: &str = "mount-guard";
 const DESTINATION: &str = "/dev/.mount-guard";
-/// All that libcontainer reports of a failed mount.
+/// The only text that libcontainer reports for a failed mount.
 const MOUNT_FAILURE: &str = "failed to prepare rootfs";
 
 #[derive(Debug)]

@@ -1,8 +1,8 @@
-//! The mounts of a container's OCI specification, in the order in which they are made. Pure.
+//! Builds the ordered mount list of a container's OCI spec. Pure.
 
-use crate::border::{Mount, MountPropagation, MountSource};
+use crate::interface::{Mount, MountPropagation, MountSource};
 use crate::pods::mount_guard::MountGuard;
-use crate::pods::plan::{Inputs, PidNamespace};
+use crate::pods::oci::{PidNamespace, SpecInputs};
 use crate::supervisor::LATE_DEV;
 use serde_json::{Value, json};
 use std::path::{Component, Path, PathBuf};
@@ -27,10 +27,11 @@ pub(crate) fn normalize(path: &Path) -> PathBuf {
     normal
 }
 
-/// The innermost mount that `target`, a normalized path, lies strictly below, and the path from there.
+/// The innermost mount that strictly contains the normalized path `target`, and the path relative to that mount.
 pub(crate) fn enclosing<'a>(mounts: &'a [Mount], target: &'a Path) -> Option<(&'a Mount, &'a Path)> {
-    let below = mounts.iter().filter_map(|mount| Some((mount, target.strip_prefix(normalize(&mount.target)).ok()?)));
-    below.filter(|(_, rest)| !rest.as_os_str().is_empty()).min_by_key(|(_, rest)| rest.components().count())
+    let candidates =
+        mounts.iter().filter_map(|mount| Some((mount, target.strip_prefix(normalize(&mount.target)).ok()?)));
+    candidates.filter(|(_, rest)| !rest.as_os_str().is_empty()).min_by_key(|(_, rest)| rest.components().count())
 }
 
 /// Where libcontainer mounts `mount`, which is one of `mounts`.
@@ -38,7 +39,7 @@ pub(crate) fn destination(mounts: &[Mount], mount: &Mount) -> PathBuf {
     let target = normalize(&mount.target);
     let replaces_dev = || mounts.iter().any(|other| normalize(&other.target) == Path::new("/dev"));
     match target.strip_prefix("/dev") {
-        // They move to /dev together.
+        // Staged under `LATE_DEV`, and later moved to /dev together.
         Ok(rest) if replaces_dev() => normalize(&Path::new(LATE_DEV).join(rest)),
         _ => target.clone(),
     }
@@ -49,13 +50,13 @@ pub(crate) fn depth(target: &Path) -> usize {
     normalize(target).components().count()
 }
 
-pub(super) fn mounts(inputs: &Inputs<'_>) -> Vec<Value> {
-    let Inputs { pod, container, directory, .. } = *inputs;
+pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
+    let SpecInputs { pod, container, directory, .. } = *inputs;
     let privileged = container.security.privileged;
     let sys_mode = if privileged { "rw" } else { "ro" };
     let shm = if pod.host_ipc { PathBuf::from("/dev/shm") } else { directory.join("shm") };
-    // Image volumes come first: their sources are paths in the root file system, which no other mount may redirect, and they
-    // must not hide what a claim holds at the same place.
+    // Image volumes come first: their sources are paths in the root file system, which no other mount may redirect, and
+    // they must not hide a claim mounted at the same path.
     let image_volume = |ImageVolume { source, target }: &ImageVolume| json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rw"] });
     let mut mounts: Vec<Value> = inputs.image_volumes.iter().map(image_volume).collect();
     mounts.extend([
@@ -71,17 +72,19 @@ pub(super) fn mounts(inputs: &Inputs<'_>) -> Vec<Value> {
     ]);
     mounts.extend(cgroup_mounts(inputs, sys_mode));
     mounts.push(bind(&shm, Path::new("/dev/shm"), false));
-    let given = |target: &Path| container.mounts.iter().any(|mount| normalize(&mount.target) == target);
+    let is_user_mount = |target: &Path| container.mounts.iter().any(|mount| normalize(&mount.target) == target);
     let read_only_root = container.security.read_only_root;
-    let own = [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
-    let own = own.map(|(file, target)| (directory.join(file), target, read_only_root));
-    let message = (inputs.message.to_owned(), container.termination_message_path.as_str(), false);
+    let etc_files = [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
+    let etc_files = etc_files.map(|(file, target)| (directory.join(file), target, read_only_root));
+    let message = (inputs.termination_message.to_owned(), container.termination_message_path.as_str(), false);
     let mut ordered: Vec<(PathBuf, Value)> = Vec::new();
-    for (source, target, read_only) in own.into_iter().chain([message]).filter(|(_, target, _)| !target.is_empty()) {
+    for (source, target, read_only) in
+        etc_files.into_iter().chain([message]).filter(|(_, target, _)| !target.is_empty())
+    {
         let target = normalize(Path::new(target));
-        // A read-only volume has no place for the file, and shows its own.
-        if !given(&target) && !enclosing(&container.mounts, &target).is_some_and(|(outer, _)| outer.read_only) {
-            let mount = file_of_ours(&source, &target, read_only);
+        // A read-only volume has no mount point for the file, so the volume's own content is used.
+        if !is_user_mount(&target) && !enclosing(&container.mounts, &target).is_some_and(|(outer, _)| outer.read_only) {
+            let mount = bind_pod_file(&source, &target, read_only);
             ordered.push((target, mount));
         }
     }
@@ -118,23 +121,24 @@ fn volume(mount: &Mount, destination: &Path) -> Value {
     }
 }
 
-/// The container's own groups at `/sys/fs/cgroup`.
-fn cgroup_mounts(inputs: &Inputs<'_>, mode: &str) -> Vec<Value> {
+/// The mounts that expose the container's cgroups at `/sys/fs/cgroup`.
+fn cgroup_mounts(inputs: &SpecInputs<'_>, mode: &str) -> Vec<Value> {
     let target = Path::new("/sys/fs/cgroup");
-    let shared = matches!(inputs.pids, PidNamespace::Joined(_));
+    let shared = matches!(inputs.pid_namespace, PidNamespace::Joined(_));
     if inputs.unified && inputs.container.security.privileged {
-        // It is in the host's cgroup namespace, where a new mount would take the host's own one its options (nsdelegate).
+        // The container is in the host's cgroup namespace, where a new mount would reset the host mount's options
+        // (nsdelegate).
         return vec![bind(target, target, false)];
     }
     if inputs.unified || !shared {
         let options = ["nosuid", "noexec", "nodev", "relatime", mode];
         return vec![json!({ "destination": target, "type": "cgroup", "source": "cgroup", "options": options })];
     }
-    // libcontainer would look its process up in the host's /proc by the pid that it has in the pod's namespace, and find
-    // another one or none.
+    // libcontainer would look up its process in the host's /proc by its PID in the pod's namespace, and find the wrong
+    // process or none.
     let options = ["nosuid", "noexec", "nodev", "mode=755", "size=64k"];
     let mut mounts = vec![json!({ "destination": target, "type": "tmpfs", "source": "tmpfs", "options": options })];
-    for mount in inputs.v1 {
+    for mount in inputs.v1_mounts {
         if let Some(name) = mount.file_name() {
             mounts.push(json!({
                 "destination": target.join(name),
@@ -147,8 +151,8 @@ fn cgroup_mounts(inputs: &Inputs<'_>, mode: &str) -> Vec<Value> {
     mounts
 }
 
-/// A file that the pod gives its containers to read or to write, and nothing else.
-fn file_of_ours(source: &Path, target: &Path, read_only: bool) -> Value {
+/// Bind-mounts a runtime-generated file with nosuid, nodev and noexec.
+fn bind_pod_file(source: &Path, target: &Path, read_only: bool) -> Value {
     let options = ["rbind", "rprivate", "nosuid", "nodev", "noexec", if read_only { "ro" } else { "rw" }];
     json!({ "destination": target, "type": "bind", "source": source, "options": options })
 }

@@ -1,7 +1,7 @@
-//! The agent's end of the nursery, from which its supervisors come.
+//! Client of the nursery, a fork server that spawns this agent's supervisors.
 
 use crate::pods::config::PodsConfig;
-use crate::supervisor::nursery::WORD;
+use crate::supervisor::nursery::SUBCOMMAND;
 use crate::sys;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
@@ -13,81 +13,82 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// It answers in a thousandth of this, unless the machine stands still.
-const PATIENCE: u16 = 30_000;
-/// Room on its command line: each supervisor writes there whose it is.
-const ROOM: usize = 512;
+/// The nursery normally replies in a thousandth of this, unless the host is stalled.
+const REPLY_TIMEOUT_MS: u16 = 30_000;
+/// Bytes of padding on the nursery's command line. Each supervisor overwrites them to name its pod.
+const ARGV_PADDING: usize = 512;
 
-/// Starts a nursery when one is needed, and another one when it has ended.
+/// Starts the nursery process on demand, and again if it has exited.
 #[derive(Default)]
-pub(crate) struct Nursery(Mutex<Option<Line>>);
+pub(crate) struct Nursery(Mutex<Option<Connection>>);
 
-struct Line {
+struct Connection {
     socket: OwnedFd,
     process: Child,
 }
 
-impl Drop for Line {
+impl Drop for Connection {
     fn drop(&mut self) {
-        // It would end with its socket, too; who is killed is reaped at once.
+        // Closing the socket would stop it too, but killing it lets us reap it immediately.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
 impl Nursery {
-    /// Starts the supervisor of the pod in `directory`, as a child of this process. Gives its number. Blocks.
-    pub(crate) fn bring_up(
+    /// Starts the supervisor of the pod in `directory` as a child of this process, and returns its PID. Blocks.
+    pub(crate) fn spawn_supervisor(
         &self,
         config: &PodsConfig,
         directory: &Path,
         stdout: &OwnedFd,
         stderr: &File,
     ) -> io::Result<i32> {
-        let mut held = self.0.lock();
-        let known = held.take();
-        let mut line = known.map_or_else(|| Line::open(config), Ok)?;
-        if line.ask(directory, stdout, stderr).is_err() {
-            // It has ended since it was needed last.
-            line = Line::open(config)?;
-            line.ask(directory, stdout, stderr)?;
+        let mut slot = self.0.lock();
+        let existing = slot.take();
+        let mut connection = existing.map_or_else(|| Connection::open(config), Ok)?;
+        if connection.send_request(directory, stdout, stderr).is_err() {
+            // The nursery has exited since its last use.
+            connection = Connection::open(config)?;
+            connection.send_request(directory, stdout, stderr)?;
         }
-        let pid = line.answer()?;
-        *held = Some(line);
+        let pid = connection.receive_pid()?;
+        *slot = Some(connection);
         Ok(pid)
     }
 }
 
-impl Line {
+impl Connection {
     fn open(config: &PodsConfig) -> io::Result<Self> {
-        let (socket, theirs) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
-        let program = &config.supervisor_exe;
-        let process = Command::new(program)
+        let (socket, child_socket) =
+            socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
+        let binary = &config.supervisor_exe;
+        let process = Command::new(binary)
             .args(&config.supervisor_args)
-            .args([WORD, &" ".repeat(ROOM)])
+            .args([SUBCOMMAND, &" ".repeat(ARGV_PADDING)])
             .env_clear()
             .current_dir("/")
-            .stdin(Stdio::from(theirs))
+            .stdin(Stdio::from(child_socket))
             .stdout(Stdio::null())
             .spawn()
-            .map_err(|error| io::Error::new(error.kind(), format!("run {}: {error}", program.display())))?;
+            .map_err(|error| io::Error::new(error.kind(), format!("run {}: {error}", binary.display())))?;
         Ok(Self { socket, process })
     }
 
-    fn ask(&self, directory: &Path, stdout: &OwnedFd, stderr: &File) -> io::Result<()> {
+    fn send_request(&self, directory: &Path, stdout: &OwnedFd, stderr: &File) -> io::Result<()> {
         let streams = [stdout.as_raw_fd(), stderr.as_raw_fd()];
         sys::send_with_fds(&self.socket, directory.as_os_str().as_bytes(), &streams).map(drop)
     }
 
-    /// Who was asked and does not answer may have done it all the same: that is not asked twice.
-    fn answer(&self) -> io::Result<i32> {
+    /// Never retry after a failure here: the nursery may have spawned the supervisor without replying.
+    fn receive_pid(&self) -> io::Result<i32> {
         let mut pid = [0; 4];
-        while poll(&mut [PollFd::new(self.socket.as_fd(), PollFlags::POLLIN)], PollTimeout::from(PATIENCE))
+        while poll(&mut [PollFd::new(self.socket.as_fd(), PollFlags::POLLIN)], PollTimeout::from(REPLY_TIMEOUT_MS))
             == Err(nix::Error::EINTR)
         {}
         match sys::recv_with_fds(&self.socket, &mut pid)? {
             (4, _) => Ok(i32::from_le_bytes(pid)),
-            _ => Err(io::Error::other("the nursery of pod supervisors has ended")),
+            _ => Err(io::Error::other("the nursery of pod supervisors has exited")),
         }
     }
 }

@@ -1,20 +1,20 @@
-//! Waiting for a process's end without threads.
+//! Waits for process exit through a pidfd, without blocking a thread.
 
 use crate::supervisor::protocol::ProcessId;
-use crate::sys::{self, PidFd, Waited};
+use crate::sys::{self, ExitInfo, PidFd};
 use tokio::io::Interest;
 
-/// Waits until the process has ended. Gives how, if it was this process's child and nobody else has reaped it.
-pub(crate) async fn ended(process: ProcessId) -> Option<Waited> {
+/// Waits for the process to exit. Returns its status if it was our child and has not been reaped elsewhere.
+pub(crate) async fn wait_for_exit(process: ProcessId) -> Option<ExitInfo> {
     let handle = PidFd::open(process.pid, process.start_time)?;
     if let Ok(handle) = sys::register(handle, Interest::READABLE) {
-        // Never cleared: an ended process stays readable.
+        // Readiness is never cleared: the pidfd of an exited process stays readable.
         let _ = handle.readable().await;
     }
     sys::wait_child(process.pid)
 }
 
-/// It runs (a zombie does not).
+/// Whether the process exists and is not a zombie.
 pub(crate) fn is_alive(process: ProcessId) -> bool {
     sys::start_time(process.pid) == Some(process.start_time) && sys::state_of(process.pid) != Some('Z')
 }

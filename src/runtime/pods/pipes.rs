@@ -1,7 +1,7 @@
-//! The agent's hold on the output of running containers.
+//! Keeps the output pipes of running containers open in the agent.
 //!
-//! A pipe that nobody has open loses what is in it. Its container has it open while it runs, and its supervisor; should
-//! the supervisor be killed and the container end before the next one is there, this hold keeps the last words.
+//! A pipe loses its content when its last descriptor closes. If the supervisor is killed and the container exits before
+//! a new supervisor starts, these descriptors preserve the final output.
 
 use crate::images::blocking;
 use crate::pods::local::Inner;
@@ -12,34 +12,34 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::sync::Arc;
 
-/// Pipes by pod and container id. Nothing is ever read from them.
+/// Pipes by pod uid and container ID. They are never read.
 #[derive(Default)]
 pub(crate) struct Pipes(Mutex<HashMap<String, HashMap<String, Vec<File>>>>);
 
 impl Pipes {
-    /// Lets go of a pod's.
+    /// Closes a pod's pipes.
     pub(crate) fn release(&self, uid: &str) {
         self.0.lock().remove(uid);
     }
 }
 
-/// Holds the pipes of a pod's running containers, and no others.
-pub(crate) async fn hold(inner: &Arc<Inner>, uid: &str) {
+/// Opens the pipes of the pod's running containers and closes all others.
+pub(crate) async fn sync(inner: &Arc<Inner>, uid: &str) {
     let (worker, uid) = (inner.clone(), uid.to_owned());
-    // It fails only with the runtime that ends.
+    // Fails only when the Tokio runtime is shutting down.
     let _ = blocking(move || {
-        // Locked first, so that what was read last is done last.
+        // Lock before reading the state, so that the newest state is applied last.
         let mut pipes = worker.pipes.0.lock();
         let mut running = status::containers(&worker.config.pod(&uid));
-        running.retain(status::Found::is_running);
+        running.retain(status::StoredContainer::is_running);
         if running.is_empty() {
             pipes.remove(&uid);
             return Ok(());
         }
-        let held = pipes.entry(uid).or_default();
-        held.retain(|id, _| running.iter().any(|found| found.record.id == *id));
+        let open = pipes.entry(uid).or_default();
+        open.retain(|id, _| running.iter().any(|found| found.record.id == *id));
         for found in running.iter().filter(|found| !found.record.spec.tty) {
-            held.entry(found.record.id.clone())
+            open.entry(found.record.id.clone())
                 .or_insert_with(|| open_pipes(&found.directory).into_iter().map(|(_, file)| file).collect());
         }
         Ok(())

@@ -1,17 +1,17 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::border::{Limits, Mount, MountSource};
+use crate::interface::{Limits, Mount, MountSource};
 
 fn user() -> User {
     User { uid: 101, gid: 102, groups: vec![50], home: "/home/u".to_owned() }
 }
 
-fn planned(change: impl FnOnce(&mut PodSpec, &mut ContainerSpec, &mut ImageConfig)) -> Result<Value, RuntimeError> {
-    planned_on(false, change)
+fn spec_with(change: impl FnOnce(&mut PodSpec, &mut ContainerSpec, &mut ImageConfig)) -> Result<Value, RuntimeError> {
+    spec_on(false, change)
 }
 
-fn planned_on(
+fn spec_on(
     unified: bool,
     change: impl FnOnce(&mut PodSpec, &mut ContainerSpec, &mut ImageConfig),
 ) -> Result<Value, RuntimeError> {
@@ -25,22 +25,22 @@ fn planned_on(
     let mut image = ImageConfig::default();
     change(&mut pod, &mut container, &mut image);
     let devices = [HostDevice { path: "/dev/sda".into(), kind: 'b', major: 8, minor: 0, mode: 0o660, uid: 0, gid: 6 }];
-    plan(&Inputs {
+    build_spec(&SpecInputs {
         pod: &pod,
         container: &container,
         image: &image,
         user: &user(),
         directory: Path::new("/pods/u"),
-        pids: &PidNamespace::of(&pod, Path::new("/pods/u")),
-        message: Path::new("/pods/u/containers/c/termination-message"),
+        pid_namespace: &PidNamespace::for_pod(&pod, Path::new("/pods/u")),
+        termination_message: Path::new("/pods/u/containers/c/termination-message"),
         cgroup: "/raftsman/podu/c",
         unified,
         oom_group: unified,
-        v1: &["/sys/fs/cgroup/cpu,cpuacct".into(), "/sys/fs/cgroup/memory".into()],
+        v1_mounts: &["/sys/fs/cgroup/cpu,cpuacct".into(), "/sys/fs/cgroup/memory".into()],
         devices: &devices,
         image_volumes: &[],
         mount_guard: None,
-        masked: &["/sys/devices/system/cpu/cpu0/thermal_throttle".to_owned()],
+        extra_masked_paths: &["/sys/devices/system/cpu/cpu0/thermal_throttle".to_owned()],
         app_armor: None,
     })
 }
@@ -53,34 +53,35 @@ fn mount<'a>(spec: &'a Value, target: &str) -> &'a Value {
 }
 
 #[test]
-fn every_plan_is_a_specification() {
-    let spec = planned(|_, _, _| {}).unwrap();
+fn output_is_valid_oci_spec() {
+    let spec = spec_with(|_, _, _| {}).unwrap();
     let spec: libcontainer::oci_spec::runtime::Spec = serde_json::from_value(spec).unwrap();
     let process = spec.process().as_ref().unwrap();
     assert_eq!(process.user().uid(), 101);
-    // Absent means "as it is": the executor drops them after seccomp is loaded.
+    // `None` leaves capabilities unchanged; the executor drops them after loading seccomp.
     assert!(process.capabilities().is_none());
     assert!(process.no_new_privileges().is_none());
     assert!(process.rlimits().is_none());
-    assert_eq!(spec.linux().as_ref().unwrap().masked_paths().as_ref().unwrap().len(), MASKED.len() + 1);
+    assert_eq!(spec.linux().as_ref().unwrap().masked_paths().as_ref().unwrap().len(), MASKED_PATHS.len() + 1);
 }
 
 #[test]
-fn proc_is_unmasked_only_behind_a_user_namespace() {
+fn unmasks_proc_only_with_user_namespace() {
     for (own_users, unmasked_proc, masked) in [(true, true, false), (true, false, true), (false, true, true)] {
-        let spec =
-            planned(|pod, container, _| (pod.own_users, container.security.unmasked_proc) = (own_users, unmasked_proc));
+        let spec = spec_with(|pod, container, _| {
+            (pod.own_users, container.security.unmasked_proc) = (own_users, unmasked_proc)
+        });
         let linux = &spec.unwrap()["linux"];
         assert_eq!([linux["maskedPaths"].is_array(), linux["readonlyPaths"].is_array()], [masked; 2]);
     }
 }
 
 #[test]
-fn a_process_has_its_app_armor_profile_and_never_an_empty_home() {
+fn sets_apparmor_profile_and_fills_empty_home() {
     let confined: libcontainer::oci_spec::runtime::Process =
         serde_json::from_value(process(&user(), &[], &[], false, false, Some("web"))).unwrap();
     assert_eq!(confined.apparmor_profile().as_deref(), Some("web"));
-    let spec = planned(|_, container, _| container.env = vec![("HOME".to_owned(), String::new())]).unwrap();
+    let spec = spec_with(|_, container, _| container.env = vec![("HOME".to_owned(), String::new())]).unwrap();
     assert!(spec["process"]["env"].as_array().unwrap().contains(&json!("HOME=/home/u")));
 }
 
@@ -89,8 +90,9 @@ fn command_and_args_replace_entrypoint_and_cmd() {
     let image =
         ImageConfig { entrypoint: vec!["entry".to_owned()], cmd: vec!["cmd".to_owned()], ..ImageConfig::default() };
     let run = |command: &[&str], args: &[&str]| {
-        let own = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-        let container = ContainerSpec { command: own(command), args: own(args), ..ContainerSpec::default() };
+        let to_strings = |items: &[&str]| items.iter().map(|item| (*item).to_owned()).collect();
+        let container =
+            ContainerSpec { command: to_strings(command), args: to_strings(args), ..ContainerSpec::default() };
         super::command(&container, &image).join(" ")
     };
     assert_eq!(run(&[], &[]), "entry cmd");
@@ -100,8 +102,8 @@ fn command_and_args_replace_entrypoint_and_cmd() {
 }
 
 #[test]
-fn the_last_word_on_a_variable_wins() {
-    let spec = planned(|_, container, image| {
+fn later_env_values_win() {
+    let spec = spec_with(|_, container, image| {
         image.env = vec!["PATH=/image/bin".to_owned(), "A=1".to_owned(), "B=2".to_owned()];
         container.env = vec![("A".to_owned(), "3".to_owned()), ("C".to_owned(), String::new())];
     })
@@ -113,8 +115,8 @@ fn the_last_word_on_a_variable_wins() {
 }
 
 #[test]
-fn the_pods_files_are_mounted_unless_the_container_mounts_its_own() {
-    let spec = planned(|_, container, _| {
+fn mounts_pod_files_unless_overridden() {
+    let spec = spec_with(|_, container, _| {
         container.mounts.push(Mount {
             source: MountSource::Bind(PathBuf::from("/volumes/hosts")),
             target: PathBuf::from("/etc/hosts"),
@@ -148,7 +150,7 @@ fn the_pods_files_are_mounted_unless_the_container_mounts_its_own() {
 
 #[test]
 fn limits_are_in_kernel_units() {
-    let spec = planned(|_, container, _| {
+    let spec = spec_with(|_, container, _| {
         container.limits = Limits {
             cpu_shares: Some(512),
             cpu_quota: Some(20_000),
@@ -170,21 +172,22 @@ fn limits_are_in_kernel_units() {
 }
 
 #[test]
-fn limits_differ_between_hierarchies_in_who_dies_of_memory_only() {
-    let of = |limits: Limits, whole| resources(&ContainerSpec { limits, ..ContainerSpec::default() }, whole);
+fn v1_and_v2_limits_differ_only_in_oom_group() {
+    let resources_of =
+        |limits: Limits, oom_group| resources(&ContainerSpec { limits, ..ContainerSpec::default() }, oom_group);
     let limits = Limits { memory: Some(64 << 20), cpu_shares: Some(2), pids: Some(0), ..Limits::default() };
     let devices = json!([{ "allow": false, "access": "rwm" }]);
     let mut golden = json!({ "devices": devices, "cpu": { "shares": 2 }, "memory": { "limit": 64 << 20 } });
-    assert_eq!(of(limits.clone(), false), golden);
+    assert_eq!(resources_of(limits.clone(), false), golden);
     golden["unified"] = json!({ "memory.oom.group": "1" });
-    assert_eq!(of(limits, true), golden);
+    assert_eq!(resources_of(limits, true), golden);
     let none = Limits { memory: Some(0), cpu_quota: Some(-1), ..Limits::default() };
-    assert_eq!(of(none, false), json!({ "devices": devices }));
+    assert_eq!(resources_of(none, false), json!({ "devices": devices }));
 }
 
 #[test]
 fn privileged_containers_get_devices_and_no_masks() {
-    let spec = planned(|_, container, _| container.security.privileged = true).unwrap();
+    let spec = spec_with(|_, container, _| container.security.privileged = true).unwrap();
     assert!(spec["linux"]["maskedPaths"].is_null());
     let device = &spec["linux"]["devices"][0];
     assert_eq!([&device["path"], &device["fileMode"], &device["gid"]], [&json!("/dev/sda"), &json!(0o660), &json!(6)]);
@@ -195,8 +198,9 @@ fn privileged_containers_get_devices_and_no_masks() {
 #[test]
 fn capabilities_are_added_and_dropped() {
     let kept = |add: &[&str], drop: &[&str]| {
-        let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let security = Security { add_capabilities: own(add), drop_capabilities: own(drop), ..Security::default() };
+        let to_strings = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        let security =
+            Security { add_capabilities: to_strings(add), drop_capabilities: to_strings(drop), ..Security::default() };
         privileges(&security).capabilities.unwrap()
     };
     assert_eq!(kept(&[], &[]).len(), 14);
@@ -209,47 +213,49 @@ fn capabilities_are_added_and_dropped() {
 #[test]
 fn namespaces_follow_the_pod() {
     let kinds = |change: fn(&mut PodSpec)| {
-        let spec = planned(|pod, _, _| change(pod)).unwrap();
+        let spec = spec_with(|pod, _, _| change(pod)).unwrap();
         let list = spec["linux"]["namespaces"].as_array().unwrap().clone();
         list.iter().map(|ns| (ns["type"].as_str().unwrap().to_owned(), !ns["path"].is_null())).collect::<Vec<_>>()
     };
-    let own = |name: &str, joined| (name.to_owned(), joined);
-    assert_eq!(kinds(|_| {}), [own("mount", false), own("pid", false)]);
-    assert_eq!(kinds(|pod| pod.share_pid = true), [own("mount", false), own("pid", true)]);
-    assert_eq!(kinds(|pod| pod.host_pid = true), [own("mount", false)]);
+    let entry = |name: &str, joined| (name.to_owned(), joined);
+    assert_eq!(kinds(|_| {}), [entry("mount", false), entry("pid", false)]);
+    assert_eq!(kinds(|pod| pod.share_pid = true), [entry("mount", false), entry("pid", true)]);
+    assert_eq!(kinds(|pod| pod.host_pid = true), [entry("mount", false)]);
 }
 
 #[test]
-fn what_cannot_run_says_why() {
-    let nothing = planned(|_, container, _| container.command.clear()).unwrap_err();
+fn rejects_missing_command_and_relative_working_dir() {
+    let nothing = spec_with(|_, container, _| container.command.clear()).unwrap_err();
     assert!(nothing.to_string().contains("no command"));
-    let relative = planned(|_, container, _| container.working_dir = Some("x".to_owned())).unwrap_err();
+    let relative = spec_with(|_, container, _| container.working_dir = Some("x".to_owned())).unwrap_err();
     assert!(relative.to_string().contains("absolute"));
 }
 
-/// What is mounted at `/sys/fs/cgroup`.
-fn groups(spec: &Value) -> Vec<String> {
+/// The mounts at or below `/sys/fs/cgroup`.
+fn cgroup_mounts(spec: &Value) -> Vec<String> {
     let all = spec["mounts"].as_array().unwrap();
-    let ours = all.iter().filter(|mount| mount["destination"].as_str().unwrap().starts_with("/sys/fs/cgroup"));
-    ours.map(|mount| format!("{} {} {}", mount["type"], mount["destination"], mount["source"]).replace('"', ""))
+    let cgroups = all.iter().filter(|mount| mount["destination"].as_str().unwrap().starts_with("/sys/fs/cgroup"));
+    cgroups
+        .map(|mount| format!("{} {} {}", mount["type"], mount["destination"], mount["source"]).replace('"', ""))
         .collect()
 }
 
 #[test]
-fn in_the_hosts_cgroup_namespace_v2_is_not_mounted_again() {
-    let on_v2 = |privileged| planned_on(true, |_, container, _| container.security.privileged = privileged).unwrap();
-    assert_eq!(groups(&on_v2(false)), ["cgroup /sys/fs/cgroup cgroup"]);
-    assert_eq!(groups(&on_v2(true)), ["bind /sys/fs/cgroup /sys/fs/cgroup"]);
-    let own = |spec: &Value| spec["linux"]["namespaces"].as_array().unwrap().contains(&json!({ "type": "cgroup" }));
-    assert_eq!((own(&on_v2(false)), own(&on_v2(true))), (true, false));
+fn privileged_container_binds_host_cgroup2_mount() {
+    let on_v2 = |privileged| spec_on(true, |_, container, _| container.security.privileged = privileged).unwrap();
+    assert_eq!(cgroup_mounts(&on_v2(false)), ["cgroup /sys/fs/cgroup cgroup"]);
+    assert_eq!(cgroup_mounts(&on_v2(true)), ["bind /sys/fs/cgroup /sys/fs/cgroup"]);
+    let has_cgroup_namespace =
+        |spec: &Value| spec["linux"]["namespaces"].as_array().unwrap().contains(&json!({ "type": "cgroup" }));
+    assert_eq!((has_cgroup_namespace(&on_v2(false)), has_cgroup_namespace(&on_v2(true))), (true, false));
 }
 
 #[test]
-fn in_a_shared_pid_namespace_the_groups_of_v1_are_bound_one_by_one() {
-    let on_v1 = |shared| planned(|pod, _, _| pod.share_pid = shared).unwrap();
-    assert_eq!(groups(&on_v1(false)), ["cgroup /sys/fs/cgroup cgroup"]);
+fn shared_pid_namespace_binds_v1_cgroups_individually() {
+    let on_v1 = |shared| spec_with(|pod, _, _| pod.share_pid = shared).unwrap();
+    assert_eq!(cgroup_mounts(&on_v1(false)), ["cgroup /sys/fs/cgroup cgroup"]);
     assert_eq!(
-        groups(&on_v1(true)),
+        cgroup_mounts(&on_v1(true)),
         [
             "tmpfs /sys/fs/cgroup tmpfs",
             "bind /sys/fs/cgroup/cpu,cpuacct /sys/fs/cgroup/cpu,cpuacct/raftsman/podu/c",
@@ -259,9 +265,9 @@ fn in_a_shared_pid_namespace_the_groups_of_v1_are_bound_one_by_one() {
 }
 
 #[test]
-fn mounts_are_shared_as_they_are_asked_for() {
-    let with = |propagation| {
-        planned(|_, container, _| {
+fn maps_mount_propagation_modes() {
+    let spec_for = |propagation| {
+        spec_with(|_, container, _| {
             container.mounts.push(Mount {
                 source: MountSource::Bind(PathBuf::from("/var/lib/kubelet")),
                 target: PathBuf::from("/k"),
@@ -277,16 +283,16 @@ fn mounts_are_shared_as_they_are_asked_for() {
         (MountPropagation::HostToContainer, "rslave", Value::Null),
         (MountPropagation::Bidirectional, "rshared", json!("shared")),
     ] {
-        let spec = with(propagation);
+        let spec = spec_for(propagation);
         assert_eq!(mount(&spec, "/k")["options"], json!(["rbind", option, "rw"]));
         assert_eq!(spec["linux"]["rootfsPropagation"], root);
     }
 }
 
 #[test]
-fn a_block_device_may_be_used_and_no_other_one() {
+fn allows_only_listed_block_device() {
     let device = BlockDevice { major: 7, minor: 3, read_only: true, character: false };
-    let spec = planned(|_, container, _| container.devices.push(device)).unwrap();
+    let spec = spec_with(|_, container, _| container.devices.push(device)).unwrap();
     let expected = json!([
         { "allow": false, "access": "rwm" }, { "allow": true, "type": "b", "major": 7, "minor": 3, "access": "rm" },
     ]);
@@ -295,7 +301,7 @@ fn a_block_device_may_be_used_and_no_other_one() {
 
 #[test]
 fn outer_mounts_come_before_inner_ones() {
-    let spec = planned(|_, container, _| {
+    let spec = spec_with(|_, container, _| {
         for target in ["/app/uploads", "/dev/shm", "/x/../app/", "etc", "/dev"] {
             container.mounts.push(Mount {
                 source: MountSource::Bind(PathBuf::from("/volume")),
@@ -307,7 +313,7 @@ fn outer_mounts_come_before_inner_ones() {
         }
     })
     .unwrap();
-    let position = |target| spec["mounts"].as_array().unwrap().iter().position(|one| one == mount(&spec, target));
+    let position = |target| spec["mounts"].as_array().unwrap().iter().position(|entry| entry == mount(&spec, target));
     for (outer, inner) in [("/app", "/app/uploads"), ("/etc", "/etc/resolv.conf"), ("/.host-dev", "/.host-dev/shm")] {
         assert!(position(outer) < position(inner), "{outer}");
     }

@@ -1,56 +1,69 @@
-//! Other limits for a pod and its containers while they run.
+//! In-place resize of a running pod and its containers.
 
-use crate::border::{PodSize, Resize, RuntimeError};
 use crate::cgroup::{self, PodLimits};
-use crate::images::{blocking, disk};
+use crate::images::{blocking, io_error};
+use crate::interface::{PodSize, Resize, RuntimeError};
 use crate::pods::local::Inner;
-use crate::pods::status::{self, CONTAINER_FILE, Found};
+use crate::pods::status::{self, CONTAINER_FILE, StoredContainer};
 use crate::supervisor::record;
 use std::sync::Arc;
 
-/// Carries it out, or leaves all as it is where something uses more memory than it is to have.
-pub(crate) async fn resize(inner: &Arc<Inner>, uid: &str, wanted: &Resize) -> Result<(), RuntimeError> {
+/// Applies the new limits. Changes nothing if memory usage exceeds any new limit.
+pub(crate) async fn resize(inner: &Arc<Inner>, uid: &str, desired: &Resize) -> Result<(), RuntimeError> {
     let _lock = inner.lock_pod(uid).await;
-    let (worker, uid, wanted) = (inner.clone(), uid.to_owned(), wanted.clone());
-    blocking(move || carry_out(&worker, &uid, &wanted)).await
+    let (worker, uid, desired) = (inner.clone(), uid.to_owned(), desired.clone());
+    blocking(move || apply(&worker, &uid, &desired)).await
 }
 
-fn carry_out(inner: &Inner, uid: &str, wanted: &Resize) -> Result<(), RuntimeError> {
+fn apply(inner: &Inner, uid: &str, desired: &Resize) -> Result<(), RuntimeError> {
     let paths = inner.config.pod(uid);
-    let mut pod = status::record_of(&paths, uid)?;
-    let about = format!("pod {}/{}", pod.spec.namespace, pod.spec.name);
-    let (group, before) = (inner.config.pod_group(uid), pod.spec.size());
-    let running: Vec<Found> = status::containers(&paths).into_iter().filter(Found::is_running).collect();
+    let mut pod = status::read_record(&paths, uid)?;
+    let context = format!("pod {}/{}", pod.spec.namespace, pod.spec.name);
+    let (group, before) = (inner.config.pod_cgroup(uid), pod.spec.size());
+    let running: Vec<StoredContainer> =
+        status::containers(&paths).into_iter().filter(StoredContainer::is_running).collect();
     let mut changes = Vec::new();
-    let mut excess = too_large(inner, &group, "pod", before.memory, wanted.pod.memory);
+    let mut violations = check_memory_limit(inner, &group, "pod", before.memory, desired.pod.memory);
     for found in running {
-        let Some(limits) = wanted.containers.get(&found.record.spec.name) else { continue };
-        let what = format!("container {:?}", found.record.spec.name);
-        excess.extend(too_large(inner, &found.record.cgroup, &what, found.record.spec.limits.memory, limits.memory));
+        let Some(limits) = desired.containers.get(&found.record.spec.name) else { continue };
+        let subject = format!("container {:?}", found.record.spec.name);
+        violations.extend(check_memory_limit(
+            inner,
+            &found.record.cgroup,
+            &subject,
+            found.record.spec.limits.memory,
+            limits.memory,
+        ));
         changes.push((found, limits));
     }
-    if !excess.is_empty() {
-        return Err(RuntimeError::Transient(format!("cannot decrease memory limits: {}", excess.join(", "))));
+    if !violations.is_empty() {
+        return Err(RuntimeError::Transient(format!("cannot decrease memory limits: {}", violations.join(", "))));
     }
-    let size = |size: PodSize| PodLimits::from(size).apply(&inner.hierarchies, &group);
-    size(before.around(wanted.pod)).map_err(disk(&about))?;
+    let set_pod_size = |set_pod_size: PodSize| PodLimits::from(set_pod_size).apply(&inner.hierarchies, &group);
+    set_pod_size(before.envelope(desired.pod)).map_err(io_error(&context))?;
     for (mut found, limits) in changes {
-        PodLimits::from(limits).apply(&inner.hierarchies, &found.record.cgroup).map_err(disk(&about))?;
+        PodLimits::from(limits).apply(&inner.hierarchies, &found.record.cgroup).map_err(io_error(&context))?;
         found.record.spec.limits.clone_from(limits);
-        record::write(&found.directory.join(CONTAINER_FILE), &found.record).map_err(disk(&about))?;
+        record::write(&found.directory.join(CONTAINER_FILE), &found.record).map_err(io_error(&context))?;
     }
-    size(wanted.pod).map_err(disk(&about))?;
-    let PodSize { cpu_shares, cpu_quota, memory } = wanted.pod;
+    set_pod_size(desired.pod).map_err(io_error(&context))?;
+    let PodSize { cpu_shares, cpu_quota, memory } = desired.pod;
     (pod.spec.cpu_shares, pod.spec.cpu_quota, pod.spec.memory) = (cpu_shares, cpu_quota, memory);
-    record::write(&paths.record(), &pod).map_err(disk(&about))
+    record::write(&paths.record(), &pod).map_err(io_error(&context))
 }
 
-/// The kernel would end what uses more than its new limit.
-fn too_large(inner: &Inner, group: &str, what: &str, before: Option<i64>, limit: Option<i64>) -> Vec<String> {
+/// Reports a decreased limit that is not above current usage, which would cause an OOM kill.
+fn check_memory_limit(
+    inner: &Inner,
+    group: &str,
+    subject: &str,
+    before: Option<i64>,
+    limit: Option<i64>,
+) -> Vec<String> {
     let Some(limit) = limit.filter(|limit| before.is_none_or(|before| *limit < before)) else { return Vec::new() };
-    let used = cgroup::memory_in_use(&inner.hierarchies, group).and_then(|used| i64::try_from(used).ok());
+    let used = cgroup::memory_usage(&inner.hierarchies, group).and_then(|used| i64::try_from(used).ok());
     let used = used.filter(|used| *used >= limit);
-    used.map(|used| format!("attempting to set {what} memory limit ({limit}) below current usage ({used})"))
+    used.map(|used| format!("attempting to set {subject} memory limit ({limit}) below current usage ({used})"))
         .into_iter()
         .collect()
 }

@@ -1,20 +1,20 @@
 //! Prepares and checks a container's mount points before libcontainer mounts on them.
 
-use crate::border::{ImageConfig, Mount, MountSource};
 use crate::images::merged;
+use crate::interface::{ImageConfig, Mount, MountSource};
 use crate::pods::mounts::{ImageVolume, depth, destination, enclosing, normalize};
-use crate::{parts, sys};
+use crate::{subpath, sys};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// In a container's directory: the volumes that its image declares and has no directory for.
+/// Subdirectory of a container's directory for image volumes that do not exist in the image.
 pub(crate) const EMPTY_VOLUMES: &str = "volumes";
 const MAX_IMAGE_VOLUMES: usize = 256;
 
-/// Refuses layouts for which libcontainer would follow the image's or a volume's links on the host: it populates `/dev` by path
-/// before it changes the root. Returns whether the start needs a mount guard, because the image alone does not determine
-/// where each volume is mounted.
+/// Rejects layouts in which libcontainer would follow image or volume symlinks on the host: it populates `/dev` by path
+/// before changing root. Returns whether a mount guard is needed, because the image alone does not determine where each
+/// volume is mounted.
 pub(crate) fn check(layers: &[PathBuf], mounts: &[Mount]) -> io::Result<bool> {
     let dev = Path::new("/dev");
     if merged::resolve(layers, dev)?.path != dev {
@@ -41,8 +41,9 @@ pub(crate) fn check(layers: &[PathBuf], mounts: &[Mount]) -> io::Result<bool> {
     Ok(needs_guard)
 }
 
-/// Mounts that keep the image's `VOLUME` directories writable under a read-only root. One that the image has is bound onto itself
-/// below `root`, where the supervisor mounts the root file system, so nothing is copied. `container` is the container's directory.
+/// Mounts that keep the image's `VOLUME` directories writable under a read-only root. A directory that exists in the
+/// image is bind-mounted onto itself below `root`, where the supervisor mounts the root file system, so nothing is
+/// copied. `container` is the container's directory.
 pub(crate) fn image_volumes(
     image: &ImageConfig,
     layers: &[PathBuf],
@@ -76,24 +77,24 @@ pub(crate) fn image_volumes(
     Ok(present)
 }
 
-/// Creates the mount points of mounts that lie inside a read-only one, if that is a volume of the pod's own, below `own_volumes`:
-/// a ConfigMap, for example. Any other read-only volume is not written to and must have them already.
-pub(crate) fn make_nested_mount_points(mounts: &[Mount], own_volumes: &Path) -> io::Result<()> {
+/// Creates the mount points for mounts nested in a read-only volume, if that volume belongs to the pod (is below
+/// `pod_volumes`), like a ConfigMap. Other read-only volumes are never modified and must already contain them.
+pub(crate) fn make_nested_mount_points(mounts: &[Mount], pod_volumes: &Path) -> io::Result<()> {
     for inner in mounts {
         let target = normalize(&inner.target);
         let Some((outer, relative)) = enclosing(mounts, &target) else { continue };
         let (true, MountSource::Bind(volume)) = (outer.read_only, &outer.source) else { continue };
-        let found = sys::open_beneath(&parts::nix_open(volume)?, relative, libc::O_PATH);
-        // A link that leads out of the volume is resolved in the container, later.
+        let found = sys::open_beneath(&subpath::open_path_fd(volume)?, relative, libc::O_PATH);
+        // A symlink that leaves the volume is resolved later, in the container.
         if !found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
             continue;
         }
         let is_file = matches!(&inner.source, MountSource::Bind(source) if source.exists() && !source.is_dir());
-        let made = match volume.starts_with(own_volumes) {
-            true => make(volume, relative, is_file),
+        let created = match volume.starts_with(pod_volumes) {
+            true => create_mount_point(volume, relative, is_file),
             false => Err(io::Error::other("create it in that volume, or mount elsewhere")),
         };
-        made.map_err(|error| {
+        created.map_err(|error| {
             let outer = &outer.target;
             io::Error::other(format!(
                 "mount point {target:?} does not exist in the read-only volume at {outer:?}: {error}"
@@ -103,12 +104,12 @@ pub(crate) fn make_nested_mount_points(mounts: &[Mount], own_volumes: &Path) -> 
     Ok(())
 }
 
-fn make(volume: &Path, relative: &Path, is_file: bool) -> io::Result<()> {
+fn create_mount_point(volume: &Path, relative: &Path, is_file: bool) -> io::Result<()> {
     let (true, Some(parent), Some(name)) = (is_file, relative.parent(), relative.file_name()) else {
-        return parts::open_part(volume, relative).map(drop);
+        return subpath::open_subpath(volume, relative).map(drop);
     };
-    let parent = parts::open_part(volume, parent)?;
-    File::create_new(sys::by_descriptor(&parent).join(name)).map(drop)
+    let parent = subpath::open_subpath(volume, parent)?;
+    File::create_new(sys::proc_fd_path(&parent).join(name)).map(drop)
 }
 
 #[cfg(test)]
@@ -119,7 +120,7 @@ mod tests {
     use std::os::unix::ffi::OsStrExt as _;
 
     #[test]
-    fn an_image_volume_that_json_cannot_name_is_refused() {
+    fn rejects_image_volume_with_non_utf8_path() {
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink(OsStr::from_bytes(b"caf\xe9"), dir.path().join("data")).unwrap();
         let image = ImageConfig { volumes: vec!["/data".to_owned()], ..ImageConfig::default() };

@@ -1,23 +1,23 @@
-//! Stopping a container: its stop signal, then KILL.
+//! Stops a container: sends its stop signal, then SIGKILL.
 
-use crate::border::RuntimeError;
-use crate::pods::client::{self, Refused};
+use crate::interface::RuntimeError;
+use crate::pods::client::{self, RequestError};
 use crate::pods::events::wait_until;
 use crate::pods::local::Inner;
-use crate::pods::status::{self, Found};
-use crate::supervisor::protocol::{Request, STATE_FILE, State};
+use crate::pods::status::{self, StoredContainer};
+use crate::supervisor::protocol::{ContainerState, Request, STATE_FILE};
 use crate::supervisor::record;
 use nix::sys::signal::Signal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The kernel ends a killed process in less.
-const AFTER_KILL: Duration = Duration::from_secs(30);
+/// How long to wait for exit after SIGKILL.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Between attempts to reach a supervisor.
-const RETRY: Duration = Duration::from_millis(100);
+/// Delay between attempts to reach a supervisor.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The number of an image's `StopSignal` (`SIGQUIT`, `QUIT`, `3`), TERM if it says none.
+/// Parses an image's `StopSignal` (`SIGQUIT`, `QUIT` or `3`). Defaults to SIGTERM.
 fn stop_signal(text: &str) -> i32 {
     if let Ok(number) = text.parse::<i32>()
         && (1..=64).contains(&number)
@@ -29,42 +29,42 @@ fn stop_signal(text: &str) -> i32 {
     name.parse::<Signal>().map_or(libc::SIGTERM, |signal| signal as i32)
 }
 
-fn has_ended(container: &Found) -> bool {
-    let state: Option<State> = record::read(&container.directory.join(STATE_FILE)).unwrap_or_default();
-    // Removed meanwhile: ended too.
+fn has_exited(container: &StoredContainer) -> bool {
+    let state: Option<ContainerState> = record::read(&container.directory.join(STATE_FILE)).unwrap_or_default();
+    // A removed container counts as exited.
     state.is_none_or(|state| state.exit.is_some())
 }
 
-/// Stops what runs under this name. Returns when its end is recorded.
+/// Stops all running containers of this name. Returns once their exit is recorded.
 pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Duration) -> Result<(), RuntimeError> {
     let paths = inner.config.pod(uid);
-    let running: Vec<Found> = status::containers(&paths)
+    let running: Vec<StoredContainer> = status::containers(&paths)
         .into_iter()
         .filter(|container| container.record.spec.name == name && container.is_running())
         .collect();
     for container in running {
         let id = &container.record.id;
-        let polite = stop_signal(&container.record.stop_signal);
-        for (signal, patience) in [(polite, grace), (libc::SIGKILL, AFTER_KILL)] {
-            if patience.is_zero() {
+        let graceful = stop_signal(&container.record.stop_signal);
+        for (signal, timeout) in [(graceful, grace), (libc::SIGKILL, KILL_TIMEOUT)] {
+            if timeout.is_zero() {
                 continue;
             }
-            let deadline = Instant::now() + patience;
-            // Its supervisor may just be replaced: once more, then.
-            while let Err(Refused::Gone(_)) =
-                client::ask(&paths.directory, &Request::Signal { id: id.clone(), signal }).await
+            let deadline = Instant::now() + timeout;
+            // Retry, because the supervisor may be restarting.
+            while let Err(RequestError::Unreachable(_)) =
+                client::call(&paths.directory, &Request::Signal { id: id.clone(), signal }).await
             {
-                if Instant::now() >= deadline || wait_until(inner, RETRY, || has_ended(&container)).await {
+                if Instant::now() >= deadline || wait_until(inner, RETRY_DELAY, || has_exited(&container)).await {
                     break;
                 }
             }
             let left = deadline.saturating_duration_since(Instant::now());
-            if wait_until(inner, left, || has_ended(&container)).await {
+            if wait_until(inner, left, || has_exited(&container)).await {
                 break;
             }
         }
-        if !has_ended(&container) {
-            return Err(RuntimeError::Transient(format!("container \"{name}\" of pod {uid} does not end")));
+        if !has_exited(&container) {
+            return Err(RuntimeError::Transient(format!("container \"{name}\" of pod {uid} did not exit")));
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! Who a container's process is: `runAsUser` over the image's `User`, with the image's passwd and group files.
+//! Resolves a container's user and groups from `runAsUser`, the image's `User`, and its passwd and group files.
 
-use crate::border::{RuntimeError, Security};
 use crate::images::merged;
+use crate::interface::{RuntimeError, Security};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -14,13 +14,11 @@ const MAX_ID: u32 = i32::MAX as u32;
 /// A resolved user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct User {
-    /// User id.
     pub uid: u32,
     /// Primary group.
     pub gid: u32,
     /// Supplementary groups, the primary one first.
     pub groups: Vec<u32>,
-    /// Home directory.
     pub home: String,
 }
 
@@ -34,7 +32,7 @@ pub(crate) struct Accounts {
 }
 
 impl Accounts {
-    /// Reads them from unpacked layers, the topmost first. An absent file is empty.
+    /// Reads the files from unpacked layers, topmost first. A missing file reads as empty.
     pub(crate) fn read(layers: &[PathBuf]) -> io::Result<Self> {
         Ok(Self { passwd: read(layers, "/etc/passwd")?, group: read(layers, "/etc/group")? })
     }
@@ -51,32 +49,32 @@ fn read(layers: &[PathBuf], path: &str) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
+fn entries(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().map(|line| line.splitn(8, ':').collect())
 }
 
-/// Decides who it is. A user that the image cannot provide is `Transient`: the container waits, as with containerd.
+/// Resolves the user. A user missing from the image is a `Transient` error, so the container waits, as with containerd.
 pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts) -> Result<User, RuntimeError> {
     let (name, group) = match image_user.split_once(':') {
         Some((name, group)) => (name, Some(group)),
         None => (image_user, None),
     };
-    let wanted = match security.run_as_user {
+    let requested = match security.run_as_user {
         Some(uid) => uid.to_string(),
         None if name.is_empty() => "0".to_owned(),
         None => name.to_owned(),
     };
-    let known = lines(&accounts.passwd).find(|fields| fields.first() == Some(&wanted.as_str()));
-    let uid = match (&known, wanted.parse::<u32>()) {
+    let by_name = entries(&accounts.passwd).find(|fields| fields.first() == Some(&requested.as_str()));
+    let uid = match (&by_name, requested.parse::<u32>()) {
         (Some(fields), Err(_)) => fields.get(2).and_then(|uid| uid.parse().ok()),
         (_, Ok(uid)) => Some(uid),
         (None, Err(_)) => None,
     };
     let uid = uid.ok_or_else(|| {
-        RuntimeError::Transient(format!("user \"{wanted}\" is not in the image's /etc/passwd; set runAsUser"))
+        RuntimeError::Transient(format!("user \"{requested}\" is not in the image's /etc/passwd; set runAsUser"))
     })?;
     let text = uid.to_string();
-    let account = known.or_else(|| lines(&accounts.passwd).find(|fields| fields.get(2) == Some(&text.as_str())));
+    let account = by_name.or_else(|| entries(&accounts.passwd).find(|fields| fields.get(2) == Some(&text.as_str())));
     let account = account.unwrap_or_default();
     let group = if security.run_as_user.is_some() { None } else { group };
     let gid = match (security.run_as_group, group) {
@@ -91,7 +89,7 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
     }
     let mut groups = security.supplemental_groups.clone();
     if let Some(login) = account.first().filter(|login| !login.is_empty() && !security.strict_groups) {
-        let member = lines(&accounts.group)
+        let member = entries(&accounts.group)
             .filter(|fields| fields.get(3).is_some_and(|members| members.split(',').any(|name| name == *login)));
         groups.extend(member.filter_map(|fields| fields.get(2)?.parse::<u32>().ok()));
     }
@@ -113,8 +111,8 @@ fn group_id(group: &str, accounts: &Accounts) -> Result<u32, RuntimeError> {
     if let Ok(gid) = group.parse() {
         return Ok(gid);
     }
-    let known = lines(&accounts.group).find(|fields| fields.first() == Some(&group));
-    known.and_then(|fields| fields.get(2)?.parse().ok()).ok_or_else(|| {
+    let by_name = entries(&accounts.group).find(|fields| fields.first() == Some(&group));
+    by_name.and_then(|fields| fields.get(2)?.parse().ok()).ok_or_else(|| {
         RuntimeError::Transient(format!("group \"{group}\" is not in the image's /etc/group; set runAsGroup"))
     })
 }
@@ -161,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_says_what_to_do() {
+    fn rejects_unknown_user_and_root_with_run_as_non_root() {
         let unknown = resolve(&Security::default(), "nobody-here", &accounts()).unwrap_err();
         assert!(unknown.to_string().contains("nobody-here") && unknown.to_string().contains("runAsUser"));
         let root = Security { run_as_non_root: true, ..Security::default() };
@@ -170,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_id_that_means_unchanged_does_not_pass_for_non_root() {
+    fn rejects_u32_max_id() {
         let security = Security { run_as_non_root: true, ..Security::default() };
         let accounts = Accounts { passwd: "app:x:4294967295:1::/:/bin/sh\n".to_owned(), group: String::new() };
         for user in ["4294967295", "app", "1:4294967295"] {

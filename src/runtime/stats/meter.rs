@@ -1,62 +1,61 @@
-//! The counters of cgroups, in either version: each controller where it is mounted.
+//! Reads cgroup usage counters on v1, v2 and hybrid hosts.
 
-use crate::cgroup::{Hierarchies, below};
+use crate::cgroup::{Hierarchies, cgroup_path};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What a group's counters say at one moment.
+/// A cgroup's counters at one instant.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
-    /// Processor time since the group was made, in nanoseconds.
+    /// CPU time since the cgroup was created, in nanoseconds.
     pub cpu: u64,
     /// The working set in bytes.
     pub memory: u64,
 }
 
-/// Where this machine counts.
+/// The mounts that provide CPU and memory accounting.
 #[derive(Debug, Clone)]
 pub(crate) struct Meter {
-    cpu: Counter,
-    memory: Counter,
+    cpu: ControllerMount,
+    memory: ControllerMount,
 }
 
-/// A mount, and whether it is v2.
 #[derive(Debug, Clone)]
-struct Counter {
+struct ControllerMount {
     mount: PathBuf,
     v2: bool,
 }
 
 impl Meter {
-    /// Of the mounted controllers; `None` where memory is not counted.
-    pub(crate) fn of(hierarchies: &Hierarchies) -> Option<Self> {
-        let counter = |(mount, v2): (&Path, bool)| Counter { mount: mount.to_owned(), v2 };
-        // v2 counts processor time in every group, whatever controllers it has.
+    /// Returns `None` if the host lacks CPU or memory accounting.
+    pub(crate) fn new(hierarchies: &Hierarchies) -> Option<Self> {
+        let counter = |(mount, v2): (&Path, bool)| ControllerMount { mount: mount.to_owned(), v2 };
+        // v2 accounts CPU time in every cgroup, even without the cpu controller.
         let cpu = hierarchies.controller("cpuacct").or_else(|| Some((hierarchies.v2_mount()?, true)));
         Some(Self { cpu: counter(cpu?), memory: counter(hierarchies.controller("memory")?) })
     }
 
-    /// Reads a group; `None`: it is gone.
+    /// Returns `None` if the cgroup no longer exists.
     pub(crate) fn group(&self, group: &str) -> Option<Reading> {
-        let directory = below(&self.memory.mount, group);
-        let (in_use, idle) = match self.memory.v2 {
+        let directory = cgroup_path(&self.memory.mount, group);
+        let (in_use, inactive) = match self.memory.v2 {
             true => ("memory.current", "inactive_file"),
             false => ("memory.usage_in_bytes", "total_inactive_file"),
         };
         let in_use = fs::read_to_string(directory.join(in_use)).ok()?.trim().parse().ok()?;
-        let idle = field(&fs::read_to_string(directory.join("memory.stat")).ok()?, idle)?;
-        Some(Reading { cpu: self.cpu_of(group)?, memory: working_set(in_use, idle) })
+        let inactive = field(&fs::read_to_string(directory.join("memory.stat")).ok()?, inactive)?;
+        Some(Reading { cpu: self.cpu_time(group)?, memory: working_set(in_use, inactive) })
     }
 
-    /// Reads the whole machine. Its memory is not that of the first group, which v2 does not count: the kernel's own is
-    /// in use, too.
-    pub(crate) fn machine(&self) -> Option<Reading> {
-        let memory = memory_of_machine(&fs::read_to_string("/proc/meminfo").ok()?)?;
-        Some(Reading { cpu: self.cpu_of("/")?, memory })
+    /// Memory comes from /proc/meminfo, because v2 has no counter for the root cgroup and kernel memory must be
+    /// included.
+    pub(crate) fn read_host(&self) -> Option<Reading> {
+        let memory = host_working_set(&fs::read_to_string("/proc/meminfo").ok()?)?;
+        Some(Reading { cpu: self.cpu_time("/")?, memory })
     }
 
-    fn cpu_of(&self, group: &str) -> Option<u64> {
-        let directory = below(&self.cpu.mount, group);
+    fn cpu_time(&self, group: &str) -> Option<u64> {
+        let directory = cgroup_path(&self.cpu.mount, group);
         if self.cpu.v2 {
             let micros = field(&fs::read_to_string(directory.join("cpu.stat")).ok()?, "usage_usec")?;
             return Some(micros.saturating_mul(1000));
@@ -65,22 +64,22 @@ impl Meter {
     }
 }
 
-/// Memory in use without what the kernel would take back first: as the kubelet counts it.
-fn working_set(in_use: u64, idle: u64) -> u64 {
-    in_use.saturating_sub(idle)
+/// Memory usage minus inactive file pages, as the kubelet computes it.
+fn working_set(in_use: u64, inactive: u64) -> u64 {
+    in_use.saturating_sub(inactive)
 }
 
-/// The working set of /proc/meminfo, which counts in KiB.
-fn memory_of_machine(text: &str) -> Option<u64> {
+/// Computes the working set in bytes from /proc/meminfo, which uses KiB.
+fn host_working_set(text: &str) -> Option<u64> {
     let in_use = field(text, "MemTotal:")?.saturating_sub(field(text, "MemFree:")?);
     Some(working_set(in_use, field(text, "Inactive(file):")?).saturating_mul(1024))
 }
 
-/// A number by the word before it.
+/// The number on the line that starts with `name`.
 fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        (words.next() == Some(name)).then(|| words.next()?.parse().ok())?
+        let mut fields = line.split_whitespace();
+        (fields.next() == Some(name)).then(|| fields.next()?.parse().ok())?
     })
 }
 
@@ -94,9 +93,9 @@ mod tests {
     const STAT_V2: &str = "anon 8192\nfile 12288\ninactive_anon 5\ninactive_file 4096\nactive_file 8192\n";
     const CPU_V2: &str = "usage_usec 764272873\nuser_usec 715348399\nsystem_usec 48924473\n";
 
-    /// A meter over files that stand in the group `/a/pod`.
+    /// A meter over fake files for the cgroup `/a/pod`.
     fn meter(root: &Path, cpu_v2: bool, memory_v2: bool) -> Meter {
-        let counter = |name: &str, v2: bool| Counter { mount: root.join(name), v2 };
+        let counter = |name: &str, v2: bool| ControllerMount { mount: root.join(name), v2 };
         let meter = Meter { cpu: counter("cpu", cpu_v2), memory: counter("memory", memory_v2) };
         let put = |path: &str, text: &str| {
             let path = root.join(path);
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_read_in_both_versions_and_in_a_mixture() {
+    fn reads_v1_v2_and_hybrid_counters() {
         for (cpu_v2, memory_v2) in [(false, false), (true, true), (false, true)] {
             let root = tempfile::tempdir().unwrap();
             let meter = meter(root.path(), cpu_v2, memory_v2);
@@ -127,19 +126,19 @@ mod tests {
     }
 
     #[test]
-    fn the_machines_memory_is_what_is_neither_free_nor_idle() {
+    fn host_working_set_excludes_free_and_inactive_file() {
         let text = "MemTotal:       24683768 kB\nMemFree:        21279780 kB\nMemAvailable:   23088792 kB\n\
                     Inactive:        2002288 kB\nInactive(anon):  1093216 kB\nInactive(file):   909072 kB\n";
-        assert_eq!(memory_of_machine(text), Some((24_683_768 - 21_279_780 - 909_072) * 1024));
-        assert_eq!(memory_of_machine("MemTotal: 5 kB\n"), None);
-        // The counters are not read at once.
+        assert_eq!(host_working_set(text), Some((24_683_768 - 21_279_780 - 909_072) * 1024));
+        assert_eq!(host_working_set("MemTotal: 5 kB\n"), None);
+        // The counters are not read atomically.
         assert_eq!(working_set(5, 7), 0);
     }
 
     #[test]
-    fn this_machine_counts() {
-        let meter = Meter::of(&Hierarchies::detect().unwrap()).unwrap();
-        let machine = meter.machine().unwrap();
-        assert!(machine.cpu > 0 && machine.memory > 0, "{machine:?}");
+    fn reads_counters_of_this_host() {
+        let meter = Meter::new(&Hierarchies::detect().unwrap()).unwrap();
+        let host = meter.read_host().unwrap();
+        assert!(host.cpu > 0 && host.memory > 0, "{host:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! What this machine and its pods use: processor time and memory, as their cgroups count them.
+//! CPU and memory usage of the host and its pods, from cgroup accounting.
 
 mod meter;
 mod sample;

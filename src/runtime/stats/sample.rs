@@ -1,7 +1,7 @@
-//! All counters at one moment, and what two such moments make.
+//! A snapshot of all usage counters, and the rates between two snapshots.
 
-use crate::border::{ContainerPhase, PodStatus};
 use crate::cgroup::{self, Hierarchies};
+use crate::interface::{ContainerPhase, PodStatus};
 use crate::pods::PodsConfig;
 use crate::stats::meter::{Meter, Reading};
 use crate::stats::{ContainerUsage, MachineUsage, PodUsage, Usage};
@@ -9,10 +9,8 @@ use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct Sample {
-    /// When it was taken.
     pub at: Instant,
     machine: Reading,
     pods: Vec<PodSample>,
@@ -30,27 +28,27 @@ struct PodSample {
 
 #[derive(Debug, Clone)]
 struct ContainerSample {
-    /// Of this run: another one begins to count anew.
+    /// Unique per attempt, so counters restart with each one.
     id: String,
     name: String,
     reading: Reading,
 }
 
 impl Sample {
-    /// Reads the machine and the groups of these pods, as far as they run; `None`: this machine does not count.
+    /// Reads the counters of the host and of the running pods. Returns `None` if the host lacks accounting.
     pub(crate) fn take(hierarchies: &Hierarchies, config: &PodsConfig, pods: &[PodStatus]) -> Option<Self> {
-        let meter = Meter::of(hierarchies)?;
+        let meter = Meter::new(hierarchies)?;
         let at = Instant::now();
-        let machine = meter.machine()?;
+        let machine = meter.read_host()?;
         let pods = pods.iter().filter_map(|pod| PodSample::take(hierarchies, &meter, config, pod)).collect();
         Some(Self { at, machine, pods })
     }
 
-    /// What was used from an earlier sample to this one.
+    /// The usage between an earlier sample and this one.
     pub(crate) fn since(&self, before: &Self) -> MachineUsage {
         let window = self.at.saturating_duration_since(before.at);
         let earlier: HashMap<&str, u64> = before.pods.iter().flat_map(PodSample::totals).collect();
-        // What was not there before began with nothing.
+        // Pods and containers missing from the earlier sample started at zero.
         let usage = |id: &str, now: Reading| usage(earlier.get(id).copied().unwrap_or(0), now, window);
         let pods = self.pods.iter().map(|pod| PodUsage {
             uid: pod.uid.clone(),
@@ -61,7 +59,10 @@ impl Sample {
             containers: pod
                 .containers
                 .iter()
-                .map(|one| ContainerUsage { name: one.name.clone(), usage: usage(&one.id, one.reading) })
+                .map(|container| ContainerUsage {
+                    name: container.name.clone(),
+                    usage: usage(&container.id, container.reading),
+                })
                 .collect(),
         });
         MachineUsage {
@@ -75,13 +76,14 @@ impl Sample {
 
 impl PodSample {
     fn take(hierarchies: &Hierarchies, meter: &Meter, config: &PodsConfig, pod: &PodStatus) -> Option<Self> {
-        let group = config.pod_group(&pod.spec.uid);
-        let running = pod.containers.iter().filter(|one| matches!(one.phase, ContainerPhase::Running { .. }));
-        // One that has just ended has no group any more.
+        let group = config.pod_cgroup(&pod.spec.uid);
+        let running =
+            pod.containers.iter().filter(|container| matches!(container.phase, ContainerPhase::Running { .. }));
+        // A container that has just exited may have no cgroup.
         let containers: Vec<ContainerSample> = running
-            .filter_map(|one| {
-                let reading = meter.group(&format!("{group}/{}", one.id))?;
-                Some(ContainerSample { id: one.id.clone(), name: one.name.clone(), reading })
+            .filter_map(|container| {
+                let reading = meter.group(&format!("{group}/{}", container.id))?;
+                Some(ContainerSample { id: container.id.clone(), name: container.name.clone(), reading })
             })
             .collect();
         if containers.is_empty() {
@@ -92,14 +94,14 @@ impl PodSample {
             namespace: pod.spec.namespace.clone(),
             name: pod.spec.name.clone(),
             reading: meter.group(&group)?,
-            processes: cgroup::tasks(hierarchies, &group),
+            processes: cgroup::task_count(hierarchies, &group),
             containers,
         })
     }
 
-    /// Processor time by the pod's uid and its containers' ids.
+    /// CPU time by pod uid and container ID.
     fn totals(&self) -> impl Iterator<Item = (&str, u64)> {
-        let containers = self.containers.iter().map(|one| (one.id.as_str(), one.reading.cpu));
+        let containers = self.containers.iter().map(|container| (container.id.as_str(), container.reading.cpu));
         containers.chain([(self.uid.as_str(), self.reading.cpu)])
     }
 }
@@ -114,30 +116,30 @@ fn usage(before: u64, now: Reading, window: Duration) -> Usage {
 pub(super) mod tests {
     use super::*;
 
-    /// A machine with one pod of one container, all of which have used so many nanoseconds.
-    pub(crate) fn sample(at: Instant, cpu: u64, run: &str) -> Sample {
+    /// A host with one pod of one container, each having used `cpu` nanoseconds.
+    pub(crate) fn sample(at: Instant, cpu: u64, container_id: &str) -> Sample {
         let reading = Reading { cpu, memory: 4096 };
-        let containers = vec![ContainerSample { id: run.to_owned(), name: "c".to_owned(), reading }];
+        let containers = vec![ContainerSample { id: container_id.to_owned(), name: "c".to_owned(), reading }];
         let pod =
             PodSample { uid: "u".into(), namespace: "n".into(), name: "p".into(), reading, processes: 1, containers };
         Sample { at, machine: reading, pods: vec![pod] }
     }
 
     #[test]
-    fn a_rate_is_what_was_used_in_a_second_of_the_window() {
-        let begin = Instant::now();
-        let before = sample(begin, 1_000, "first");
-        let after = |seconds: u64, cpu: u64, run: &str| {
-            let usage = sample(begin + Duration::from_secs(seconds), cpu, run).since(&before);
+    fn rate_is_cpu_time_per_second_of_window() {
+        let start = Instant::now();
+        let before = sample(start, 1_000, "first");
+        let after = |seconds: u64, cpu: u64, container_id: &str| {
+            let usage = sample(start + Duration::from_secs(seconds), cpu, container_id).since(&before);
             assert_eq!(usage.window, Duration::from_secs(seconds));
             let pod = &usage.pods[0];
             (usage.machine.cpu_rate, pod.usage.cpu_rate, pod.containers[0].usage)
         };
         let usage = |cpu_rate| Usage { cpu_total: 31_000, cpu_rate, memory: 4096 };
         assert_eq!(after(15, 31_000, "first"), (2_000, 2_000, usage(2_000)));
-        // Another run has counted from its own beginning.
+        // A new attempt counts from zero.
         assert_eq!(after(10, 31_000, "second"), (3_000, 3_000, usage(3_100)));
-        // Neither a clock that stands still nor a counter that goes back is a fault.
+        // An empty window or a decreasing counter gives a rate of zero.
         assert_eq!(after(0, 1_000, "first").0, 0);
         assert_eq!(after(1, 0, "first").0, 0);
     }

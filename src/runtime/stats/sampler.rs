@@ -1,46 +1,45 @@
-//! When counters are read.
+//! On-demand usage sampling.
 //!
-//! A rate takes two readings. None is made while nobody asks, so that usage costs nothing on a machine where nobody looks at
-//! it; who asks again finds the last reading as the first of the two. Only the first question in a while has to wait.
+//! A rate needs two samples. None is taken unless usage is requested, so an unobserved host pays nothing. Each request
+//! reuses the previous sample as its baseline; only the first request after an idle period has to wait.
 
-use crate::border::RuntimeError;
+use crate::interface::RuntimeError;
 use crate::stats::{MachineUsage, Sample};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Two readings are at least so far apart. Within this time everybody gets the same answer.
-const SHORTEST: Duration = Duration::from_secs(1);
+/// Minimum time between samples. Requests within it get the cached result.
+const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A reading that is older says nothing of what is used now.
-const LONGEST: Duration = Duration::from_secs(30);
+/// An older sample is not used as a baseline.
+const SAMPLE_TTL: Duration = Duration::from_secs(30);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Sampler {
-    /// The last reading, and what it was answered with.
+    /// The last sample and the usage computed from it.
     last: Mutex<Option<(Sample, MachineUsage)>>,
 }
 
 impl Sampler {
-    /// What is used now, by a reader of all counters.
+    /// The current usage. `read` takes one sample.
     ///
     /// # Errors
-    /// The reader's.
+    /// Any error of `read`.
     pub(crate) async fn usage<R>(&self, read: impl Fn() -> R) -> Result<MachineUsage, RuntimeError>
     where
         R: Future<Output = Result<Sample, RuntimeError>>,
     {
-        // Who comes meanwhile waits, and takes the same answer.
+        // Concurrent callers wait here and then get the cached result.
         let mut last = self.last.lock().await;
         let before = match last.take() {
-            Some((sample, usage)) if sample.at.elapsed() < SHORTEST => {
+            Some((sample, usage)) if sample.at.elapsed() < MIN_SAMPLE_INTERVAL => {
                 *last = Some((sample, usage.clone()));
                 return Ok(usage);
             }
-            Some((sample, _)) if sample.at.elapsed() <= LONGEST => sample,
+            Some((sample, _)) if sample.at.elapsed() <= SAMPLE_TTL => sample,
             _ => {
                 let first = read().await?;
-                tokio::time::sleep_until(first.at + SHORTEST).await;
+                tokio::time::sleep_until(first.at + MIN_SAMPLE_INTERVAL).await;
                 first
             }
         };
@@ -60,28 +59,28 @@ mod tests {
     use tokio::time::{Instant, advance};
 
     #[tokio::test(start_paused = true)]
-    async fn counters_are_read_only_when_somebody_asks() {
-        let (sampler, reads, begin) = (Sampler::default(), AtomicU32::new(0), Instant::now());
-        // One processor is always busy.
+    async fn samples_only_on_demand() {
+        let (sampler, reads, start) = (Sampler::default(), AtomicU32::new(0), Instant::now());
+        // Simulate one fully busy CPU.
         let read = || async {
             reads.fetch_add(1, Ordering::Relaxed);
-            let busy = u64::try_from(begin.elapsed().as_nanos()).unwrap();
+            let busy = u64::try_from(start.elapsed().as_nanos()).unwrap();
             Ok(sample(Instant::now(), busy, "run"))
         };
-        let ask = || async {
+        let query = || async {
             let usage = sampler.usage(read).await.unwrap();
             assert_eq!(usage.machine.cpu_rate, 1_000_000_000);
             (usage.window.as_secs(), reads.swap(0, Ordering::Relaxed))
         };
-        assert_eq!(ask().await, (1, 2), "two readings make a rate");
-        assert_eq!(ask().await, (1, 0), "the same answer");
+        assert_eq!(query().await, (1, 2), "two readings make a rate");
+        assert_eq!(query().await, (1, 0), "cached result");
         advance(Duration::from_secs(15)).await;
-        assert_eq!(ask().await, (15, 1), "since the last question");
+        assert_eq!(query().await, (15, 1), "window since the last request");
         advance(Duration::from_secs(3600)).await;
-        assert_eq!(ask().await, (1, 2), "what was an hour ago does not count");
-        // Both ask at once: one of them reads.
+        assert_eq!(query().await, (1, 2), "a stale sample is discarded");
+        // Of two concurrent requests, only one samples.
         advance(Duration::from_secs(3600)).await;
-        let (one, other) = tokio::join!(sampler.usage(read), sampler.usage(read));
-        assert_eq!((one.unwrap(), reads.load(Ordering::Relaxed)), (other.unwrap(), 2));
+        let (first, second) = tokio::join!(sampler.usage(read), sampler.usage(read));
+        assert_eq!((first.unwrap(), reads.load(Ordering::Relaxed)), (second.unwrap(), 2));
     }
 }

@@ -1,53 +1,46 @@
-//! Usage as the agent passes it on.
+//! Resource usage as reported to the agent.
 
 use std::time::{Duration, SystemTime};
 
-/// What a group of processes uses.
+/// CPU and memory usage of a cgroup or the host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Processor time since the group was made, in nanoseconds.
+    /// CPU time since the cgroup was created, in nanoseconds.
     pub cpu_total: u64,
-    /// Processor time in a second of the window, in nanoseconds.
+    /// CPU nanoseconds per second of the window (nanocores).
     pub cpu_rate: u64,
-    /// The working set in bytes: memory in use, but for what was read from files and not touched again since.
+    /// The working set in bytes: memory usage minus inactive file pages.
     pub memory: u64,
 }
 
-/// What one container uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerUsage {
     /// The container's name in the pod.
     pub name: String,
-    /// Its usage.
     pub usage: Usage,
 }
 
-/// What one pod uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PodUsage {
-    /// The pod's uid.
     pub uid: String,
-    /// Namespace.
     pub namespace: String,
-    /// Name.
     pub name: String,
-    /// Of all its processes together.
+    /// Total of all the pod's processes.
     pub usage: Usage,
-    /// How many processes and threads it has; 0 where the machine does not count them.
+    /// Number of processes and threads; 0 if the host does not count them.
     pub processes: u64,
-    /// Of the containers that run.
+    /// Running containers only.
     pub containers: Vec<ContainerUsage>,
 }
 
-/// What the machine uses, and the pods on it.
+/// Usage of the host and its pods.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MachineUsage {
-    /// When it was measured.
     pub time: SystemTime,
-    /// The time before that which the rates are of.
+    /// The period, ending at `time`, that the rates cover.
     pub window: Duration,
-    /// The whole machine, whatever runs on it.
+    /// The whole host, including processes outside pods.
     pub machine: Usage,
-    /// Pods with a container that runs.
+    /// Pods with at least one running container.
     pub pods: Vec<PodUsage>,
 }

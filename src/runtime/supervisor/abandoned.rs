@@ -1,4 +1,4 @@
-//! Output of commands that outlive their agent. It is read and discarded, or a write would block or raise SIGPIPE.
+//! Drains the output of exec commands that outlive their agent, so that their writes neither block nor raise SIGPIPE.
 
 use crate::sys;
 use std::collections::BTreeMap;
@@ -7,16 +7,16 @@ use std::io::{self, Read as _};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 
-/// Opens a non-blocking read end of the pipe whose write end this is.
+/// Opens a non-blocking read end, given the write end of a pipe.
 pub(crate) fn read_end(pipe: &OwnedFd) -> io::Result<File> {
-    OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(sys::by_descriptor(pipe))
+    OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(sys::proc_fd_path(pipe))
 }
 
 /// Non-blocking pipes and terminals that no agent reads any more.
 #[derive(Debug, Default)]
-pub(crate) struct Abandoned(BTreeMap<RawFd, File>);
+pub(crate) struct AbandonedOutputs(BTreeMap<RawFd, File>);
 
-impl Abandoned {
+impl AbandonedOutputs {
     pub(crate) fn extend(&mut self, outputs: Vec<File>) {
         self.0.extend(outputs.into_iter().map(|file| (file.as_raw_fd(), file)));
     }
@@ -25,7 +25,7 @@ impl Abandoned {
         self.0.values()
     }
 
-    /// Reads once, and closes an output that has ended.
+    /// Reads and discards one chunk. Closes the output at EOF.
     pub(crate) fn discard(&mut self, fd: RawFd, buffer: &mut [u8]) {
         let Some(file) = self.0.get_mut(&fd) else { return };
         let open = match file.read(buffer) {

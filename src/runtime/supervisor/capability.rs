@@ -1,9 +1,10 @@
-//! Capabilities as names and as libcontainer's sets.
+//! Converts capability names to libcontainer's capability sets.
 
 use libcontainer::oci_spec::runtime::{Capabilities, Capability, LinuxCapabilities, LinuxCapabilitiesBuilder};
 use std::io;
 
-/// The sets of a process that keeps `names` (without `CAP_`): nothing is inherited by an ordinary user's programs.
+/// The sets for a process that keeps `names` (without `CAP_`). The inheritable and ambient sets are empty, so non-root
+/// programs inherit nothing.
 pub(crate) fn sets(names: &[String]) -> io::Result<LinuxCapabilities> {
     let kept = names
         .iter()

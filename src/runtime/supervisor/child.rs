@@ -1,4 +1,4 @@
-//! Work that changes a process for good, done in a child.
+//! Runs work that would change this process irreversibly in a forked child.
 
 #![allow(unsafe_code, reason = "fork, and what its child may do")]
 
@@ -8,34 +8,34 @@ use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
-/// Runs `work` in a child, and then `look` here, with the child's pid and its result; the child lives until `look` has returned.
-/// The caller has one thread.
+/// Runs `work` in a child, then calls `inspect` in this process with the child's PID and result. The child lives until
+/// `inspect` returns. The caller must be single-threaded.
 pub(crate) fn in_child<T>(
     work: impl FnOnce() -> io::Result<i32>,
-    look: impl FnOnce(i32, i32) -> io::Result<T>,
+    inspect: impl FnOnce(i32, i32) -> io::Result<T>,
 ) -> io::Result<T> {
-    let (mut ours, mut theirs) = UnixStream::pair()?;
-    // SAFETY: this process has one thread, so the child may do as it likes.
+    let (mut parent_end, mut child_end) = UnixStream::pair()?;
+    // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {
         ForkResult::Child => {
-            drop(ours);
-            let done = work().map_err(|error| error.to_string());
-            let _ = theirs.write_all(&serde_json::to_vec(&done).unwrap_or_default());
-            let _ = theirs.shutdown(Shutdown::Write);
-            let _ = theirs.read(&mut [0]);
-            // SAFETY: ends the child at once; nothing of the parent's is flushed or dropped.
+            drop(parent_end);
+            let result = work().map_err(|error| error.to_string());
+            let _ = child_end.write_all(&serde_json::to_vec(&result).unwrap_or_default());
+            let _ = child_end.shutdown(Shutdown::Write);
+            let _ = child_end.read(&mut [0]);
+            // SAFETY: exits the child immediately, without flushing or dropping any of the parent's state.
             unsafe { libc::_exit(0) }
         }
         ForkResult::Parent { child } => {
-            drop(theirs);
-            let mut said = Vec::new();
-            let looked = ours.read_to_end(&mut said).and_then(|_| {
-                let done: Result<i32, String> = serde_json::from_slice(&said)?;
-                look(child.as_raw(), done.map_err(io::Error::other)?)
+            drop(child_end);
+            let mut bytes = Vec::new();
+            let inspected = parent_end.read_to_end(&mut bytes).and_then(|_| {
+                let result: Result<i32, String> = serde_json::from_slice(&bytes)?;
+                inspect(child.as_raw(), result.map_err(io::Error::other)?)
             });
-            drop(ours);
+            drop(parent_end);
             waitpid(child, None)?;
-            looked
+            inspected
         }
     }
 }

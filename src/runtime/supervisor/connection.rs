@@ -1,50 +1,45 @@
-//! One connection from the agent.
+//! A connection from the agent.
 
 use crate::supervisor::attach::Attachment;
 use crate::supervisor::protocol::Reply;
-use crate::supervisor::wire::{self, Inbox};
+use crate::supervisor::wire::{self, FrameReader};
 use std::fs::File;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 
-/// What a connection is for.
 #[derive(Debug)]
 pub(crate) enum Role {
-    /// Single requests.
+    /// Plain request and reply.
     Requests,
-    /// Is told of changes.
+    /// Receives change notifications.
     Subscriber,
-    /// Waits for a command's end.
+    /// Waits for an exec command to exit.
     Exec {
-        /// The command's pid, a child that is not reaped yet.
+        /// The command's PID; a child that has not been reaped yet.
         pid: i32,
-        /// Its outputs, if it outlives the connection; otherwise it is killed when that ends.
+        /// The command's outputs if it outlives the connection. If `None`, it is killed when the connection closes.
         outputs: Option<Vec<File>>,
     },
-    /// Is attached to a container.
+    /// Attached to a container.
     Attached(Attachment),
 }
 
-/// One connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    /// The socket.
     pub stream: UnixStream,
-    /// What has arrived.
-    pub inbox: Inbox,
-    /// What it is for.
+    /// Received bytes and descriptors.
+    pub inbox: FrameReader,
     pub role: Role,
-    /// To be dropped.
+    /// Marked for removal.
     pub closed: bool,
 }
 
 impl Connection {
-    /// A new one.
     pub(crate) fn new(stream: UnixStream) -> Self {
-        Self { stream, inbox: Inbox::default(), role: Role::Requests, closed: false }
+        Self { stream, inbox: FrameReader::default(), role: Role::Requests, closed: false }
     }
 
-    /// Sends a reply. A reader that does not keep up is let go.
+    /// Sends a reply. Closes the connection if the client is not keeping up.
     pub(crate) fn reply(&mut self, reply: &Reply, fds: &[RawFd]) {
         if wire::send(&self.stream.as_raw_fd(), reply, fds).is_err() {
             self.closed = true;

@@ -1,86 +1,81 @@
-//! One container as its supervisor sees it.
+//! The supervisor's state for one container.
 
-use crate::border::Exit;
 use crate::cgroup::{self, Hierarchies};
-use crate::supervisor::log::{self, Log, Stream};
-use crate::supervisor::output::{Output, Piece};
-use crate::supervisor::protocol::{CONTAINERS, MESSAGE_FILE, ProcessId, STATE_FILE, StartContainer, State};
-use crate::supervisor::{complain, record};
+use crate::interface::Exit;
+use crate::supervisor::log::{self, LogWriter, Stream};
+use crate::supervisor::output::{Output, ReadOutcome};
+use crate::supervisor::protocol::{CONTAINERS, ContainerState, MESSAGE_FILE, ProcessId, STATE_FILE, StartContainer};
+use crate::supervisor::{log_error, record};
 use crate::sys::{self, PidFd};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-/// In a container's directory: how it was started.
+/// The start request, stored in the container's directory.
 pub(crate) const START_FILE: &str = "start.json";
-/// libcontainer's own directory, in the pod's.
+/// libcontainer's state directory, within the pod's.
 pub(crate) const RUNTIME_STATE: &str = "oci";
-/// Output that comes this long after the end of the first process is not waited for any longer.
-const LAST_WORDS: Duration = Duration::from_secs(1);
-/// Pieces that are taken from a pipe at the end, whoever still writes.
-const LAST_PIECES: usize = 4;
-/// The agent has so long to tell how an adopted container ended.
-const WORD_OF_AGENT: Duration = Duration::from_secs(2);
-/// Most bytes of a termination message.
-const LONGEST_MESSAGE: u64 = 4096;
+/// How long to wait for more output after the init process has exited.
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum reads per pipe in the final drain, in case other processes keep writing.
+const MAX_DRAIN_READS: usize = 4;
+/// How long to wait for the agent to report an adopted container's exit status.
+const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Size limit of a termination message.
+const MAX_MESSAGE_BYTES: u64 = 4096;
 
-/// Its first process has ended.
+/// The exit of a container's init process.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct ProcessExit {
     code: i32,
     signal: Option<i32>,
     at: SystemTime,
-    /// Recorded by then, whatever is still open.
+    /// The exit is recorded by this time even if outputs are still open.
     pub deadline: Instant,
-    /// The code is not a guess.
-    known: bool,
+    /// False if the code is a guess.
+    confirmed: bool,
 }
 
-/// Standard input, or a terminal's.
+/// The write end of a container's stdin or terminal.
 #[derive(Debug)]
 pub(crate) struct Input {
-    /// Our end; does not block.
+    /// Non-blocking.
     pub file: File,
-    /// Not yet taken by the container.
+    /// Bytes not yet written.
     pub pending: Vec<u8>,
-    /// Closed once nothing is pending.
+    /// Close once `pending` is empty.
     pub closing: bool,
 }
 
-/// One container that runs, or whose end is not recorded yet.
+/// A container that is running or whose exit has not been recorded yet.
 #[derive(Debug)]
 pub(crate) struct Container {
-    /// How it was started.
     pub start: StartContainer,
-    /// Its directory.
     pub directory: PathBuf,
-    /// What is recorded.
-    pub state: State,
-    /// Its log.
-    pub log: Log,
+    /// The state that is persisted.
+    pub state: ContainerState,
+    pub log: LogWriter,
     /// Open sources of output.
     pub outputs: Vec<Output>,
-    /// Standard input.
     pub input: Option<Input>,
-    /// A terminal's own side, for its size.
+    /// The pseudoterminal master, for resizing.
     pub terminal: Option<File>,
     /// Set for a container whose parent is not this process.
     pub adopted: Option<PidFd>,
-    /// Its first process has ended.
-    pub ended: Option<Ended>,
+    /// Set once the init process has exited.
+    pub exit: Option<ProcessExit>,
 }
 
-/// A container's directory.
-pub(crate) fn directory_of(pod: &Path, id: &str) -> PathBuf {
+pub(crate) fn container_dir(pod: &Path, id: &str) -> PathBuf {
     pod.join(CONTAINERS).join(id)
 }
 
 impl Container {
     /// Takes over a container that an earlier supervisor of this pod started.
     pub(crate) fn adopt(pod: &Path, id: &str) -> io::Result<Option<Self>> {
-        let directory = directory_of(pod, id);
-        let Some(mut state) = record::read::<State>(&directory.join(STATE_FILE))? else {
+        let directory = container_dir(pod, id);
+        let Some(mut state) = record::read::<ContainerState>(&directory.join(STATE_FILE))? else {
             return Ok(None);
         };
         if state.exit.is_some() {
@@ -88,7 +83,7 @@ impl Container {
         }
         let start = match record::read::<StartContainer>(&directory.join(START_FILE)) {
             Ok(Some(start)) => start,
-            // A power cut may take it, and ended the container.
+            // After a power cut the start file may be lost, and the container is dead.
             _ if state.boot_id != record::boot_id() => {
                 let (code, finished_at, message) = (128 + libc::SIGKILL, SystemTime::now(), String::new());
                 state.exit = Some(Exit { code, signal: None, oom_killed: false, finished_at, message });
@@ -99,10 +94,15 @@ impl Container {
             Err(error) => return Err(error),
         };
         let same_boot = state.boot_id == record::boot_id();
-        let adopted = state.process.filter(|_| same_boot).and_then(|it| PidFd::open(it.pid, it.start_time));
+        let adopted =
+            state.process.filter(|_| same_boot).and_then(|process| PidFd::open(process.pid, process.start_time));
         let mut container = Self {
-            // What an earlier boot has left may be there in part only.
-            log: if same_boot { Log::resume(&directory, &start.log)? } else { Log::begin(&directory, &start.log)? },
+            // Log state from an earlier boot may be incomplete.
+            log: if same_boot {
+                LogWriter::resume(&directory, &start.log)?
+            } else {
+                LogWriter::create(&directory, &start.log)?
+            },
             outputs: Vec::new(),
             input: None,
             terminal: None,
@@ -110,143 +110,147 @@ impl Container {
             directory,
             state,
             adopted,
-            ended: None,
+            exit: None,
         };
         if !container.start.tty {
             container.outputs = Output::reopen(&container.directory);
         }
         if let Some((code, signal, at)) = container.state.ended {
             container.adopted = None;
-            container.ended = Some(Ended { code, signal, at, deadline: Instant::now() + LAST_WORDS, known: true });
+            container.exit = Some(ProcessExit {
+                code,
+                signal,
+                at,
+                deadline: Instant::now() + OUTPUT_DRAIN_TIMEOUT,
+                confirmed: true,
+            });
         } else if container.adopted.is_none() {
-            container.lost();
+            container.mark_lost();
         } else if container.state.started_at.is_none()
             && let Some(process) = &container.adopted
         {
-            // Made but never let go: its maker died in between.
+            // Created but never started: the previous supervisor died in between.
             process.kill(libc::SIGKILL);
         }
         Ok(Some(container))
     }
 
-    /// Records what is true now.
+    /// Persists the state.
     pub(crate) fn save(&self) -> io::Result<()> {
         record::write(&self.directory.join(STATE_FILE), &self.state)
     }
 
-    /// Its first process.
+    /// The init process.
     pub(crate) fn process(&self) -> Option<ProcessId> {
         self.state.process
     }
 
-    /// Its first process has ended, and is about to be reaped by whoever says so: recorded, for after that nobody knows.
-    pub(crate) fn end(&mut self, code: i32, signal: Option<i32>) {
+    /// Persists the init process's exit status. Call before reaping it, because the status is lost afterwards.
+    pub(crate) fn record_exit(&mut self, code: i32, signal: Option<i32>) {
         let at = SystemTime::now();
         self.state.ended = Some((code, signal, at));
         if let Err(error) = self.save() {
-            complain(&format!("container {}: {error}\n", self.start.id));
+            log_error(&format!("container {}: {error}\n", self.start.id));
         }
-        self.ended = Some(Ended { code, signal, at, deadline: Instant::now() + LAST_WORDS, known: true });
+        self.exit =
+            Some(ProcessExit { code, signal, at, deadline: Instant::now() + OUTPUT_DRAIN_TIMEOUT, confirmed: true });
     }
 
-    /// Its first process is gone and somebody else reaped it.
-    pub(crate) fn lost(&mut self) {
-        if self.ended.is_none() {
-            self.ended = Some(Ended {
+    /// Notes that the init process is gone and was reaped by another process.
+    pub(crate) fn mark_lost(&mut self) {
+        if self.exit.is_none() {
+            self.exit = Some(ProcessExit {
                 code: 128 + libc::SIGKILL,
                 signal: None,
                 at: SystemTime::now(),
-                deadline: Instant::now() + WORD_OF_AGENT,
-                known: false,
+                deadline: Instant::now() + EXIT_REPORT_TIMEOUT,
+                confirmed: false,
             });
         }
         self.adopted = None;
     }
 
-    /// Takes one piece of output into the log. Gives whose, and how many bytes.
-    pub(crate) fn pump(&mut self, which: usize, buffer: &mut [u8]) -> Option<(Stream, usize)> {
-        let output = self.outputs.get_mut(which)?;
-        let piece = match self.log.take(output, buffer) {
-            Ok(piece) => {
+    /// Moves one chunk of output to the log. Returns its stream and length.
+    pub(crate) fn pump(&mut self, index: usize, buffer: &mut [u8]) -> Option<(Stream, usize)> {
+        let output = self.outputs.get_mut(index)?;
+        let chunk = match self.log.ingest(output, buffer) {
+            Ok(chunk) => {
                 if std::mem::take(&mut output.stalled) {
                     let lost = std::mem::take(&mut self.log.lost);
-                    complain(&format!(
-                        "container {}: the log can be written again; {lost} bytes lost\n",
-                        self.start.id
-                    ));
+                    log_error(&format!("container {}: the log is writable again; {lost} bytes lost\n", self.start.id));
                 }
-                piece
+                chunk
             }
             Err(error) => {
                 if !std::mem::replace(&mut output.stalled, true) {
-                    complain(&format!("container {}: log: {error}\n", self.start.id));
+                    log_error(&format!("container {}: log: {error}\n", self.start.id));
                 }
-                // It waits in the pipe, as long as its writer need not.
-                if output.is_pressing() {
+                // Leave the output in the pipe, unless the writer is about to block.
+                if output.is_nearly_full() {
                     let _ = self.log.discard(output, buffer);
                 }
                 return None;
             }
         };
-        output.ended = piece == Piece::End;
-        match piece {
-            Piece::Bytes(taken) => Some((output.stream, taken)),
-            Piece::Nothing | Piece::End => None,
+        output.eof = chunk == ReadOutcome::Eof;
+        match chunk {
+            ReadOutcome::Bytes(count) => Some((output.stream, count)),
+            ReadOutcome::WouldBlock | ReadOutcome::Eof => None,
         }
     }
 
-    /// Takes what the pipes still hold, although somebody may still write.
+    /// Drains the pipes, which may still have writers.
     fn drain(&mut self, buffer: &mut [u8]) {
-        for which in 0..self.outputs.len() {
-            // A pipe takes 64 KiB; who writes on and on is not waited for.
-            for _ in 0..LAST_PIECES {
-                if self.pump(which, buffer).is_none() {
+        for index in 0..self.outputs.len() {
+            // A pipe holds 64 KiB. Do not wait for a process that keeps writing.
+            for _ in 0..MAX_DRAIN_READS {
+                if self.pump(index, buffer).is_none() {
                     break;
                 }
             }
         }
     }
 
-    /// Its end may be recorded.
-    pub(crate) fn is_over(&self) -> bool {
-        self.ended
+    /// Whether the exit is ready to be recorded.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.exit
             .as_ref()
-            .is_some_and(|ended| (ended.known && self.outputs.is_empty()) || Instant::now() >= ended.deadline)
+            .is_some_and(|ended| (ended.confirmed && self.outputs.is_empty()) || Instant::now() >= ended.deadline)
     }
 
-    /// Records its end.
+    /// Records the container's exit.
     ///
     /// # Errors
-    /// The disk does not take it: to be tried again, for whoever stops the container waits for the record.
+    /// The write failed. The caller must retry, because `stop_container` waits for this record.
     pub(crate) fn finish(&mut self, hierarchies: &Hierarchies) -> io::Result<()> {
         let first = self.state.exit.is_none();
         if first {
-            self.state.exit = self.last_words(hierarchies);
+            self.state.exit = self.collect_exit(hierarchies);
         }
         if let Err(error) = self.save() {
             if first {
-                complain(&format!("container {}: its end is not recorded yet: {error}\n", self.start.id));
+                log_error(&format!("container {}: failed to record its exit, will retry: {error}\n", self.start.id));
             }
             return Err(error);
         }
-        if let Err(error) = log::forget(&self.directory) {
-            complain(&format!("container {}: {error}\n", self.start.id));
+        if let Err(error) = log::remove_work_files(&self.directory) {
+            log_error(&format!("container {}: {error}\n", self.start.id));
         }
         Ok(())
     }
 
-    /// Its exit code, once [`Container::finish`] was called.
+    /// The exit code. Valid after [`Container::finish`].
     pub(crate) fn exit_code(&self) -> i32 {
         self.state.exit.as_ref().map_or(0, |exit| exit.code)
     }
 
-    /// Takes the last of its output, and says how it ended.
-    fn last_words(&mut self, hierarchies: &Hierarchies) -> Option<Exit> {
-        let mut buffer = vec![0; log::BUFFER];
+    /// Drains the remaining output and builds the exit status.
+    fn collect_exit(&mut self, hierarchies: &Hierarchies) -> Option<Exit> {
+        let mut buffer = vec![0; log::BUFFER_SIZE];
         self.drain(&mut buffer);
-        let ended = self.ended.as_ref()?;
+        let ended = self.exit.as_ref()?;
         if let Err(error) = self.log.close(&mut buffer) {
-            complain(&format!("container {}: log: {error}\n", self.start.id));
+            log_error(&format!("container {}: log: {error}\n", self.start.id));
         }
         let oom_killed = ended.code != 0 && cgroup::oom_kills(hierarchies, &self.start.cgroup) > 0;
         Some(Exit {
@@ -254,19 +258,20 @@ impl Container {
             signal: ended.signal,
             oom_killed,
             finished_at: ended.at,
-            message: self.message(ended.code),
+            message: self.termination_message(ended.code),
         })
     }
 
-    /// What it wrote as its termination message, or the end of its log if that is asked for and it failed silently.
-    fn message(&self, code: i32) -> String {
-        let written = message(&self.directory);
+    /// The termination message, or the tail of the log if that fallback is enabled and the container failed without a
+    /// message.
+    fn termination_message(&self, code: i32) -> String {
+        let written = read_message_file(&self.directory);
         let from_log = self.start.message_from_log && written.is_empty() && code != 0;
-        if from_log { log::last_words(&self.start.log) } else { written }
+        if from_log { log::tail_message(&self.start.log) } else { written }
     }
 
-    /// Kills what its first process has left behind in a pid namespace that is not its own.
-    pub(crate) fn kill_rest(&self, hierarchies: &Hierarchies) {
+    /// Kills processes that the init process left behind in a shared PID namespace.
+    pub(crate) fn kill_remaining(&self, hierarchies: &Hierarchies) {
         if self.start.kill_rest {
             for pid in cgroup::processes(hierarchies, &self.start.cgroup) {
                 sys::kill_pid(pid, libc::SIGKILL);
@@ -274,33 +279,33 @@ impl Container {
         }
     }
 
-    /// Gives pending input to the container, as far as it takes it.
-    pub(crate) fn feed(&mut self) {
+    /// Writes as much pending input as the container accepts.
+    pub(crate) fn flush_input(&mut self) {
         let Some(input) = &mut self.input else { return };
-        let gone = match input.file.write(&input.pending) {
-            Ok(taken) => {
-                input.pending.drain(..taken);
+        let close = match input.file.write(&input.pending) {
+            Ok(count) => {
+                input.pending.drain(..count);
                 input.pending.is_empty() && input.closing
             }
             Err(error) => !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted),
         };
-        if gone {
+        if close {
             self.input = None;
         }
     }
 }
 
-fn message(directory: &Path) -> String {
+fn read_message_file(directory: &Path) -> String {
     let mut bytes = Vec::new();
     if let Ok(file) = File::open(directory.join(MESSAGE_FILE)) {
-        let _ = file.take(LONGEST_MESSAGE).read_to_end(&mut bytes);
+        let _ = file.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Removes what an ended container has left in this mount namespace and in libcontainer's directory.
+/// Removes an exited container's root mount, libcontainer state and cgroup.
 pub(crate) fn remove(pod: &Path, id: &str, group: &str, hierarchies: &Hierarchies) -> io::Result<()> {
-    sys::detach(&directory_of(pod, id).join("rootfs"))?;
+    sys::detach(&container_dir(pod, id).join("rootfs"))?;
     let state = pod.join(RUNTIME_STATE).join(id);
     if state.exists() {
         fs::remove_dir_all(state)?;
@@ -316,25 +321,26 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_a_power_cut_ended_has_ended_though_it_took_how_it_began() {
+    fn adopt_records_exit_when_power_cut_lost_start_file() {
         let pod = tempfile::tempdir().unwrap();
-        let directory = directory_of(pod.path(), "one");
+        let directory = container_dir(pod.path(), "one");
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join(START_FILE), "").unwrap();
-        let mut state = State { boot_id: record::boot_id(), process: None, started_at: None, ended: None, exit: None };
+        let mut state =
+            ContainerState { boot_id: record::boot_id(), process: None, started_at: None, ended: None, exit: None };
         record::write(&directory.join(STATE_FILE), &state).unwrap();
-        assert!(Container::adopt(pod.path(), "one").is_err(), "it may run");
+        assert!(Container::adopt(pod.path(), "one").is_err(), "the container may still be running");
         state.boot_id = "another".to_owned();
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         assert!(Container::adopt(pod.path(), "one").unwrap().is_none());
-        let recorded: State = record::read(&directory.join(STATE_FILE)).unwrap().unwrap();
+        let recorded: ContainerState = record::read(&directory.join(STATE_FILE)).unwrap().unwrap();
         assert_eq!(recorded.exit.unwrap().code, 137);
     }
 
     #[test]
-    fn an_end_that_the_disk_does_not_take_is_recorded_later() {
+    fn finish_can_be_retried_after_write_failure() {
         let pod = tempfile::tempdir().unwrap();
-        let directory = directory_of(pod.path(), "one");
+        let directory = container_dir(pod.path(), "one");
         fs::create_dir_all(&directory).unwrap();
         let start = json!({
             "id": "one", "cgroup": "/none", "layers": [], "layers_root": "/none", "log": pod.path().join("log"),
@@ -342,17 +348,18 @@ mod tests {
             "stdin_once": false, "kill_rest": false,
         });
         record::write(&directory.join(START_FILE), &start).unwrap();
-        let state = State { boot_id: record::boot_id(), process: None, started_at: None, ended: None, exit: None };
+        let state =
+            ContainerState { boot_id: record::boot_id(), process: None, started_at: None, ended: None, exit: None };
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         let mut container = Container::adopt(pod.path(), "one").unwrap().unwrap();
-        container.end(3, None);
+        container.record_exit(3, None);
 
-        let (hierarchies, away) = (Hierarchies::detect().unwrap(), pod.path().join("away"));
-        fs::rename(&directory, &away).unwrap();
+        let (hierarchies, moved) = (Hierarchies::detect().unwrap(), pod.path().join("away"));
+        fs::rename(&directory, &moved).unwrap();
         assert!(container.finish(&hierarchies).is_err());
-        fs::rename(&away, &directory).unwrap();
+        fs::rename(&moved, &directory).unwrap();
         container.finish(&hierarchies).unwrap();
-        let recorded: State = record::read(&directory.join(STATE_FILE)).unwrap().unwrap();
+        let recorded: ContainerState = record::read(&directory.join(STATE_FILE)).unwrap().unwrap();
         assert_eq!((recorded.exit.unwrap().code, container.exit_code()), (3, 3));
     }
 }

@@ -1,12 +1,12 @@
-//! Starting a container through libcontainer.
+//! Creates and starts a container through libcontainer.
 
-use crate::supervisor::container::{Container, RUNTIME_STATE, START_FILE, directory_of};
-use crate::supervisor::executor::{PodExecutor, StartFailure, own_stream};
-use crate::supervisor::log::{Log, Stream};
+use crate::supervisor::container::{Container, RUNTIME_STATE, START_FILE, container_dir};
+use crate::supervisor::executor::{PodExecutor, StartFailure, chown_stream};
+use crate::supervisor::log::{LogWriter, Stream};
 use crate::supervisor::output::Output;
-use crate::supervisor::protocol::{Privileges, ProcessId, SECCOMP_FILE, StartContainer, State};
-use crate::supervisor::users::Users;
-use crate::supervisor::{capability, overlay, record, seccomp, shared};
+use crate::supervisor::protocol::{ContainerState, Privileges, ProcessId, SECCOMP_FILE, StartContainer};
+use crate::supervisor::userns::UserNamespace;
+use crate::supervisor::{capability, overlay, propagation, record, seccomp};
 use crate::sys;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
@@ -25,71 +25,76 @@ impl From<io::Error> for StartFailure {
     }
 }
 
-/// Standard streams of a process to be started, and the place where a terminal is handed over.
+/// The standard streams of a process to be started.
 pub(crate) struct Streams {
-    /// In, out, err.
+    /// stdin, stdout, stderr.
     pub fds: [OwnedFd; 3],
-    /// The container's, with its own ends.
+    /// The socket on which libcontainer sends the terminal, if there is one.
     pub console: Option<PathBuf>,
 }
 
-/// Makes and starts a container. With `users`, its mounts are on the stage already.
+/// Creates and starts a container. With `users`, its mounts must already be staged.
 pub(crate) fn create(
     pod: &Path,
     host: &File,
-    users: Option<&Users>,
+    users: Option<&UserNamespace>,
     start: StartContainer,
 ) -> Result<Container, StartFailure> {
-    let directory = directory_of(pod, &start.id);
+    let directory = container_dir(pod, &start.id);
     if users.is_none() {
         for path in &start.shared {
-            shared::share(host, path)?;
+            propagation::share(host, path)?;
         }
         overlay::mount_root(&directory, &start.layers)?;
     }
-    record::write_passing(&directory.join(START_FILE), &start)?;
+    record::write_volatile(&directory.join(START_FILE), &start)?;
     let before = open_descriptors();
     let result = run(pod, &directory, users, start);
     if result.is_err() {
         // A failed create leaves descriptors open.
-        close_new(&before);
+        close_leaked_fds(&before);
     }
     result
 }
 
-fn run(pod: &Path, directory: &Path, users: Option<&Users>, start: StartContainer) -> Result<Container, StartFailure> {
+fn run(
+    pod: &Path,
+    directory: &Path,
+    users: Option<&UserNamespace>,
+    start: StartContainer,
+) -> Result<Container, StartFailure> {
     let mut outputs = Vec::new();
     let mut input = None;
     let listener = if start.tty { Some(sys::bind_listener(&directory.join("console.sock"))?) } else { None };
     let streams = if start.tty {
-        Streams { fds: [null()?, null()?, null()?], console: Some(directory.join("console.sock")) }
+        Streams { fds: [dev_null()?, dev_null()?, dev_null()?], console: Some(directory.join("console.sock")) }
     } else {
-        let (ours, stdout) = Output::pipe(directory, Stream::Stdout)?;
-        outputs.push(ours);
-        let (ours, stderr) = Output::pipe(directory, Stream::Stderr)?;
-        outputs.push(ours);
+        let (own_end, stdout) = Output::pipe(directory, Stream::Stdout)?;
+        outputs.push(own_end);
+        let (own_end, stderr) = Output::pipe(directory, Stream::Stderr)?;
+        outputs.push(own_end);
         let stdin = if start.stdin {
-            let (theirs, ours) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(io::Error::from)?;
-            input = Some(self::input(ours)?);
-            theirs
+            let (child_end, own_end) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(io::Error::from)?;
+            input = Some(self::new_input(own_end)?);
+            child_end
         } else {
-            null()?
+            dev_null()?
         };
         Streams { fds: [stdin, stdout, stderr], console: None }
     };
-    if let Some(&Users { first, .. }) = users {
-        // The pod's root cannot give away what is the host's.
-        streams.fds.iter().for_each(|stream| own_stream(stream.as_raw_fd(), (first, first)));
+    if let Some(&UserNamespace { first_id, .. }) = users {
+        // The pod's root user cannot chown files owned by the host's root.
+        streams.fds.iter().for_each(|stream| chown_stream(stream.as_raw_fd(), (first_id, first_id)));
     }
     let (mut failure, report) = report_pipe()?;
     let executor =
-        executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, (start.uid, start.gid), &report)?;
-    let executor = PodExecutor { first: true, ..executor };
+        new_executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, (start.uid, start.gid), &report)?;
+    let executor = PodExecutor { is_init: true, ..executor };
     let [stdin, stdout, stderr] = streams.fds;
     let built = ContainerBuilder::new(start.id.clone(), SyscallType::default())
         .with_executor(executor)
         .with_root_path(pod.join(RUNTIME_STATE))
-        .map_err(|error| chain(&error))?
+        .map_err(|error| start_failure(&error))?
         .with_console_socket(streams.console)
         .with_stdin(stdin)
         .with_stdout(stdout)
@@ -98,11 +103,12 @@ fn run(pod: &Path, directory: &Path, users: Option<&Users>, start: StartContaine
         .with_systemd(false)
         .build();
     drop(report);
-    let mut made = built.map_err(|error| chain(&error))?;
-    let pid = made.pid().map(|pid| pid.as_raw()).ok_or_else(|| io::Error::other("the container has no process"))?;
-    let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the container's process ended at once"))?;
+    let mut created = built.map_err(|error| start_failure(&error))?;
+    let pid = created.pid().map(|pid| pid.as_raw()).ok_or_else(|| io::Error::other("the container has no process"))?;
+    let start_time =
+        sys::start_time(pid).ok_or_else(|| io::Error::other("the container's process exited immediately"))?;
     if users.is_some() {
-        // Nor may it write this itself.
+        // The pod's root user may not write this file either.
         let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), start.oom_score_adj.unwrap_or(0).to_string());
     }
 
@@ -111,13 +117,13 @@ fn run(pod: &Path, directory: &Path, users: Option<&Users>, start: StartContaine
         let master = take_terminal(&listener)?;
         let _ = fs::remove_file(directory.join("console.sock"));
         terminal = Some(File::from(master.try_clone()?));
-        input = Some(self::input(master.try_clone()?)?);
+        input = Some(self::new_input(master.try_clone()?)?);
         outputs.push(Output::terminal(master));
     }
     let mut container = Container {
-        log: Log::begin(directory, &start.log)?,
+        log: LogWriter::create(directory, &start.log)?,
         directory: directory.to_owned(),
-        state: State {
+        state: ContainerState {
             boot_id: record::boot_id(),
             process: Some(ProcessId { pid, start_time }),
             started_at: None,
@@ -128,12 +134,12 @@ fn run(pod: &Path, directory: &Path, users: Option<&Users>, start: StartContaine
         input,
         terminal,
         adopted: None,
-        ended: None,
+        exit: None,
         start,
     };
-    // Recorded before it runs, so that nobody ever runs unrecorded.
+    // Record before starting, so that no container ever runs unrecorded.
     container.save()?;
-    made.start().map_err(|error| chain(&error))?;
+    created.start().map_err(|error| start_failure(&error))?;
     if let Some(failure) = read_failure(&mut failure) {
         return Err(failure);
     }
@@ -142,14 +148,13 @@ fn run(pod: &Path, directory: &Path, users: Option<&Users>, start: StartContaine
     Ok(container)
 }
 
-/// Our end of a standard input.
-fn input(fd: OwnedFd) -> io::Result<Input> {
-    not_blocking(&fd)?;
+fn new_input(fd: OwnedFd) -> io::Result<Input> {
+    set_nonblocking(&fd)?;
     Ok(Input { file: File::from(fd), pending: Vec::new(), closing: false })
 }
 
 /// The executor for one process of the container in `directory`.
-pub(crate) fn executor(
+pub(crate) fn new_executor(
     directory: &Path,
     privileges: &Privileges,
     cwd: &str,
@@ -168,19 +173,19 @@ pub(crate) fn executor(
         cwd: cwd.to_owned(),
         oom_score_adj: oom_score_adj.unwrap_or(0),
         owner,
-        first: false,
+        is_init: false,
         users: None,
         report: report.as_raw_fd(),
     })
 }
 
-/// A pipe that tells of a failed start, and by its end of a good one.
+/// A close-on-exec pipe that carries a start failure; EOF without data means success.
 pub(crate) fn report_pipe() -> io::Result<(File, OwnedFd)> {
     let (read, write) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)?;
     Ok((File::from(read), write))
 }
 
-/// Waits until the program runs, or did not.
+/// Waits until the exec has succeeded or failed.
 pub(crate) fn read_failure(pipe: &mut File) -> Option<StartFailure> {
     let mut bytes = Vec::new();
     match pipe.read_to_end(&mut bytes) {
@@ -190,30 +195,30 @@ pub(crate) fn read_failure(pipe: &mut File) -> Option<StartFailure> {
     }
 }
 
-/// The terminal that libcontainer has made in the container and sent.
+/// Receives the pseudoterminal master that libcontainer created in the container.
 pub(crate) fn take_terminal(listener: &std::os::unix::net::UnixListener) -> io::Result<OwnedFd> {
     listener.set_nonblocking(true)?;
     let (connection, _) = listener.accept()?;
     let mut buffer = [0u8; 64];
     let (_, fds) = sys::recv_with_fds(&connection, &mut buffer)?;
     let master = fds.into_iter().next().ok_or_else(|| io::Error::other("the container sent no terminal"))?;
-    not_blocking(&master)?;
+    set_nonblocking(&master)?;
     Ok(master)
 }
 
-pub(crate) fn not_blocking(fd: &impl AsRawFd) -> io::Result<()> {
+pub(crate) fn set_nonblocking(fd: &impl AsRawFd) -> io::Result<()> {
     use nix::fcntl::{FcntlArg, OFlag, fcntl};
     let flags = OFlag::from_bits_truncate(fcntl(fd.as_raw_fd(), FcntlArg::F_GETFL)?);
     fcntl(fd.as_raw_fd(), FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
     Ok(())
 }
 
-pub(crate) fn null() -> io::Result<OwnedFd> {
+pub(crate) fn dev_null() -> io::Result<OwnedFd> {
     Ok(OpenOptions::new().read(true).write(true).open("/dev/null")?.into())
 }
 
-/// An error with all its causes.
-pub(crate) fn chain(error: &dyn std::error::Error) -> StartFailure {
+/// Converts an error, with all its sources, to a start failure.
+pub(crate) fn start_failure(error: &dyn std::error::Error) -> StartFailure {
     let mut message = error.to_string();
     let mut source = error.source();
     while let Some(inner) = source {
@@ -235,12 +240,12 @@ pub(crate) fn open_descriptors() -> HashSet<RawFd> {
     entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// Closes what was opened since and has no owner any more.
+/// Closes all descriptors that are not in `before`.
 #[allow(unsafe_code, reason = "descriptors that libcontainer leaves open have no owner")]
-pub(crate) fn close_new(before: &HashSet<RawFd>) {
+pub(crate) fn close_leaked_fds(before: &HashSet<RawFd>) {
     for fd in open_descriptors().difference(before) {
-        // SAFETY: opened by a create that has failed and dropped everything that it owned; this process has one
-        // thread, so nobody else can have opened it.
+        // SAFETY: the descriptor was opened by a failed create, which has dropped everything that it owned. This
+        // process is single-threaded, so nothing else can have opened it.
         drop(unsafe { OwnedFd::from_raw_fd(*fd) });
     }
 }

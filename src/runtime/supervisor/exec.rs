@@ -1,13 +1,13 @@
-//! A command in a running container.
+//! Starts an exec command in a running container.
 
 use crate::supervisor::container::{Container, RUNTIME_STATE};
 use crate::supervisor::create::{
-    chain, close_new, executor, null, open_descriptors, read_failure, report_pipe, take_terminal,
+    close_leaked_fds, dev_null, new_executor, open_descriptors, read_failure, report_pipe, start_failure, take_terminal,
 };
 use crate::supervisor::executor::{PodExecutor, StartFailure};
 use crate::supervisor::protocol::StartExec;
 use crate::supervisor::stage;
-use crate::supervisor::users::Users;
+use crate::supervisor::userns::UserNamespace;
 use crate::sys;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
@@ -16,11 +16,9 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
-/// A started command.
-pub(crate) struct Started {
-    /// Its pid; a child of this process.
+pub(crate) struct ExecProcess {
+    /// A child of this process.
     pub pid: i32,
-    /// Its terminal.
     pub terminal: Option<OwnedFd>,
 }
 
@@ -28,13 +26,13 @@ pub(crate) struct Started {
 pub(crate) fn exec(
     pod: &Path,
     container: &Container,
-    users: Option<&Users>,
+    users: Option<&UserNamespace>,
     request: &StartExec,
     streams: [Option<OwnedFd>; 3],
-) -> Result<Started, StartFailure> {
+) -> Result<ExecProcess, StartFailure> {
     let before = open_descriptors();
     let result = run(pod, container, users, request, streams);
-    // Names of sockets that nobody needs any more.
+    // Remove the sockets that libcontainer leaves behind.
     let runtime = pod.join(RUNTIME_STATE).join(&request.id);
     for entry in fs::read_dir(&runtime).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with("tenant-") {
@@ -42,7 +40,7 @@ pub(crate) fn exec(
         }
     }
     if result.is_err() {
-        close_new(&before);
+        close_leaked_fds(&before);
     }
     result
 }
@@ -50,16 +48,16 @@ pub(crate) fn exec(
 fn run(
     pod: &Path,
     container: &Container,
-    users: Option<&Users>,
+    users: Option<&UserNamespace>,
     request: &StartExec,
     streams: [Option<OwnedFd>; 3],
-) -> Result<Started, StartFailure> {
+) -> Result<ExecProcess, StartFailure> {
     let tty = request.process.terminal().unwrap_or(false);
     let console = container.directory.join("exec-console.sock");
     let listener = if tty { Some(sys::bind_listener(&console)?) } else { None };
     let user = request.process.user();
     let (mut failure, report) = report_pipe()?;
-    let executor = executor(
+    let executor = new_executor(
         &container.directory,
         &request.privileges,
         &request.cwd,
@@ -71,15 +69,15 @@ fn run(
     let executor =
         PodExecutor { users: users.map(|users| (users.namespace.as_raw_fd(), proc.as_raw_fd())), ..executor };
     if users.is_some() {
-        stage::make_places()?;
+        stage::create_dirs()?;
     }
     let process = tempfile::Builder::new().prefix("exec-").tempfile_in(&container.directory)?;
     serde_json::to_writer(&process, &request.process).map_err(io::Error::from)?;
-    let [stdin, stdout, stderr] = streams.map(|stream| stream.map_or_else(null, Ok));
+    let [stdin, stdout, stderr] = streams.map(|stream| stream.map_or_else(dev_null, Ok));
     let pid = ContainerBuilder::new(request.id.clone(), SyscallType::default())
         .with_executor(executor)
         .with_root_path(pod.join(RUNTIME_STATE))
-        .map_err(|error| chain(&error))?
+        .map_err(|error| start_failure(&error))?
         .with_console_socket(tty.then_some(&console))
         .with_stdin(stdin?)
         .with_stdout(stdout?)
@@ -92,8 +90,8 @@ fn run(
     if let Some(failure) = read_failure(&mut failure) {
         return Err(failure);
     }
-    let pid = pid.map_err(|error| chain(&error))?.as_raw();
+    let pid = pid.map_err(|error| start_failure(&error))?.as_raw();
     let terminal = listener.map(|listener| take_terminal(&listener)).transpose()?;
     let _ = fs::remove_file(&console);
-    Ok(Started { pid, terminal })
+    Ok(ExecProcess { pid, terminal })
 }

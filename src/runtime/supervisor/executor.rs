@@ -1,8 +1,8 @@
-//! The last steps inside a container, for its first process and for every exec alike: working directory, seccomp,
-//! capabilities, and the program.
+//! The final steps inside a container, for both the init process and exec: working directory, seccomp, capabilities and
+//! execve.
 //!
-//! libcontainer runs an exec without seccomp, and drops capabilities before a profile could be loaded; so the
-//! specification names neither, and both happen here.
+//! libcontainer runs an exec without seccomp, and drops capabilities before a profile could be loaded. The OCI spec
+//! therefore sets neither, and both are applied here.
 
 #![allow(unsafe_code, reason = "the last steps before execve, in a forked child")]
 
@@ -21,18 +21,16 @@ use std::io::{self, Write as _};
 use std::os::fd::{AsRawFd, RawFd};
 use std::path::Path;
 
-/// Where devices are.
 const DEV: &str = "/dev";
-/// In a container that is to have the host's `/dev`: where that is first. libcontainer makes links and devices in `/dev`, and replaces
-/// what has their names.
+/// Staging path for a volume that is to be mounted at `/dev`. libcontainer creates symlinks and devices in `/dev`,
+/// replacing existing entries, so the volume is moved there afterwards.
 pub(crate) const LATE_DEV: &str = "/.host-dev";
 
-/// Why a program did not start.
+/// Why a process failed to start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartFailure {
     /// 127: not found. 128: anything else.
     pub code: i32,
-    /// For people.
     pub message: String,
 }
 
@@ -45,32 +43,31 @@ impl StartFailure {
 /// Runs one process in a container.
 #[derive(Clone)]
 pub(crate) struct PodExecutor {
-    /// Its seccomp profile.
     pub seccomp: Option<Vec<Program>>,
-    /// What it keeps; all if absent.
+    /// The capabilities to keep; all if `None`.
     pub capabilities: Option<LinuxCapabilities>,
-    /// Where it starts; made if missing.
+    /// The working directory; created if missing.
     pub cwd: String,
-    /// For the kernel's OOM killer.
     pub oom_score_adj: i32,
-    /// Owner of its standard streams.
+    /// The uid and gid that own the standard streams.
     pub owner: (u32, u32),
-    /// It is the container's first process: nobody has seen its mounts yet.
-    pub first: bool,
-    /// A user namespace to enter, for libcontainer leaves a command in the host's, and the host's `/proc`.
+    /// True for the container's init process, which finishes setting up the mounts.
+    pub is_init: bool,
+    /// The pod's user namespace and the host's `/proc`. Set for exec, which libcontainer leaves in the host's user
+    /// namespace.
     pub users: Option<(RawFd, RawFd)>,
-    /// A failure is written here; a start closes it.
+    /// Receives a [`StartFailure`]; closed by a successful execve.
     pub report: RawFd,
 }
 
 impl Executor for PodExecutor {
     fn validate(&self, _spec: &Spec) -> Result<(), ExecutorValidationError> {
-        // Whether the program can run is found out by running it.
+        // execve reports whether the program can run.
         Ok(())
     }
 
     fn setup_envs(&self, _envs: HashMap<String, String>) -> Result<(), ExecutorSetEnvsError> {
-        // The environment is given to execve, in its order; this process's own is not looked at.
+        // The environment is passed to execve in its original order, so this process's own is irrelevant.
         Ok(())
     }
 
@@ -86,15 +83,15 @@ impl Executor for PodExecutor {
 }
 
 impl PodExecutor {
-    /// Does not return if all goes well.
+    /// Returns only on failure.
     fn run(&self, spec: &Spec) -> StartFailure {
         let Some(process) = spec.process() else {
-            return StartFailure::new("there is nothing to run".to_owned());
+            return StartFailure::new("the spec has no process".to_owned());
         };
         let args = process.args().clone().unwrap_or_default();
         let env = process.env().clone().unwrap_or_default();
-        let settled = if self.first { settle_mounts(spec) } else { Ok(()) };
-        if let Err(error) = settled {
+        let propagation = if self.is_init { apply_mount_propagation(spec) } else { Ok(()) };
+        if let Err(error) = propagation {
             return StartFailure::new(format!("mount the host's devices at {DEV}: {error}"));
         }
         if let Err(failure) = self.prepare(process.no_new_privileges() == Some(true)) {
@@ -105,10 +102,10 @@ impl PodExecutor {
 
     fn prepare(&self, no_new_privileges: bool) -> Result<(), StartFailure> {
         for stream in 0..3 {
-            // So that the user may open /dev/stdout again. Devices such as /dev/null keep their owner.
-            own_stream(stream, self.owner);
+            // Lets the user reopen /dev/stdout. Devices such as /dev/null keep their owner.
+            chown_stream(stream, self.owner);
         }
-        // With the host's capabilities nothing is written by a path that a pod's own root may have mounted over.
+        // With host capabilities, never write through a path that the pod's root user could have mounted over.
         let _ = match self.users {
             Some((_, proc)) => set_oom_score_adj(&proc, self.oom_score_adj),
             None => fs::File::open("/proc").and_then(|proc| set_oom_score_adj(&proc, self.oom_score_adj)),
@@ -116,14 +113,15 @@ impl PodExecutor {
         if let Some((users, _)) = self.users {
             // SAFETY: plain integers; the descriptor is open.
             nix::errno::Errno::result(unsafe { libc::setns(users, libc::CLONE_NEWUSER) })
-                .map_err(|error| StartFailure::new(format!("the pod's user namespace cannot be entered: {error}")))?;
+                .map_err(|error| StartFailure::new(format!("failed to enter the pod's user namespace: {error}")))?;
         }
-        // A path may lead through a descriptor of this process (/proc/self/fd) to what the container must not see.
-        close_others(self.report);
+        // Otherwise a path through /proc/self/fd could reach files that the container must not see.
+        close_other_fds(self.report);
         working_dir::enter(&self.cwd)
             .map_err(|error| StartFailure::new(format!("working directory \"{}\" {error}", self.cwd)))?;
-        default_signals();
-        // A profile is loaded as late as the kernel lets it be, as with runc: it need not allow what is done before.
+        reset_signals();
+        // As in runc, load the seccomp profile as late as the kernel allows, so that it need not permit the earlier
+        // steps.
         if no_new_privileges {
             self.drop_capabilities()?;
             self.load_seccomp()
@@ -135,13 +133,13 @@ impl PodExecutor {
 
     fn load_seccomp(&self) -> Result<(), StartFailure> {
         let loaded = self.seccomp.iter().flatten().try_for_each(seccomp::load);
-        loaded.map_err(|error| StartFailure::new(format!("the seccomp profile cannot be loaded: {error}")))
+        loaded.map_err(|error| StartFailure::new(format!("failed to load the seccomp profile: {error}")))
     }
 
     fn drop_capabilities(&self) -> Result<(), StartFailure> {
         if let Some(capabilities) = &self.capabilities {
             libcontainer::capabilities::drop_privileges(capabilities, create_syscall().as_ref())
-                .map_err(|error| StartFailure::new(format!("capabilities cannot be dropped: {error}")))?;
+                .map_err(|error| StartFailure::new(format!("failed to drop capabilities: {error}")))?;
         }
         Ok(())
     }
@@ -153,49 +151,50 @@ fn set_oom_score_adj(proc: &impl AsRawFd, value: i32) -> io::Result<()> {
     fs::File::from(file).write_all(value.to_string().as_bytes())
 }
 
-/// Says of each mount who sees what is mounted there later: libcontainer leaves all of them following the host. One that cannot be
-/// told so stays like that.
-fn settle_mounts(spec: &Spec) -> io::Result<()> {
+/// Sets the propagation of each bind mount, because libcontainer leaves all of them receiving the host's mounts. A
+/// mount whose propagation cannot be changed is left as it is.
+fn apply_mount_propagation(spec: &Spec) -> io::Result<()> {
     const NONE: Option<&str> = None;
-    let has = |bound: &Mount, option: &str| bound.options().iter().flatten().any(|own| own == option);
+    let has = |bind: &Mount, option: &str| bind.options().iter().flatten().any(|existing| existing == option);
     let binds = || spec.mounts().iter().flatten().filter(|mount| mount.typ().as_deref() == Some("bind"));
-    for bound in binds() {
-        let mut place = bound.destination().as_path();
-        if place == Path::new(LATE_DEV) {
-            mount(Some(place), DEV, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+    for bind in binds() {
+        let mut mount_point = bind.destination().as_path();
+        if mount_point == Path::new(LATE_DEV) {
+            mount(Some(mount_point), DEV, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
             // While it is shared, unmounting it would also unmount the host's /dev/pts and /dev/shm.
-            mount(NONE, place, NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE)?;
-            umount2(place, MntFlags::MNT_DETACH)?;
-            // It stays where the root is read-only.
-            let _ = fs::remove_dir(place);
-            place = Path::new(DEV);
+            mount(NONE, mount_point, NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE)?;
+            umount2(mount_point, MntFlags::MNT_DETACH)?;
+            // Fails if the root is read-only.
+            let _ = fs::remove_dir(mount_point);
+            mount_point = Path::new(DEV);
         }
-        let flag = match (has(bound, "rprivate"), has(bound, "rslave")) {
+        let flag = match (has(bind, "rprivate"), has(bind, "rslave")) {
             (true, _) => MsFlags::MS_PRIVATE,
             (false, true) => MsFlags::MS_SLAVE,
             (false, false) => continue,
         };
-        // Propagation that is cut off cannot be restored, so a volume inside this one that needs more keeps its own.
+        // Propagation cannot be restored once cut off, so do not recurse into a nested volume that needs more of it.
         let needs_more = |inner: &Mount| has(inner, "rshared") || flag == MsFlags::MS_PRIVATE && has(inner, "rslave");
-        let spared = binds().any(|inner| inner.destination().starts_with(bound.destination()) && needs_more(inner));
-        let _ = mount(NONE, place, NONE, if spared { flag } else { flag | MsFlags::MS_REC }, NONE);
+        let non_recursive =
+            binds().any(|inner| inner.destination().starts_with(bind.destination()) && needs_more(inner));
+        let _ = mount(NONE, mount_point, NONE, if non_recursive { flag } else { flag | MsFlags::MS_REC }, NONE);
     }
     Ok(())
 }
 
-/// Closes every descriptor but the standard ones and the one on which a failure is reported.
-fn close_others(report: RawFd) {
+/// Closes all descriptors except the standard streams and `report`.
+fn close_other_fds(report: RawFd) {
     let report = libc::c_uint::try_from(report).unwrap_or(2);
-    // SAFETY: plain integers. This process runs nothing any more but the steps of this file, which use no other descriptor, and
-    // ends by execve or _exit, so no owner closes one a second time.
+    // SAFETY: the arguments are plain integers. From here on this process runs only the steps in this file, which use
+    // no other descriptor, and ends in execve or _exit, so no owner closes a descriptor twice.
     unsafe {
         libc::syscall(libc::SYS_close_range, 3, report.saturating_sub(1), 0);
         libc::syscall(libc::SYS_close_range, report.saturating_add(1), libc::c_uint::MAX, 0);
     }
 }
 
-/// Gives a pipe or a terminal to its user.
-pub(crate) fn own_stream(stream: RawFd, (uid, gid): (u32, u32)) {
+/// Changes the owner of a stream if it is a pipe or a terminal.
+pub(crate) fn chown_stream(stream: RawFd, (uid, gid): (u32, u32)) {
     // SAFETY: `found` is plain data that fstat fills in; the descriptors are open or the calls fail.
     unsafe {
         let mut found: libc::stat = std::mem::zeroed();
@@ -209,8 +208,8 @@ pub(crate) fn own_stream(stream: RawFd, (uid, gid): (u32, u32)) {
     }
 }
 
-/// A program starts with no signal blocked or ignored, whatever the supervisor does.
-fn default_signals() {
+/// Resets all signal dispositions and the signal mask, so that the program inherits none from the supervisor.
+fn reset_signals() {
     // SAFETY: sets default dispositions and an empty mask; numbers that are no signals are refused by the kernel.
     unsafe {
         for signal in 1..=64 {
@@ -229,11 +228,11 @@ fn execute(args: &[String], env: &[String]) -> StartFailure {
         return StartFailure::new("an argument or variable contains a NUL byte".to_owned());
     };
     let Some(program) = args.first().filter(|program| !program.is_empty()) else {
-        return StartFailure::new("no command is given, by the container or by its image".to_owned());
+        return StartFailure::new("no command specified by the container or its image".to_owned());
     };
-    let search = env.iter().rev().find_map(|variable| variable.strip_prefix("PATH=")).unwrap_or_default();
-    let mut refused = None;
-    for candidate in candidates(program, search) {
+    let search_path = env.iter().rev().find_map(|variable| variable.strip_prefix("PATH=")).unwrap_or_default();
+    let mut failure = None;
+    for candidate in candidates(program, search_path) {
         let Ok(path) = CString::new(candidate.as_bytes()) else {
             continue;
         };
@@ -241,13 +240,13 @@ fn execute(args: &[String], env: &[String]) -> StartFailure {
         match error {
             nix::errno::Errno::ENOENT | nix::errno::Errno::ENOTDIR => {
                 if Path::new(&candidate).exists() {
-                    refused = Some(format!("exec \"{candidate}\": its interpreter or loader is not in the image"));
+                    failure = Some(format!("exec \"{candidate}\": its interpreter or loader is not in the image"));
                 }
             }
-            error => refused = Some(format!("exec \"{candidate}\": {}", error.desc())),
+            error => failure = Some(format!("exec \"{candidate}\": {}", error.desc())),
         }
     }
-    match refused {
+    match failure {
         Some(message) => StartFailure::new(message),
         None if program.contains('/') => {
             StartFailure { code: 127, message: format!("exec \"{program}\": no such file or directory") }
@@ -256,11 +255,11 @@ fn execute(args: &[String], env: &[String]) -> StartFailure {
     }
 }
 
-fn candidates(program: &str, search: &str) -> Vec<String> {
+fn candidates(program: &str, search_path: &str) -> Vec<String> {
     if program.contains('/') {
         return vec![program.to_owned()];
     }
-    search
+    search_path
         .split(':')
         .filter(|dir| !dir.is_empty())
         .map(|dir| format!("{}/{program}", dir.trim_end_matches('/')))
@@ -273,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oom_score_is_not_written_through_a_volume_in_proc() {
+    fn oom_score_write_does_not_follow_volume_in_proc() {
         let dir = tempfile::tempdir().unwrap();
         let (volume, other) = (dir.path().join("self"), dir.path().join("other"));
         fs::create_dir(&volume).unwrap();
@@ -296,14 +295,14 @@ mod tests {
     }
 
     #[test]
-    fn failures_say_what_is_missing() {
+    fn exec_failures_have_code_and_cause() {
         let path = ["PATH=/nowhere".to_owned()];
         let missing = execute(&["no-such-program".to_owned()], &path);
         assert_eq!(missing.code, 127);
         assert!(missing.message.contains("no-such-program") && missing.message.contains("$PATH"));
-        let refused = execute(&["/etc/passwd".to_owned()], &path);
-        assert_eq!(refused.code, 128);
-        assert!(refused.message.contains("Permission denied"), "{}", refused.message);
+        let failure = execute(&["/etc/passwd".to_owned()], &path);
+        assert_eq!(failure.code, 128);
+        assert!(failure.message.contains("Permission denied"), "{}", failure.message);
         assert_eq!(execute(&[], &path).code, 128);
     }
 }

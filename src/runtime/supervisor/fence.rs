@@ -1,17 +1,17 @@
-//! A fenced pod's supervisor freezes it when the machine's promise does not admit it any more, and thaws it by a leader's
-//! word alone.
+//! Fencing enforcement: the supervisor freezes its pod when the host's lease no longer admits it, and thaws it only on
+//! a leader's grant.
 //!
-//! Two processes enforce it, each by itself: this one, and its guard. A pod runs on past its promise only if both are
-//! stopped, or dead and not yet replaced by the agent, and its containers are not. When a machine wakes from sleep, or from
-//! a stop of all its processes, both are due at once; what a container does until one of them has run is not covered, which
-//! is why the leader's wait is longer than the promise.
+//! The supervisor and its guard process enforce the lease independently. A pod runs past its lease only if both are
+//! stopped, or dead and not yet replaced by the agent, while its containers are not. After a host suspend, or after all
+//! processes were stopped, both timers fire at once, but containers may run until one of the two is scheduled. This is
+//! why the leader waits longer than the lease.
 
-use crate::border::FenceStatus;
 use crate::cgroup::{Freezer, Hierarchies};
-use crate::pods::PromisePage;
-use crate::supervisor::protocol::{FENCE_FILE, Fencing, ProcessId};
-use crate::supervisor::{complain, guard, record};
-use crate::sys::{self, Page};
+use crate::interface::FenceStatus;
+use crate::pods::LeasePage;
+use crate::supervisor::protocol::{FENCE_FILE, FencingConfig, ProcessId};
+use crate::supervisor::{guard, log_error, record};
+use crate::sys::{self, SharedPage};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use serde::{Deserialize, Serialize};
@@ -21,167 +21,165 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
-/// A freezing that was refused is tried again after this.
-const AGAIN: Duration = Duration::from_millis(100);
+/// Delay before retrying a failed freeze or respawning the guard.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// In the pod's directory ([`FENCE_FILE`]): outlives the supervisor, and no reboot.
+/// Stored in the pod's directory ([`FENCE_FILE`]). Survives a supervisor restart, but not a reboot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct FenceRecord {
-    /// The machine's boot in which it was written.
+    /// The boot in which the record was written.
     pub boot_id: String,
-    /// How the pod stands.
     pub status: FenceStatus,
 }
 
 impl FenceRecord {
-    /// What a pod's directory says; of another boot, nothing counts.
+    /// Reads a pod's fence status. A record from an earlier boot is ignored.
     pub(crate) fn read(directory: &Path) -> io::Result<FenceStatus> {
         let found = record::read::<Self>(&directory.join(FENCE_FILE))?;
-        Ok(found.filter(|it| it.boot_id == record::boot_id()).map(|it| it.status).unwrap_or_default())
+        Ok(found.filter(|record| record.boot_id == record::boot_id()).map(|record| record.status).unwrap_or_default())
     }
 }
 
-/// What supervisor and guard share of one pod.
+/// A pod's admission state, in memory shared by its supervisor and guard.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    page: Page,
+    page: SharedPage,
 }
 
 impl Gate {
     fn new(epoch: u32) -> io::Result<Self> {
-        let page = Page::anonymous()?;
-        page.small[0].store(epoch, SeqCst);
+        let page = SharedPage::anonymous()?;
+        page.u32s[0].store(epoch, SeqCst);
         Ok(Self { page })
     }
 
-    /// The epoch in which the pod was admitted; 0 when it is to be frozen.
+    /// The epoch in which the pod was admitted; 0 if it must be frozen.
     pub(crate) fn epoch(&self) -> u32 {
-        self.page.small[0].load(SeqCst)
+        self.page.u32s[0].load(SeqCst)
     }
 
     fn admit(&self, epoch: u32) {
-        self.page.small[0].store(epoch, SeqCst);
-        sys::wake(&self.page.small[0]);
+        self.page.u32s[0].store(epoch, SeqCst);
+        sys::futex_wake(&self.page.u32s[0]);
     }
 
-    /// The pod of this epoch is frozen: only another word admits it. False if it was admitted anew meanwhile.
-    pub(crate) fn shut(&self, epoch: u32) -> bool {
-        self.page.small[0].compare_exchange(epoch, 0, SeqCst, SeqCst).is_ok()
+    /// Revokes the admission for `epoch`; the pod then needs a new grant. Returns false if it has been admitted to
+    /// another epoch meanwhile.
+    pub(crate) fn close(&self, epoch: u32) -> bool {
+        self.page.u32s[0].compare_exchange(epoch, 0, SeqCst, SeqCst).is_ok()
     }
 
-    /// Waits while nobody admits the pod.
-    pub(crate) fn wait_for_word(&self, most: Duration) {
-        sys::wait_while(&self.page.small[0], 0, most);
+    /// Blocks until the pod is admitted or the timeout expires.
+    pub(crate) fn wait_for_admission(&self, timeout: Duration) {
+        sys::futex_wait(&self.page.u32s[0], 0, timeout);
     }
 
-    /// The supervisor makes a container, and would wait for ever if it were frozen in the middle.
-    pub(crate) fn busy(&self) -> bool {
-        self.page.small[1].load(SeqCst) != 0
+    /// Whether the supervisor is creating a container, and would hang if the pod were frozen midway.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.page.u32s[1].load(SeqCst) != 0
     }
 
     fn set_busy(&self, busy: bool) {
-        self.page.small[1].store(busy.into(), SeqCst);
+        self.page.u32s[1].store(busy.into(), SeqCst);
     }
 }
 
-/// A pod's fence.
 pub(crate) struct Fence {
     directory: PathBuf,
-    promise: PromisePage,
+    lease: LeasePage,
     gate: Gate,
     freezer: Freezer,
     timer: TimerFd,
     guard: ProcessId,
-    guarded: Instant,
-    unguarded: bool,
+    guard_started_at: Instant,
+    guard_missing: bool,
     status: FenceStatus,
 }
 
 impl Fence {
-    /// Takes over what an earlier supervisor of this pod wrote down, and starts a guard. The caller has one thread.
-    pub(crate) fn open(directory: &Path, hierarchies: &Hierarchies, fencing: &Fencing) -> io::Result<Self> {
+    /// Restores the state recorded by an earlier supervisor and starts a guard. The caller must be single-threaded.
+    pub(crate) fn open(directory: &Path, hierarchies: &Hierarchies, fencing: &FencingConfig) -> io::Result<Self> {
         let status = FenceRecord::read(directory)?;
-        let promise = PromisePage::open(&fencing.page)?;
-        let freezer = Freezer::of(hierarchies, &fencing.group)
-            .ok_or_else(|| io::Error::other("this machine has no cgroup freezer, which a fenced pod needs"))?;
+        let lease = LeasePage::open(&fencing.page)?;
+        let freezer = Freezer::new(hierarchies, &fencing.group)
+            .ok_or_else(|| io::Error::other("this host has no cgroup freezer, which a fenced pod needs"))?;
         let gate = Gate::new(status.epoch)?;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC)?;
-        let guard = guard::spawn(&promise, &gate, &freezer)?;
+        let guard = guard::spawn(&lease, &gate, &freezer)?;
         let directory = directory.to_owned();
-        let guarded = Instant::now();
-        let mut fence = Self { directory, promise, gate, freezer, timer, guard, guarded, unguarded: false, status };
+        let guard_started_at = Instant::now();
+        let mut fence =
+            Self { directory, lease, gate, freezer, timer, guard, guard_started_at, guard_missing: false, status };
         fence.enforce();
         Ok(fence)
     }
 
-    /// Its guard.
     pub(crate) fn guard(&self) -> ProcessId {
         self.guard
     }
 
-    /// The guard has ended.
-    pub(crate) fn guard_ended(&mut self) {
-        self.unguarded = true;
+    pub(crate) fn on_guard_exit(&mut self) {
+        self.guard_missing = true;
     }
 
-    /// Another guard takes the place of one that has ended; one that ended at once is given a moment. True if it did.
-    pub(crate) fn guard_again(&mut self) -> bool {
-        if !self.unguarded {
+    /// Replaces a guard that has exited, at most once per [`RETRY_DELAY`]. Returns true if it started a new one.
+    pub(crate) fn respawn_guard(&mut self) -> bool {
+        if !self.guard_missing {
             return false;
         }
-        if self.guarded.elapsed() >= AGAIN {
-            self.guarded = Instant::now();
-            match guard::spawn(&self.promise, &self.gate, &self.freezer) {
+        if self.guard_started_at.elapsed() >= RETRY_DELAY {
+            self.guard_started_at = Instant::now();
+            match guard::spawn(&self.lease, &self.gate, &self.freezer) {
                 Ok(guard) => {
-                    (self.guard, self.unguarded) = (guard, false);
+                    (self.guard, self.guard_missing) = (guard, false);
                     return true;
                 }
-                Err(error) => complain(&format!("the guard has ended, and no other one starts: {error}\n")),
+                Err(error) => log_error(&format!("failed to restart the fence guard: {error}\n")),
             }
         }
-        let soon = sys::boottime().saturating_add(AGAIN);
-        let promise = self.promise.read();
-        let until = if promise.admits(self.gate.epoch(), sys::boottime()) { promise.until } else { soon };
-        self.wake_at(soon.min(until));
+        let retry_at = sys::boottime().saturating_add(RETRY_DELAY);
+        let lease = self.lease.read();
+        let until = if lease.admits(self.gate.epoch(), sys::boottime()) { lease.until } else { retry_at };
+        self.wake_at(retry_at.min(until));
         false
     }
 
     /// Whether the pod may run now.
     pub(crate) fn admits(&self) -> bool {
-        self.promise.read().admits(self.gate.epoch(), sys::boottime())
+        self.lease.read().admits(self.gate.epoch(), sys::boottime())
     }
 
-    /// Freezes the pod if it may not run. True if that is news.
+    /// Freezes the pod unless the lease admits it. Returns true if its status changed.
     pub(crate) fn enforce(&mut self) -> bool {
         let _ = self.timer.wait();
         let epoch = self.gate.epoch();
-        let promise = self.promise.read();
-        if promise.admits(epoch, sys::boottime()) {
-            // The guard may have been about to freeze it when it was admitted.
+        let lease = self.lease.read();
+        if lease.admits(epoch, sys::boottime()) {
+            // The guard may have frozen the pod just after it was admitted.
             if self.freezer.is_frozen() {
                 self.thaw();
             }
-            self.wake_at(promise.until);
+            self.wake_at(lease.until);
             return false;
         }
         if let Err(error) = self.freezer.freeze_and_wait() {
-            complain(&format!("cannot freeze the pod: {error}\n"));
-            self.wake_at(sys::boottime().saturating_add(AGAIN));
+            log_error(&format!("cannot freeze the pod: {error}\n"));
+            self.wake_at(sys::boottime().saturating_add(RETRY_DELAY));
         }
-        self.gate.shut(epoch);
-        let news = self.status.epoch != 0;
-        if news {
+        self.gate.close(epoch);
+        let newly_frozen = self.status.epoch != 0;
+        if newly_frozen {
             self.status = FenceStatus { epoch: 0, frozen: true };
-            complain(&format!("frozen: the node's promise of epoch {epoch} has ended\n"));
+            log_error(&format!("pod frozen: the node's fencing lease of epoch {epoch} has expired\n"));
             self.save();
         }
-        news
+        newly_frozen
     }
 
-    /// A leader's word of this epoch: the pod runs. False if the promise has ended meanwhile.
+    /// Applies a leader's grant for `epoch` and thaws the pod. Returns false if the lease no longer admits it.
     pub(crate) fn admit(&mut self, epoch: u32) -> io::Result<bool> {
-        let promise = self.promise.read();
-        if !promise.admits(epoch, sys::boottime()) {
+        let lease = self.lease.read();
+        if !lease.admits(epoch, sys::boottime()) {
             return Ok(false);
         }
         self.status = FenceStatus { epoch, frozen: false };
@@ -189,35 +187,35 @@ impl Fence {
         record::write(&self.directory.join(FENCE_FILE), &record)?;
         self.gate.admit(epoch);
         self.thaw();
-        // What was stopped in between, and for how long, nobody knows.
+        // This process may have been paused for any length of time, so check the lease again.
         self.enforce();
         Ok(self.admits())
     }
 
-    /// While `work` is done, the guard knows that this process may hang in it.
-    pub(crate) fn busy(&self, busy: bool) {
+    /// Tells the guard whether this process is in an operation that hangs if the pod is frozen.
+    pub(crate) fn set_busy(&self, busy: bool) {
         self.gate.set_busy(busy);
     }
 
     fn thaw(&self) {
         if let Err(error) = self.freezer.thaw() {
-            complain(&format!("cannot thaw the pod: {error}\n"));
+            log_error(&format!("cannot thaw the pod: {error}\n"));
         }
     }
 
     fn save(&self) {
         let record = FenceRecord { boot_id: record::boot_id(), status: self.status };
         if let Err(error) = record::write(&self.directory.join(FENCE_FILE), &record) {
-            complain(&format!("{error}\n"));
+            log_error(&format!("{error}\n"));
         }
     }
 
     fn wake_at(&self, at: Duration) {
-        // A time of zero would disarm it.
+        // A time of zero would disarm the timer.
         let at = TimeSpec::from_duration(at.max(Duration::from_nanos(1)));
         let set = self.timer.set(Expiration::OneShot(at), TimerSetTimeFlags::TFD_TIMER_ABSTIME);
         if let Err(error) = set {
-            complain(&format!("cannot set the timer of the promise: {error}\n"));
+            log_error(&format!("cannot set the lease timer: {error}\n"));
         }
     }
 }

@@ -1,10 +1,10 @@
-//! The guard of a fenced pod: a second process that freezes it when the promise ends, should its supervisor be stopped,
-//! dead, or hang. It never thaws.
+//! The fence guard: a second process that freezes a fenced pod when the lease expires, in case its supervisor is
+//! stopped, dead or hung. It never thaws the pod.
 
 #![allow(unsafe_code, reason = "fork, and what its child may do")]
 
 use crate::cgroup::Freezer;
-use crate::pods::PromisePage;
+use crate::pods::LeasePage;
 use crate::supervisor::fence::Gate;
 use crate::supervisor::protocol::ProcessId;
 use crate::sys::{self, PidFd};
@@ -14,38 +14,39 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
-/// A supervisor that still makes a container so long after its pod was frozen waits for a frozen process.
-const HANGS: Duration = Duration::from_secs(2);
-/// A guard that its supervisor has forgotten notices within this that its pod is gone.
-const LOOK: Duration = Duration::from_secs(60);
-/// A freezing that was refused is tried again after this.
-const AGAIN: Duration = Duration::from_millis(100);
-/// Before everything else on the machine.
+/// A supervisor still busy this long after the freeze is assumed to be blocked on a frozen process.
+const HANG_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often an orphaned guard checks whether its pod still exists.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before retrying a failed freeze.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The highest scheduling priority.
 const NICE: i32 = -20;
 
-/// Starts it. The caller has one thread.
-pub(crate) fn spawn(promise: &PromisePage, gate: &Gate, freezer: &Freezer) -> io::Result<ProcessId> {
+/// Forks the guard. The caller must be single-threaded.
+pub(crate) fn spawn(lease_page: &LeasePage, gate: &Gate, freezer: &Freezer) -> io::Result<ProcessId> {
     let pid = std::process::id() as i32;
     let supervisor = sys::start_time(pid).and_then(|start| PidFd::open(pid, start));
     let supervisor = supervisor.ok_or_else(|| io::Error::other("/proc is not mounted"))?;
-    // SAFETY: this process has one thread, so the child may do as it likes.
+    // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {
         ForkResult::Child => {
-            alone(&supervisor);
-            sys::hurry(NICE);
-            watch(promise, gate, freezer, (pid, &supervisor))
+            close_inherited_fds(&supervisor);
+            sys::set_nice(NICE);
+            watch(lease_page, gate, freezer, (pid, &supervisor))
         }
         ForkResult::Parent { child } => {
             let pid = child.as_raw();
-            let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the guard ended at once"))?;
+            let start_time =
+                sys::start_time(pid).ok_or_else(|| io::Error::other("the fence guard exited immediately"))?;
             Ok(ProcessId { pid, start_time })
         }
     }
 }
 
-/// Gives up what its parent had open: the agent reads a supervisor's output until its end, and a container's streams end
-/// with their last reader.
-fn alone(supervisor: &PidFd) {
+/// Closes the parent's descriptors: the agent reads the supervisor's stdout until EOF, and a container's streams stay
+/// open as long as any process holds them.
+fn close_inherited_fds(supervisor: &PidFd) {
     if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {
         let _ = nix::unistd::dup2(null.as_raw_fd(), 0);
         let _ = nix::unistd::dup2(null.as_raw_fd(), 1);
@@ -59,40 +60,40 @@ fn alone(supervisor: &PidFd) {
     }
 }
 
-/// Without its group there is no pod.
-fn end_without(freezer: &Freezer) {
+/// Exits if the pod's cgroup no longer exists.
+fn exit_if_pod_is_gone(freezer: &Freezer) {
     if !freezer.exists() {
-        // SAFETY: ends this process at once; nothing of its parent's is flushed or dropped.
+        // SAFETY: exits immediately, without flushing or dropping any of the parent's state.
         unsafe { libc::_exit(0) }
     }
 }
 
-fn watch(promise: &PromisePage, gate: &Gate, freezer: &Freezer, supervisor: (i32, &PidFd)) -> ! {
+fn watch(lease_page: &LeasePage, gate: &Gate, freezer: &Freezer, supervisor: (i32, &PidFd)) -> ! {
     loop {
         let epoch = gate.epoch();
-        let promised = promise.read();
-        if promised.admits(epoch, sys::boottime()) {
-            sys::sleep_until(promised.until);
+        let lease = lease_page.read();
+        if lease.admits(epoch, sys::boottime()) {
+            sys::sleep_until(lease.until);
             continue;
         }
-        // Before the gate is shut: from then on nobody looks any more.
+        // Freeze before closing the gate, because nothing checks again afterwards.
         if freezer.freeze().is_err() {
-            end_without(freezer);
-            std::thread::sleep(AGAIN);
+            exit_if_pod_is_gone(freezer);
+            std::thread::sleep(RETRY_DELAY);
             continue;
         }
-        let shut = gate.shut(epoch);
-        // Has the supervisor look: to write it down, or to thaw what was admitted meanwhile.
+        let closed = gate.close(epoch);
+        // Wake the supervisor, to record the freeze or to thaw a pod that was admitted meanwhile.
         supervisor.1.kill(libc::SIGCHLD);
-        if !shut {
+        if !closed {
             continue;
         }
         while gate.epoch() == 0 {
-            let busy = gate.busy();
-            gate.wait_for_word(if busy { HANGS } else { LOOK });
-            end_without(freezer);
-            if busy && gate.busy() && gate.epoch() == 0 && getppid().as_raw() == supervisor.0 {
-                // Containers are not touched by that; the agent starts another one.
+            let busy = gate.is_busy();
+            gate.wait_for_admission(if busy { HANG_TIMEOUT } else { POLL_INTERVAL });
+            exit_if_pod_is_gone(freezer);
+            if busy && gate.is_busy() && gate.epoch() == 0 && getppid().as_raw() == supervisor.0 {
+                // This does not affect the containers, and the agent starts a new supervisor.
                 supervisor.1.kill(libc::SIGKILL);
             }
         }

@@ -1,7 +1,9 @@
-//! The pod supervisor: this binary run again, one single-threaded process per pod, without an async runtime.
+//! The pod supervisor, comparable to a containerd shim: a re-exec of this binary, one single-threaded process per pod,
+//! without an async runtime.
 //!
-//! It is the pod's root: it holds the net, ipc and uts namespaces, creates containers through libcontainer, keeps
-//! their log pipes and terminals, reaps them and records how they ended, and outlives the agent that started it.
+//! It is the pod's sandbox. It holds the net, ipc and uts namespaces, creates containers through libcontainer, owns
+//! their log pipes and terminals, reaps them and records their exit. It outlives the agent that started it, also across
+//! upgrades, so its protocol and state files must stay compatible.
 
 mod abandoned;
 mod attach;
@@ -20,38 +22,41 @@ pub(crate) mod nursery;
 mod output;
 mod overlay;
 mod pause;
+mod propagation;
 pub(crate) mod protocol;
 pub(crate) mod record;
 mod seccomp;
 mod server;
-mod shared;
 pub(crate) mod stage;
-mod users;
+mod userns;
 pub(crate) mod wire;
 mod working_dir;
 
-use protocol::Boot;
+use protocol::BootConfig;
 use std::io::Write as _;
 use std::path::PathBuf;
 
-/// The command line word that makes this binary a pod supervisor.
+/// The subcommand that runs this binary as a pod supervisor.
 pub const COMMAND: &str = "pod-supervisor";
 
-/// Runs a pod supervisor until its pod is removed. `args` is what follows [`COMMAND`] on the command line. To be called
-/// first thing in `main`, while the process has one thread. Returns the exit code.
+/// Runs a pod supervisor until its pod is removed, and returns the exit code. `args` are the arguments after
+/// [`COMMAND`]. Call at the start of `main`, while the process is single-threaded.
 ///
-/// With the word `nursery` in the place of a directory it is the process from which others come, see [`nursery`], with `mount`
-/// one that mounts a file system and ends, and with `contained` a program that works for nobody.
-/// Else its standard output is a pipe to the agent, on which it says once that it is ready, or why not.
+/// The first argument is the pod directory, or one of:
+/// - `nursery`: the fork server for supervisors, see [`nursery`]
+/// - `mount`: mounts a network file system and exits
+/// - `contained`: runs a binary confined, as user `nobody`
+///
+/// A supervisor's stdout is a pipe to the agent, on which it reports readiness or a startup error once.
 pub fn main(args: &[String]) -> i32 {
-    if args.first().is_some_and(|word| word == nursery::WORD) {
+    if args.first().is_some_and(|arg| arg == nursery::SUBCOMMAND) {
         return nursery::run();
     }
-    if args.first().is_some_and(|word| word == crate::remote::WORD) {
+    if args.first().is_some_and(|arg| arg == crate::remote::SUBCOMMAND) {
         return crate::remote::run(args.get(1..).unwrap_or_default());
     }
-    if args.first().is_some_and(|word| word == crate::contained::WORD) {
-        return crate::contained::run(args.get(1..).unwrap_or_default());
+    if args.first().is_some_and(|arg| arg == crate::confined::SUBCOMMAND) {
+        return crate::confined::run(args.get(1..).unwrap_or_default());
     }
     match start(args) {
         Ok(mut server) => {
@@ -59,7 +64,7 @@ pub fn main(args: &[String]) -> i32 {
             match server.run() {
                 Ok(()) => 0,
                 Err(error) => {
-                    complain(&format!("pod supervisor ends: {error}\n"));
+                    log_error(&format!("pod supervisor failed: {error}\n"));
                     1
                 }
             }
@@ -76,7 +81,7 @@ fn start(args: &[String]) -> std::io::Result<server::Server> {
         return Err(std::io::Error::other("expected one argument, the pod's directory"));
     };
     let directory = PathBuf::from(directory);
-    let boot: Boot = record::read(&directory.join(protocol::BOOT_FILE))?
+    let boot: BootConfig = record::read(&directory.join(protocol::BOOT_FILE))?
         .ok_or_else(|| std::io::Error::other(format!("{} is missing", protocol::BOOT_FILE)))?;
     let pod = namespaces::enter(&directory, &boot)?;
     server::Server::open(directory, boot, pod)
@@ -86,30 +91,30 @@ pub(crate) fn report(line: &str) {
     let mut out = std::io::stdout();
     let _ = out.write_all(line.as_bytes());
     let _ = out.flush();
-    // The agent reads until the end; from here on nothing goes there.
+    // The agent reads until EOF, so close the pipe by redirecting stdout.
     if let Ok(null) = std::fs::OpenOptions::new().write(true).open("/dev/null") {
         let _ = nix::unistd::dup2(std::os::fd::AsRawFd::as_raw_fd(&null), 1);
     }
 }
 
-/// To the supervisor's own log (its standard error).
-fn complain(line: &str) {
+/// Writes to the supervisor's own log (stderr).
+fn log_error(line: &str) {
     let _ = std::io::stderr().write_all(line.as_bytes());
 }
 
-/// In a pod's directory: the handle on its shared pid namespace.
-pub(crate) fn pid_handle() -> &'static str {
-    pause::HANDLE
+/// The file in a pod's directory that refers to its shared PID namespace.
+pub(crate) fn pid_namespace_file() -> &'static str {
+    pause::NAMESPACE_FILE
 }
 
-/// In a pod's directory: the handle on its user namespace.
-pub(crate) fn users_handle() -> &'static str {
-    users::HANDLE
+/// The file in a pod's directory that refers to its user namespace.
+pub(crate) fn user_namespace_file() -> &'static str {
+    userns::NAMESPACE_FILE
 }
 
 pub(crate) use executor::LATE_DEV;
-pub(crate) use log::older as log_older;
+pub(crate) use log::rotated_path;
 pub(crate) use output::open_pipes;
-pub(crate) use overlay::MOST_LAYERS;
+pub(crate) use overlay::MAX_LAYERS;
 pub(crate) use seccomp::compile_profile;
-pub(crate) use server::Processes;
+pub(crate) use server::SupervisorProcesses;

@@ -1,11 +1,11 @@
-//! The nursery: this program once more, from which supervisors are forked.
+//! The nursery: a fork server (zygote) for supervisors.
 //!
-//! To load and link a large program takes a hundredth of a second of processor time and some megabytes of memory. That is done once
-//! for all pods: what is forked has it already, and shares it.
+//! Loading and linking this large binary costs about 10 ms of CPU time and several megabytes. The nursery pays that
+//! once, and all forked supervisors share the memory.
 
 #![allow(unsafe_code, reason = "fork, and what its children may do")]
 
-use super::complain;
+use super::log_error;
 use crate::sys;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -18,89 +18,89 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// What stands on the command line in the place of a pod's directory.
-pub(crate) const WORD: &str = "nursery";
-/// Longest path of a pod's directory.
-const LONGEST: usize = 4096;
+/// Re-exec argument that takes the place of the pod directory on the command line.
+pub(crate) const SUBCOMMAND: &str = "nursery";
+const MAX_PATH_BYTES: usize = 4096;
 
-/// Serves the agent at the other end of standard input, until that is closed.
+/// Serves the agent over the socket on stdin until it is closed.
 pub(crate) fn run() -> i32 {
-    let line = io::stdin();
+    let socket = io::stdin();
     loop {
-        match serve(&line) {
+        match serve(&socket) {
             Ok(true) => {}
             Ok(false) => return 0,
             Err(error) => {
-                complain(&format!("nursery of pod supervisors: {error}\n"));
+                log_error(&format!("nursery of pod supervisors: {error}\n"));
                 return 1;
             }
         }
     }
 }
 
-/// One supervisor. A message is a pod's directory, with its standard output and error; the answer is the new process's number.
-fn serve(line: &Stdin) -> io::Result<bool> {
-    match poll(&mut [PollFd::new(line.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE) {
+/// Handles one request: a pod directory, with descriptors for stdout and stderr. Replies with the new supervisor's PID.
+/// Returns false at EOF.
+fn serve(socket: &Stdin) -> io::Result<bool> {
+    match poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE) {
         Err(nix::Error::EINTR) => return Ok(true),
         polled => polled?,
     };
-    let mut buffer = vec![0; LONGEST];
-    let (length, streams) = sys::recv_with_fds(line, &mut buffer)?;
+    let mut buffer = vec![0; MAX_PATH_BYTES];
+    let (length, streams) = sys::recv_with_fds(socket, &mut buffer)?;
     if length == 0 {
         return Ok(false);
     }
     let directory = Path::new(OsStr::from_bytes(buffer.get(..length).unwrap_or_default()));
-    let pid = bring_up(directory, streams)?;
-    sys::send_with_fds(line, &pid.to_le_bytes(), &[])?;
+    let pid = fork_supervisor(directory, streams)?;
+    sys::send_with_fds(socket, &pid.to_le_bytes(), &[])?;
     Ok(true)
 }
 
-/// Forks twice: whose parent has ended belongs to the agent, as if that had started it.
-fn bring_up(directory: &Path, streams: Vec<OwnedFd>) -> io::Result<i32> {
-    let (told, teller) = pipe2(OFlag::O_CLOEXEC)?;
-    // SAFETY: this process has one thread, so the child may do as it likes.
+/// Forks twice, so that the supervisor is reparented to the agent, which is a subreaper.
+fn fork_supervisor(directory: &Path, streams: Vec<OwnedFd>) -> io::Result<i32> {
+    let (pid_reader, pid_writer) = pipe2(OFlag::O_CLOEXEC)?;
+    // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {
         ForkResult::Parent { child } => {
-            drop((teller, streams));
+            drop((pid_writer, streams));
             waitpid(child, None)?;
             let mut pid = [0; 4];
-            File::from(told).read_exact(&mut pid)?;
+            File::from(pid_reader).read_exact(&mut pid)?;
             Ok(i32::from_le_bytes(pid))
         }
         ForkResult::Child => {
-            drop(told);
+            drop(pid_reader);
             // SAFETY: as above.
             let code = match unsafe { fork() } {
                 Ok(ForkResult::Child) => {
-                    drop(teller);
+                    drop(pid_writer);
                     std::process::exit(supervise(directory, streams));
                 }
                 Ok(ForkResult::Parent { child }) => {
-                    i32::from(File::from(teller).write_all(&child.as_raw().to_le_bytes()).is_err())
+                    i32::from(File::from(pid_writer).write_all(&child.as_raw().to_le_bytes()).is_err())
                 }
                 Err(_) => 1,
             };
-            // SAFETY: ends the child at once; nothing of the parent's is flushed or dropped.
+            // SAFETY: exits the child immediately, without flushing or dropping any of the parent's state.
             unsafe { libc::_exit(code) }
         }
     }
 }
 
-/// From here on it is what `raftsman pod-supervisor DIRECTORY` would be.
+/// Continues as if started as `raftsman pod-supervisor DIRECTORY`.
 fn supervise(directory: &Path, streams: Vec<OwnedFd>) -> i32 {
     let Some(path) = directory.to_str() else { return 1 };
-    let stood = (|| -> io::Result<()> {
+    let redirected = (|| -> io::Result<()> {
         let null = File::open("/dev/null")?;
         dup2(null.as_raw_fd(), 0)?;
-        for (own, stream) in (1..).zip(&streams) {
-            dup2(stream.as_raw_fd(), own)?;
+        for (target_fd, stream) in (1..).zip(&streams) {
+            dup2(stream.as_raw_fd(), target_fd)?;
         }
         Ok(())
     })();
     drop(streams);
-    if stood.is_err() {
+    if redirected.is_err() {
         return 1;
     }
-    sys::show_as(&["raftsman", super::COMMAND, path]);
+    sys::set_process_title(&["raftsman", super::COMMAND, path]);
     super::main(&[path.to_owned()])
 }

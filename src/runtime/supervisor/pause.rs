@@ -1,10 +1,10 @@
-//! The pause process: pid 1 of a pid namespace that a pod's containers share. It reaps, and does nothing else.
+//! The pause process: PID 1 of a pod's shared PID namespace. It only reaps orphans.
 
 #![allow(unsafe_code, reason = "fork, and what its child may do")]
 
 use crate::supervisor::child::in_child;
 use crate::supervisor::protocol::ProcessId;
-use crate::supervisor::users::Users;
+use crate::supervisor::userns::UserNamespace;
 use crate::sys;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -14,45 +14,48 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-/// In the pod's directory: a handle on the shared pid namespace, seen in the supervisor's mount namespace alone.
-pub(crate) const HANDLE: &str = "pid-namespace";
+/// The file in the pod's directory that refers to the shared PID namespace. Visible only in the supervisor's mount
+/// namespace.
+pub(crate) const NAMESPACE_FILE: &str = "pid-namespace";
 
-/// Nobody.
+/// An unprivileged uid and gid.
 const UID: u32 = 65_535;
 
-/// Starts it, in the pod's user namespace if there is one. The caller has one thread, and is the reaper of orphans.
-pub(crate) fn spawn(directory: &Path, users: Option<&Users>) -> io::Result<ProcessId> {
+/// Starts the pause process, in the pod's user namespace if there is one. The caller must be single-threaded and a
+/// subreaper.
+pub(crate) fn spawn(directory: &Path, users: Option<&UserNamespace>) -> io::Result<ProcessId> {
     let root = directory.join("pause");
     fs::create_dir_all(&root)?;
     let pid = match users {
-        // A pid namespace is owned by the user namespace of whoever makes it.
-        Some(users) => in_child(|| users.enter().and_then(|()| fork_first(&root)), |_, pid| Ok(pid))?,
+        // A PID namespace is owned by the user namespace of its creator.
+        Some(users) => in_child(|| users.enter().and_then(|()| fork_init(&root)), |_, pid| Ok(pid))?,
         None => {
-            let own = File::open("/proc/self/ns/pid")?;
-            let pid = fork_first(&root)?;
-            setns(own, CloneFlags::CLONE_NEWPID)?;
+            let original = File::open("/proc/self/ns/pid")?;
+            let pid = fork_init(&root)?;
+            setns(original, CloneFlags::CLONE_NEWPID)?;
             pid
         }
     };
-    let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the pause process ended at once"))?;
+    let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the pause process exited immediately"))?;
     Ok(ProcessId { pid, start_time })
 }
 
-/// Makes a pid namespace and its first process.
-fn fork_first(root: &Path) -> io::Result<i32> {
+/// Creates a PID namespace and forks its init process.
+fn fork_init(root: &Path) -> io::Result<i32> {
     unshare(CloneFlags::CLONE_NEWPID)?;
-    // SAFETY: this process has one thread, so the child may do as it likes.
+    // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {
         ForkResult::Child => {
             let code = i32::from(run(root).is_err());
-            // SAFETY: ends the child at once; nothing of the parent's is flushed or dropped.
+            // SAFETY: exits the child immediately, without flushing or dropping any of the parent's state.
             unsafe { libc::_exit(code) }
         }
         ForkResult::Parent { child } => Ok(child.as_raw()),
     }
 }
 
-/// Gives up everything, so that containers that see this process find nothing behind it.
+/// Drops all mounts, descriptors and privileges, so that containers cannot reach the host through this process, then
+/// reaps forever.
 fn run(root: &Path) -> nix::Result<()> {
     const NONE: Option<&str> = None;
     unshare(CloneFlags::CLONE_NEWNS)?;
@@ -62,7 +65,7 @@ fn run(root: &Path) -> nix::Result<()> {
     nix::unistd::chdir(root)?;
     nix::unistd::pivot_root(".", ".")?;
     umount2(".", MntFlags::MNT_DETACH)?;
-    // SAFETY: closes every descriptor above standard error; this process uses none of them.
+    // SAFETY: closes every descriptor; this process uses none of them.
     unsafe {
         libc::syscall(libc::SYS_close_range, 0, libc::c_uint::MAX, 0);
         libc::prctl(libc::PR_SET_NAME, c"pause".as_ptr());

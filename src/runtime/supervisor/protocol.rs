@@ -1,10 +1,15 @@
-//! What agent and supervisor say to each other, and the names of the pod's files.
+//! The protocol between agent and supervisor, and the names of the pod's state files.
 //!
-//! A supervisor outlives the agent that started it, so a new agent talks to an old one, and reads the files of it. Hence
-//! fields are only added, each with a default that means what was so before; what is not known is passed over; and a new
-//! request is one that an old supervisor may refuse. `pods/golden/` holds what earlier versions wrote.
+//! This is a compatibility contract. A supervisor outlives the agent that started it, so a new agent talks to old
+//! supervisors and reads their files. Therefore:
+//! - Fields are only ever added, each with a default that preserves the previous behaviour. Serialized names never
+//!   change.
+//! - Unknown fields are ignored.
+//! - An old supervisor may reject a new request.
+//!
+//! `pods/golden/` holds samples written by earlier versions.
 
-use crate::border::Exit;
+use crate::interface::Exit;
 use libcontainer::oci_spec::runtime::Process;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -15,7 +20,7 @@ pub(crate) const BOOT_FILE: &str = "boot.json";
 pub(crate) const SOCKET: &str = "supervisor.sock";
 /// The supervisor's pid and start time.
 pub(crate) const PROCESS_FILE: &str = "supervisor.json";
-/// How a fenced pod stands.
+/// The fence status of a fenced pod.
 pub(crate) const FENCE_FILE: &str = "fence.json";
 /// Containers, each in a directory named by its id.
 pub(crate) const CONTAINERS: &str = "containers";
@@ -25,17 +30,16 @@ pub(crate) const STATE_FILE: &str = "state.json";
 pub(crate) const MESSAGE_FILE: &str = "termination-message";
 /// In a container's directory: its seccomp profile, if that is not the default one.
 pub(crate) const SECCOMP_FILE: &str = "seccomp.json";
-/// Where containers of pods with a user namespace are put together: the one place that their root can reach.
-pub(crate) const STAGE: &str = "/run/raftsman-stage";
-/// How many users, and groups, a pod's user namespace has.
-pub(crate) const IDS: u32 = 1 << 16;
+/// The staging area for containers of pods with a user namespace: the only host path that their root user can reach.
+pub(crate) const STAGE_DIR: &str = "/run/raftsman-stage";
+/// The number of uids, and of gids, in a pod's user namespace.
+pub(crate) const USERNS_ID_COUNT: u32 = 1 << 16;
 
-/// How to make, or find again, the pod's namespaces.
+/// Tells a supervisor how to create or rejoin the pod's namespaces.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Boot {
-    /// Host name.
+pub(crate) struct BootConfig {
     pub hostname: String,
-    /// What root is on the host, if the pod has a user namespace.
+    /// The host ID of the pod's root user, if the pod has a user namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_id: Option<u32>,
     /// Share the host's network namespace.
@@ -48,34 +52,34 @@ pub(crate) struct Boot {
     pub share_pid: bool,
     /// Kernel parameters of the pod's namespaces.
     pub sysctls: Vec<(String, String)>,
-    /// Where namespaces are pinned (`net`, `ipc`, `uts`, `pid`); those found there are joined, not made.
+    /// The directory of pinned namespaces (`net`, `ipc`, `uts`, `pid`). Those found there are joined instead of
+    /// created.
     pub pins: PathBuf,
-    /// The directory of all pods, for unmounting the others'.
+    /// The directory of all pods, so that the supervisor can unmount the other pods.
     pub pods: PathBuf,
     /// The directory of all pins.
     pub all_pins: PathBuf,
-    /// Mounts of other agents on this machine, which the pod does not need either.
+    /// Mounts of other agents on this host, which the supervisor also unmounts.
     #[serde(default)]
     pub others: Vec<PathBuf>,
     /// The supervisor's own cgroup.
     pub cgroup: String,
-    /// The pod is fenced.
-    pub fencing: Option<Fencing>,
-    /// Seconds that containers have to end in when the machine goes down.
+    /// Set if the pod is fenced.
+    pub fencing: Option<FencingConfig>,
+    /// Seconds that containers have to exit on host shutdown.
     #[serde(default)]
     pub termination_grace: Option<u64>,
 }
 
-/// What a fenced pod's supervisor needs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Fencing {
-    /// The machine's promise, a page of shared memory.
+pub(crate) struct FencingConfig {
+    /// The shared memory page with the host's fencing lease.
     pub page: PathBuf,
     /// The pod's cgroup.
     pub group: String,
 }
 
-/// Name of a process that outlives a reboot of its pid.
+/// Identifies a process even if its PID is reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProcessId {
     /// The pid on the host.
@@ -84,195 +88,173 @@ pub(crate) struct ProcessId {
     pub start_time: u64,
 }
 
-/// What is true of one container now; replaced atomically.
+/// The current state of a container. Replaced atomically.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct State {
-    /// The machine's boot in which it was made.
+pub(crate) struct ContainerState {
+    /// The boot in which the container was created.
     pub boot_id: String,
-    /// Its first process.
+    /// The init process.
     pub process: Option<ProcessId>,
-    /// When it was started.
     pub started_at: Option<std::time::SystemTime>,
-    /// Its first process was reaped: exit code, signal, when. Its last words may still be on their way.
+    /// Exit code, signal and time of the init process's exit. Output may still be draining.
     pub ended: Option<(i32, Option<i32>, std::time::SystemTime)>,
-    /// How it ended.
+    /// The final status, set once the output has been drained.
     pub exit: Option<Exit>,
 }
 
-/// What its process may do. Never a default of anything: that would allow all.
+/// The privileges of a container's processes. Must never have a serde default, because the default allows everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Privileges {
-    /// Capabilities it keeps, without `CAP_`; absent: all (privileged).
+    /// The capabilities to keep, without `CAP_`. `None` keeps all (privileged).
     pub capabilities: Option<Vec<String>>,
-    /// The default seccomp profile.
+    /// Apply the default seccomp profile.
     pub seccomp: bool,
-    /// The profile in the container's directory.
+    /// Apply the `Localhost` profile in the container's directory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_seccomp: bool,
 }
 
-/// Something of the host that is laid out for a container of a pod with a user namespace.
+/// A host path to mount in the staging area, for a container of a pod with a user namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Staged {
-    /// Where it is.
+pub(crate) struct StagedMount {
+    /// The host path.
     pub source: PathBuf,
-    /// Where the container's specification says that it is.
+    /// The staged path, which the OCI spec refers to.
     pub at: PathBuf,
-    /// What people know it as, if its ids are mapped.
+    /// Set for an ID-mapped mount: its description in error messages.
     pub mapped: Option<String>,
-    /// It is not written to.
     pub read_only: bool,
-    /// Nor is what is mounted below it.
+    /// Submounts are read-only too.
     pub all_read_only: bool,
 }
 
-/// One container to start. Its OCI specification is in its directory.
+/// Request to start a container. Its OCI spec is in its directory.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StartContainer {
-    /// Its id, also the name of its directory.
+    /// The container ID, which also names its directory.
     pub id: String,
-    /// Its cgroup.
     pub cgroup: String,
     /// The unpacked layers, topmost first.
     pub layers: Vec<PathBuf>,
     /// The directory of the layers, for supervisors of earlier versions.
     pub layers_root: PathBuf,
-    /// Its log file.
     pub log: PathBuf,
-    /// What it may do.
     pub privileges: Privileges,
     /// Owner of its standard streams.
     pub uid: u32,
     /// Group of its standard streams.
     pub gid: u32,
-    /// Its working directory, made if missing.
+    /// The working directory; created if missing.
     pub cwd: String,
-    /// Give it a terminal.
+    /// Allocate a terminal.
     pub tty: bool,
     /// Keep standard input open.
     pub stdin: bool,
-    /// Close standard input with the first attach.
+    /// Close standard input when the first attach ends.
     pub stdin_once: bool,
-    /// `oom_score_adj`.
     pub oom_score_adj: Option<i32>,
-    /// All its processes end with it (its pid namespace is not its own).
+    /// Kill the remaining processes when the init process exits. Set if the PID namespace is shared.
     pub kill_rest: bool,
-    /// A run that failed without a termination message has the end of its log as one.
+    /// Use the tail of the log if the container fails without a termination message.
     #[serde(default)]
     pub message_from_log: bool,
-    /// Paths of the host that it shares with all that is mounted there, now and later.
+    /// Host paths mounted with bidirectional propagation.
     #[serde(default)]
     pub shared: Vec<PathBuf>,
-    /// What is laid out for it, if its pod has a user namespace.
+    /// The mounts to stage, if the pod has a user namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub staged: Vec<Staged>,
+    pub staged: Vec<StagedMount>,
 }
 
-/// A command in a running container.
+/// Request to run a command in a running container.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StartExec {
     /// The container's id.
     pub id: String,
-    /// The process.
     pub process: Box<Process>,
-    /// What it may do.
     pub privileges: Privileges,
-    /// Its working directory.
     pub cwd: String,
-    /// Which standard streams come as descriptors, in this order: in, out, err. None with a terminal.
+    /// Which of stdin, stdout and stderr are sent as descriptors, in that order. None are with a terminal.
     pub streams: [bool; 3],
-    /// The end of the connection does not kill it. Earlier supervisors ignore this.
+    /// Do not kill the command when the connection closes. Earlier supervisors ignore this.
     #[serde(default)]
     pub outlives_agent: bool,
 }
 
-/// From the agent.
+/// A message from the agent to the supervisor.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Are you there?
+    /// Liveness check.
     Ping,
-    /// Start a container. Answer: [`Reply::Started`], [`Reply::Failed`] or [`Reply::Unfit`].
+    /// Starts a container. Reply: [`Reply::Started`], [`Reply::Failed`] or [`Reply::Unfit`].
     Start(Box<StartContainer>),
-    /// Send a signal to a container's first process.
+    /// Sends a signal to a container's init process.
     Signal {
         /// The container's id.
         id: String,
-        /// The signal.
         signal: i32,
     },
-    /// Forget an ended container: its mount and its runtime state.
+    /// Removes an exited container's mount and runtime state.
     Remove {
         /// The container's id.
         id: String,
-        /// Its cgroup.
         cgroup: String,
     },
-    /// Run a command. Answers: [`Reply::Started`] (with the terminal's descriptor), later [`Reply::Exited`].
+    /// Runs a command. Replies: [`Reply::Started`] (with the terminal's descriptor), later [`Reply::Exited`].
     Exec(Box<StartExec>),
-    /// Connect to a container's streams (descriptors: in, out, err as `streams` says). Answers: [`Reply::Done`], later
-    /// [`Reply::Exited`].
+    /// Attaches to a container's streams. Replies: [`Reply::Done`], later [`Reply::Exited`].
     Attach {
         /// The container's id.
         id: String,
-        /// Which descriptors come with it.
+        /// Which of stdin, stdout and stderr are sent as descriptors, in that order.
         streams: [bool; 3],
     },
-    /// The terminal of the attached container has a new size.
-    Resize {
-        /// Columns.
-        width: u16,
-        /// Rows.
-        height: u16,
-    },
-    /// Tell me of every change from now on. Answers: [`Reply::Changed`], again and again.
+    /// Resizes the terminal of the attached container.
+    Resize { width: u16, height: u16 },
+    /// Subscribes to changes. Replies: [`Reply::Changed`] for each one.
     Subscribe,
-    /// A container that this supervisor adopted was reaped by the agent.
+    /// Reports the exit status of an adopted container that the agent has reaped.
     Reaped {
-        /// Its process.
         process: ProcessId,
         /// Exit code or 128 + signal.
         code: i32,
-        /// The signal.
         signal: Option<i32>,
     },
-    /// A leader's word for this epoch: the fenced pod runs. Answers: [`Reply::Done`] or [`Reply::Frozen`].
+    /// A leader's grant: the fenced pod may run in this epoch. Reply: [`Reply::Done`] or [`Reply::Frozen`].
     Admit {
-        /// Of the machine's promise.
+        /// The epoch of the host's fencing lease.
         epoch: u32,
     },
-    /// End. Containers are not touched.
+    /// Makes the supervisor exit. Containers are not affected.
     Shutdown,
 }
 
-/// From the supervisor.
+/// A message from the supervisor to the agent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// It is so.
+    /// The request succeeded.
     Done,
-    /// The process runs.
+    /// The process has started.
     Started {
         /// Its pid on the host.
         pid: i32,
     },
-    /// It does not run.
+    /// The request failed.
     Failed {
-        /// Why.
         message: String,
-        /// The exit code to show for it.
+        /// The exit code to report.
         code: i32,
     },
-    /// Nothing was run: the machine cannot mount what the container needs. Only for pods with a user namespace.
-    Unfit {
-        /// Why.
-        message: String,
-    },
-    /// The process of this connection ended.
+    /// Nothing was started, because the host cannot mount what the container needs. Only for pods with a user
+    /// namespace.
+    Unfit { message: String },
+    /// The process of this exec or attach has exited.
     Exited {
         /// Exit code or 128 + signal.
         code: i32,
     },
     /// The pod is fenced and may not run now.
     Frozen,
-    /// A container started or ended, or the pod was frozen.
+    /// A container started or exited, or the pod was frozen.
     Changed,
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Reads a record; `None` if there is none.
+/// Reads a record; `None` if the file does not exist.
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match fs::read(path) {
         Ok(bytes) => serde_json::from_slice(&bytes)
@@ -18,23 +18,23 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     }
 }
 
-/// Writes a record that is there also after a power cut.
+/// Writes a record durably, so that it survives a power cut.
 pub(crate) fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec(value)?;
-    sys::write_atomic(path, &bytes).map_err(about(path))
+    sys::write_atomic(path, &bytes).map_err(with_path(path))
 }
 
-/// Writes a record of what ends with the machine's boot, and is written anew in the next one: nothing waits for the disk.
-pub(crate) fn write_passing<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
+/// Writes a record without fsync. For state that is valid only until the next reboot.
+pub(crate) fn write_volatile<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec(value)?;
-    sys::write_passing(path, &bytes).map_err(about(path))
+    sys::write_volatile(path, &bytes).map_err(with_path(path))
 }
 
-fn about(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+fn with_path(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("write {}: {error}", path.display()))
 }
 
-/// Names this boot of the machine.
+/// The kernel's unique ID for the current boot.
 pub(crate) fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }

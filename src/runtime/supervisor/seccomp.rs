@@ -1,8 +1,9 @@
-//! The default seccomp profile (`RuntimeDefault`): what ordinary programs need is allowed, the rest gets EPERM.
+//! The default seccomp profile (`RuntimeDefault`): allows the system calls that ordinary programs need and fails the
+//! rest with EPERM.
 
 #![allow(unsafe_code, reason = "prctl and seccomp have no safe wrapper for a program")]
 
-mod calls;
+mod allowlist;
 mod profile;
 
 pub(crate) use profile::compile as compile_profile;
@@ -13,53 +14,53 @@ use seccompiler::{
 use std::collections::BTreeMap;
 use std::io;
 
-/// A program for the kernel.
+/// A compiled BPF filter.
 pub(crate) type Program = BpfProgram;
 
-/// Flags of clone(2) that make namespaces.
-const NAMESPACES: u64 = 0x7e02_0000;
+/// The clone(2) flags that create namespaces.
+const CLONE_NAMESPACE_FLAGS: u64 = 0x7e02_0000;
 
-/// personality(2): ordinary, 32-bit uname, no address randomisation, both, and asking.
+/// Allowed personality(2) arguments: PER_LINUX, PER_LINUX32, UNAME26, the last two combined, and the query value.
 const PERSONALITIES: [u64; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
 /// The programs to load, in this order, for a process that keeps `capabilities`.
 pub(crate) fn default_profile(capabilities: &[String]) -> io::Result<Vec<Program>> {
     let arch = TargetArch::try_from(std::env::consts::ARCH).map_err(io::Error::other)?;
-    let has = |name: &str| capabilities.iter().any(|have| have == name);
+    let has = |name: &str| capabilities.iter().any(|kept| kept == name);
     let compile = |rules, otherwise, action| -> io::Result<Program> {
         let filter = SeccompFilter::new(rules, otherwise, action, arch).map_err(io::Error::other)?;
         filter.try_into().map_err(io::Error::other)
     };
-    let mut rules: BTreeMap<i64, Vec<SeccompRule>> = calls::always().map(|call| (call, Vec::new())).collect();
-    for (capability, names) in calls::BY_CAPABILITY {
+    let mut rules: BTreeMap<i64, Vec<SeccompRule>> =
+        allowlist::always_allowed().map(|call| (call, Vec::new())).collect();
+    for (capability, names) in allowlist::BY_CAPABILITY {
         if has(capability) {
             rules.extend(names.iter().map(|call| (*call, Vec::new())));
         }
     }
-    let known = PERSONALITIES.iter().map(|value| rule(SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, *value));
-    rules.insert(libc::SYS_personality, known.collect::<io::Result<_>>()?);
+    let allowed = PERSONALITIES.iter().map(|value| first_arg_rule(SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, *value));
+    rules.insert(libc::SYS_personality, allowed.collect::<io::Result<_>>()?);
     // vsock is not namespaced: it reaches the hypervisor and the host's own listeners, past every network policy.
-    let not_vsock = rule(SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, libc::AF_VSOCK as u64)?;
+    let not_vsock = first_arg_rule(SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, libc::AF_VSOCK as u64)?;
     rules.insert(libc::SYS_socket, vec![not_vsock]);
     let mut programs = Vec::new();
     if !has("SYS_ADMIN") {
-        // Its flags are in memory, where a filter cannot look: «not there» makes libraries fall back to clone.
+        // A filter cannot inspect clone3's flags, which are in memory. ENOSYS makes libraries fall back to clone.
         let clone3 = BTreeMap::from([(libc::SYS_clone3, Vec::new())]);
         programs.push(compile(clone3, SeccompAction::Allow, SeccompAction::Errno(libc::ENOSYS as u32))?);
-        let no_namespaces = rule(SeccompCmpArgLen::Qword, SeccompCmpOp::MaskedEq(NAMESPACES), 0)?;
+        let no_namespaces = first_arg_rule(SeccompCmpArgLen::Qword, SeccompCmpOp::MaskedEq(CLONE_NAMESPACE_FLAGS), 0)?;
         rules.insert(libc::SYS_clone, vec![no_namespaces]);
     }
     programs.push(compile(rules, SeccompAction::Errno(libc::EPERM as u32), SeccompAction::Allow)?);
     Ok(programs)
 }
 
-/// Compares the first argument.
-fn rule(length: SeccompCmpArgLen, operator: SeccompCmpOp, value: u64) -> io::Result<SeccompRule> {
+fn first_arg_rule(length: SeccompCmpArgLen, operator: SeccompCmpOp, value: u64) -> io::Result<SeccompRule> {
     let condition = SeccompCondition::new(0, length, operator, value).map_err(io::Error::other)?;
     SeccompRule::new(vec![condition]).map_err(io::Error::other)
 }
 
-/// Loads a program into this thread. Unlike the crate's own function it leaves `no_new_privs` alone, so it needs
+/// Loads a filter into this thread. Unlike seccompiler's function, this does not set `no_new_privs`, so it needs
 /// CAP_SYS_ADMIN or that flag.
 pub(crate) fn load(program: &Program) -> io::Result<()> {
     let length = u16::try_from(program.len()).map_err(io::Error::other)?;
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fits_into_the_kernel() {
+    fn filters_fit_kernel_size_limit() {
         for capabilities in [vec![], vec!["SYS_ADMIN".to_owned()]] {
             let programs = default_profile(&capabilities).unwrap();
             assert!(programs.iter().all(|program| program.len() < 4096));
@@ -98,7 +99,7 @@ mod tests {
     #[test]
     fn vsock_sockets_are_denied() {
         use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
-        // A filter binds only the thread that loads it.
+        // A filter applies only to the thread that loads it.
         let confined = std::thread::spawn(|| {
             default_profile(&[]).unwrap().iter().try_for_each(load).unwrap();
             [AddressFamily::Unix, AddressFamily::Vsock]

@@ -1,20 +1,20 @@
-//! The supervisor's loop: one poll over the agent's connections, the containers' streams and the ends of children.
+//! The supervisor's event loop: one poll over the agent's connections, the containers' streams and child exits.
 
-mod leave;
+mod poll;
 mod requests;
-mod wait;
+mod shutdown;
 
 use crate::cgroup::Hierarchies;
-use crate::supervisor::abandoned::Abandoned;
+use crate::supervisor::abandoned::AbandonedOutputs;
 use crate::supervisor::attach::Attachment;
 use crate::supervisor::connection::{Connection, Role};
 use crate::supervisor::container::{self, Container};
 use crate::supervisor::fence::Fence;
 use crate::supervisor::log::Stream;
-use crate::supervisor::namespaces::Pod;
-use crate::supervisor::protocol::{Boot, CONTAINERS, PROCESS_FILE, ProcessId, Reply, Request, SOCKET};
-use crate::supervisor::users::Users;
-use crate::supervisor::{complain, log, record};
+use crate::supervisor::namespaces::Sandbox;
+use crate::supervisor::protocol::{BootConfig, CONTAINERS, PROCESS_FILE, ProcessId, Reply, Request, SOCKET};
+use crate::supervisor::userns::UserNamespace;
+use crate::supervisor::{log, log_error, record};
 use crate::sys;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -27,73 +27,71 @@ use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// While something has a deadline, it is looked at this often.
-const TICK: Duration = Duration::from_millis(200);
+/// Poll timeout while any deadline is pending.
+const TICK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Killed children are waited for so long at the end.
-const LAST_REAP: Duration = Duration::from_secs(2);
+/// How long to wait for killed children before exiting.
+const FINAL_REAP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Who supervises a pod.
+/// The helper processes of a pod (`supervisor.json`).
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Processes {
-    /// The supervisor.
+pub(crate) struct SupervisorProcesses {
     pub supervisor: ProcessId,
-    /// The pause process.
     pub pause: Option<ProcessId>,
-    /// The second process that freezes a fenced pod.
+    /// The fence guard of a fenced pod.
     #[serde(default)]
     pub guard: Option<ProcessId>,
-    /// It knows seccomp profiles other than the default one: an earlier one would start their containers without any.
+    /// The supervisor supports `Localhost` seccomp profiles. Earlier ones would start such containers unconfined.
     #[serde(default)]
     pub own_seccomp: bool,
 }
 
-/// What woke the loop.
+/// Identifies an event source of the poll loop.
 enum Token {
     Signals,
     Listener,
     Connection(u64),
-    Typed(u64),
+    ClientInput(u64),
     Sink(u64),
     Output(String, usize),
     Input(String),
     Adopted(String),
     Abandoned(RawFd),
-    Promise,
+    LeaseTimer,
 }
 
 /// One pod's supervisor.
 pub(crate) struct Server {
     directory: PathBuf,
     hierarchies: Hierarchies,
-    /// The host's mounts.
+    /// The host's mount namespace.
     host: File,
-    users: Option<Users>,
+    users: Option<UserNamespace>,
     listener: UnixListener,
     signals: SignalFd,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
-    abandoned: Abandoned,
+    abandoned: AbandonedOutputs,
     containers: BTreeMap<String, Container>,
     fence: Option<Fence>,
-    processes: Processes,
-    /// Since when the machine goes down.
-    leaving: Option<Instant>,
-    /// Seconds that what runs has from then on.
+    processes: SupervisorProcesses,
+    /// When host shutdown began.
+    shutdown_since: Option<Instant>,
+    /// Seconds that containers have to exit after that.
     termination_grace: Option<u64>,
-    ending: bool,
+    exiting: bool,
 }
 
 impl Server {
-    /// Listens, records itself and takes over what an earlier supervisor of this pod left.
-    pub(crate) fn open(directory: PathBuf, boot: Boot, pod: Pod) -> io::Result<Self> {
-        let hierarchies = pod.hierarchies;
+    /// Binds the socket, records the supervisor's processes and adopts the containers of an earlier supervisor.
+    pub(crate) fn open(directory: PathBuf, boot: BootConfig, sandbox: Sandbox) -> io::Result<Self> {
+        let hierarchies = sandbox.hierarchies;
         let mut mask = SigSet::empty();
         mask.add(Signal::SIGCHLD);
         mask.add(Signal::SIGTERM);
         mask.thread_block()?;
-        // First of all: it forks, and what may not run must not wait. The guard is as deaf to TERM as this process is now, so that
-        // it outlives the pod when the machine goes down.
+        // Do this first: it forks, and a pod that may not run must be frozen without delay. The guard inherits the
+        // blocked SIGTERM, so it outlives the pod during host shutdown.
         let fence = boot.fencing.map(|fencing| Fence::open(&directory, &hierarchies, &fencing)).transpose()?;
         let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
         fs::create_dir_all(directory.join(CONTAINERS))?;
@@ -106,74 +104,75 @@ impl Server {
                     containers.insert(id, container);
                 }
                 Ok(None) => {}
-                Err(error) => complain(&format!("container {id}: cannot be taken over: {error}\n")),
+                Err(error) => log_error(&format!("container {id}: failed to adopt: {error}\n")),
             }
         }
         let pid = std::process::id() as i32;
         let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("/proc is not mounted"))?;
-        let earlier: Option<Processes> = record::read(&directory.join(PROCESS_FILE)).unwrap_or_default();
-        let pause = pod.pause.or(earlier.and_then(|earlier| earlier.pause));
+        let earlier: Option<SupervisorProcesses> = record::read(&directory.join(PROCESS_FILE)).unwrap_or_default();
+        let pause = sandbox.pause.or(earlier.and_then(|earlier| earlier.pause));
         let listener = sys::bind_listener(&directory.join(SOCKET))?;
         listener.set_nonblocking(true)?;
         let guard = fence.as_ref().map(Fence::guard);
-        let processes = Processes { supervisor: ProcessId { pid, start_time }, pause, guard, own_seccomp: true };
-        record::write_passing(&directory.join(PROCESS_FILE), &processes)?;
+        let processes =
+            SupervisorProcesses { supervisor: ProcessId { pid, start_time }, pause, guard, own_seccomp: true };
+        record::write_volatile(&directory.join(PROCESS_FILE), &processes)?;
         if let Some(guard) = earlier.and_then(|earlier| earlier.guard) {
-            end(guard);
+            kill_process(guard);
         }
         Ok(Self {
             directory,
             hierarchies,
-            host: pod.host,
-            users: pod.users,
+            host: sandbox.host,
+            users: sandbox.users,
             listener,
             signals,
             connections: BTreeMap::new(),
             next_connection: 0,
-            abandoned: Abandoned::default(),
+            abandoned: AbandonedOutputs::default(),
             containers,
             fence,
             processes,
-            leaving: None,
+            shutdown_since: None,
             termination_grace: boot.termination_grace,
-            ending: false,
+            exiting: false,
         })
     }
 
-    /// Until the agent says that it is over.
+    /// Runs until the agent requests shutdown or the host shuts down.
     pub(crate) fn run(&mut self) -> io::Result<()> {
-        let mut buffer = vec![0u8; log::BUFFER];
+        let mut buffer = vec![0u8; log::BUFFER_SIZE];
         // A child may have ended before the signal was blocked.
         self.reap();
-        while !self.ending {
+        while !self.exiting {
             for token in self.wait()? {
-                self.wake(token, &mut buffer);
+                self.handle_event(token, &mut buffer);
             }
-            self.tidy();
-            self.leave();
+            self.clean_up();
+            self.advance_shutdown();
         }
         if let Some(fence) = &self.fence {
-            end(fence.guard());
+            kill_process(fence.guard());
         }
-        self.last_reap();
+        self.final_reap();
         let _ = fs::remove_file(self.directory.join(SOCKET));
         Ok(())
     }
 
-    fn wake(&mut self, token: Token, buffer: &mut [u8]) {
+    fn handle_event(&mut self, token: Token, buffer: &mut [u8]) {
         match token {
             Token::Signals => {
                 while let Ok(Some(signal)) = self.signals.read_signal() {
                     if signal.ssi_signo == Signal::SIGTERM as u32 {
-                        self.told_to_end(signal.ssi_pid);
+                        self.on_sigterm(signal.ssi_pid);
                     }
                 }
                 self.reap();
-                // The guard tells by the same signal that it has frozen the pod.
+                // The guard also sends SIGCHLD after freezing the pod.
                 self.enforce();
             }
             Token::Abandoned(fd) => self.abandoned.discard(fd, buffer),
-            Token::Promise => self.enforce(),
+            Token::LeaseTimer => self.enforce(),
             Token::Listener => {
                 if let Ok((stream, _)) = self.listener.accept() {
                     self.connections.insert(self.next_connection, Connection::new(stream));
@@ -181,40 +180,40 @@ impl Server {
                 }
             }
             Token::Connection(id) => self.receive(id),
-            Token::Typed(id) => self.typed(id, buffer),
+            Token::ClientInput(id) => self.forward_client_input(id, buffer),
             Token::Sink(id) => {
                 if let Some(Connection { role: Role::Attached(attachment), .. }) = self.connections.get_mut(&id) {
                     attachment.flush();
                 }
             }
-            Token::Output(id, which) => {
-                let piece = self.containers.get_mut(&id).and_then(|container| container.pump(which, buffer));
-                if let Some((stream, taken)) = piece {
-                    self.show(&id, stream, taken, buffer);
+            Token::Output(id, index) => {
+                let chunk = self.containers.get_mut(&id).and_then(|container| container.pump(index, buffer));
+                if let Some((stream, count)) = chunk {
+                    self.forward_to_attached(&id, stream, count, buffer);
                 }
             }
             Token::Input(id) => {
                 if let Some(container) = self.containers.get_mut(&id) {
-                    container.feed();
+                    container.flush_input();
                 }
             }
             Token::Adopted(id) => {
                 if let Some(container) = self.containers.get_mut(&id) {
-                    container.kill_rest(&self.hierarchies);
-                    container.lost();
+                    container.kill_remaining(&self.hierarchies);
+                    container.mark_lost();
                 }
             }
         }
     }
 
-    /// Gives the output that was taken last to those who are attached.
-    fn show(&mut self, id: &str, stream: Stream, taken: usize, buffer: &mut [u8]) {
+    /// Sends the most recently logged output to the attached clients.
+    fn forward_to_attached(&mut self, id: &str, stream: Stream, count: usize, buffer: &mut [u8]) {
         if self.attachments(id).next().is_none() {
             return;
         }
-        match self.containers.get(id).map(|container| container.log.newest(stream, taken, buffer)) {
-            Some(Ok(bytes)) => self.attachments(id).for_each(|attachment| attachment.put(stream, bytes)),
-            Some(Err(error)) => complain(&format!("container {id}: attach: {error}\n")),
+        match self.containers.get(id).map(|container| container.log.last_chunk(stream, count, buffer)) {
+            Some(Ok(bytes)) => self.attachments(id).for_each(|attachment| attachment.push(stream, bytes)),
+            Some(Err(error)) => log_error(&format!("container {id}: attach: {error}\n")),
             None => {}
         }
     }
@@ -222,9 +221,9 @@ impl Server {
     /// Freezes the pod, if it is fenced and may not run.
     fn enforce(&mut self) {
         if self.fence.as_mut().is_some_and(Fence::enforce) {
-            self.changed();
+            self.notify_subscribers();
         }
-        self.guard_again();
+        self.respawn_guard();
     }
 
     fn attachments(&mut self, container: &str) -> impl Iterator<Item = &mut Attachment> {
@@ -235,51 +234,51 @@ impl Server {
     }
 
     fn reap(&mut self) {
-        // Any child: an unreaped one would keep the first process of its pid namespace from ending.
-        // Looked at, recorded, and only then reaped: if this process dies meanwhile, the agent or the record knows how.
-        while let Some(ended) = sys::ended_child() {
+        // Reap every child: a zombie would keep the init process of its PID namespace from exiting. Peek and record the
+        // status before reaping, so that if this process dies, either the record or the agent has it.
+        while let Some(exit) = sys::peek_exited_child() {
             let container = self.containers.values_mut().find(|container| {
-                container.ended.is_none() && container.process().is_some_and(|process| process.pid == ended.pid)
+                container.exit.is_none() && container.process().is_some_and(|process| process.pid == exit.pid)
             });
             if let Some(container) = container {
-                match self.leaving {
-                    None => container.end(ended.code, ended.signal),
-                    // Ended by the machine, not by itself: whatever it says, its work is not done.
-                    Some(_) => container.lost(),
+                match self.shutdown_since {
+                    None => container.record_exit(exit.code, exit.signal),
+                    // Stopped by host shutdown: it counts as killed, whatever its exit code.
+                    Some(_) => container.mark_lost(),
                 }
-                container.kill_rest(&self.hierarchies);
-                sys::wait_child(ended.pid);
+                container.kill_remaining(&self.hierarchies);
+                sys::wait_child(exit.pid);
                 continue;
             }
-            sys::wait_child(ended.pid);
-            let guard = self.fence.as_mut().filter(|fence| !self.ending && fence.guard().pid == ended.pid);
-            guard.into_iter().for_each(Fence::guard_ended);
+            sys::wait_child(exit.pid);
+            let guard = self.fence.as_mut().filter(|fence| !self.exiting && fence.guard().pid == exit.pid);
+            guard.into_iter().for_each(Fence::on_guard_exit);
             for connection in self.connections.values_mut() {
-                if matches!(connection.role, Role::Exec { pid, .. } if pid == ended.pid) {
+                if matches!(connection.role, Role::Exec { pid, .. } if pid == exit.pid) {
                     connection.role = Role::Requests;
-                    connection.reply(&Reply::Exited { code: ended.code }, &[]);
+                    connection.reply(&Reply::Exited { code: exit.code }, &[]);
                 }
             }
         }
     }
 
-    /// A guard that was killed is replaced.
-    fn guard_again(&mut self) {
+    /// Replaces a guard that was killed.
+    fn respawn_guard(&mut self) {
         if let Some(fence) = self.fence.as_mut()
-            && fence.guard_again()
+            && fence.respawn_guard()
         {
             self.processes.guard = Some(fence.guard());
-            if let Err(error) = record::write_passing(&self.directory.join(PROCESS_FILE), &self.processes) {
-                complain(&format!("{error}\n"));
+            if let Err(error) = record::write_volatile(&self.directory.join(PROCESS_FILE), &self.processes) {
+                log_error(&format!("{error}\n"));
             }
         }
     }
 
-    /// What was killed just now must not be left to others as zombies.
-    fn last_reap(&mut self) {
-        let pid_one = record::read::<Processes>(&self.directory.join(PROCESS_FILE)).ok().flatten();
-        let pause = pid_one.and_then(|processes| processes.pause).map(|pause| pause.pid);
-        let deadline = Instant::now() + LAST_REAP;
+    /// Reaps recently killed children, so that they are not left to other processes as zombies.
+    fn final_reap(&mut self) {
+        let recorded = record::read::<SupervisorProcesses>(&self.directory.join(PROCESS_FILE)).ok().flatten();
+        let pause = recorded.and_then(|processes| processes.pause).map(|pause| pause.pid);
+        let deadline = Instant::now() + FINAL_REAP_TIMEOUT;
         loop {
             self.reap();
             if sys::children().iter().all(|child| Some(*child) == pause) || Instant::now() > deadline {
@@ -289,23 +288,23 @@ impl Server {
         }
     }
 
-    /// Drops what is over.
-    fn tidy(&mut self) {
+    /// Removes finished outputs, containers and connections.
+    fn clean_up(&mut self) {
         for container in self.containers.values_mut() {
-            container.outputs.retain(|output| !output.ended);
+            container.outputs.retain(|output| !output.eof);
         }
-        let over: Vec<String> =
-            self.containers.iter().filter(|(_, container)| container.is_over()).map(|(id, _)| id.clone()).collect();
-        for id in over {
+        let finished: Vec<String> =
+            self.containers.iter().filter(|(_, container)| container.is_finished()).map(|(id, _)| id.clone()).collect();
+        for id in finished {
             let Some(container) = self.containers.get_mut(&id) else { continue };
-            // A machine that goes down is not held up for it.
-            if container.finish(&self.hierarchies).is_err() && self.leaving.is_none() {
+            // Retry a failed write later, unless the host is shutting down.
+            if container.finish(&self.hierarchies).is_err() && self.shutdown_since.is_none() {
                 continue;
             }
             let code = container.exit_code();
             self.containers.remove(&id);
             self.detach_all(&id, code);
-            self.changed();
+            self.notify_subscribers();
         }
         for connection in self.connections.values_mut() {
             if let Role::Attached(attachment) = &mut connection.role {
@@ -314,7 +313,7 @@ impl Server {
             if let (true, Role::Exec { pid, outputs }) = (connection.closed, &mut connection.role) {
                 match outputs.take() {
                     Some(outputs) => self.abandoned.extend(outputs),
-                    // Nobody waits for it; it is a child that was not reaped, so the pid is its own.
+                    // No client waits for the command. It is an unreaped child, so its PID cannot have been reused.
                     None => sys::kill_pid(*pid, libc::SIGKILL),
                 }
             }
@@ -334,7 +333,7 @@ impl Server {
         }
     }
 
-    fn changed(&mut self) {
+    fn notify_subscribers(&mut self) {
         for connection in self.connections.values_mut() {
             if matches!(connection.role, Role::Subscriber) {
                 connection.reply(&Reply::Changed, &[]);
@@ -342,7 +341,7 @@ impl Server {
         }
     }
 
-    fn typed(&mut self, id: u64, buffer: &mut [u8]) {
+    fn forward_client_input(&mut self, id: u64, buffer: &mut [u8]) {
         let Some(Connection { role: Role::Attached(attachment), closed, .. }) = self.connections.get_mut(&id) else {
             return;
         };
@@ -352,15 +351,15 @@ impl Server {
         let Some(container) = self.containers.get_mut(&attachment.container) else {
             return;
         };
-        let ends = read == 0 && !container.start.tty;
-        // The container waits for the next client's input, so this one would wait for ever.
-        *closed |= ends && !container.start.stdin_once;
+        let eof = read == 0 && !container.start.tty;
+        // The container's stdin stays open for the next client, so this client would wait forever.
+        *closed |= eof && !container.start.stdin_once;
         let Some(input) = &mut container.input else {
             return;
         };
         input.pending.extend_from_slice(&buffer[..read]);
-        input.closing |= ends && container.start.stdin_once;
-        container.feed();
+        input.closing |= eof && container.start.stdin_once;
+        container.flush_input();
     }
 
     fn receive(&mut self, id: u64) {
@@ -380,11 +379,11 @@ impl Server {
                 return;
             };
             match connection.inbox.next::<Request>() {
-                Ok(Some(request)) => self.request(id, request),
+                Ok(Some(request)) => self.handle_request(id, request),
                 Ok(None) => return,
                 Err(error) => {
-                    complain(&format!("a request cannot be read: {error}\n"));
-                    // Of a newer agent, perhaps.
+                    log_error(&format!("failed to parse a request: {error}\n"));
+                    // The request may come from a newer agent.
                     let message = format!("the pod's supervisor does not know this request: {error}");
                     connection.reply(&Reply::Failed { message, code: 128 }, &[]);
                     connection.closed = true;
@@ -395,8 +394,8 @@ impl Server {
     }
 }
 
-/// Kills a process that is known by more than its pid.
-fn end(process: ProcessId) {
+/// Kills a process, unless its PID has been reused.
+fn kill_process(process: ProcessId) {
     if let Some(handle) = sys::PidFd::open(process.pid, process.start_time) {
         handle.kill(libc::SIGKILL);
     }

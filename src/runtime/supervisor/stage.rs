@@ -1,12 +1,12 @@
-//! Where a container of a pod with a user namespace is put together.
+//! The staging area for containers of pods with a user namespace.
 //!
-//! libcontainer mounts as the pod's root, who is nobody on the host and can neither enter the pod's directory nor map ids. So the
-//! supervisor lays everything out beforehand, with the ids mapped, in a mount namespace that it has for one start. The container's
-//! own namespace is a copy of that one; nothing of it is left to unmount.
+//! libcontainer mounts as the pod's root user, which is unprivileged on the host and can neither enter the pod's
+//! directory nor create ID-mapped mounts. The supervisor therefore prepares all mounts beforehand, in a temporary mount
+//! namespace for each start. The container's namespace is a copy of it, so nothing needs to be unmounted afterwards.
 
-use crate::supervisor::protocol::{STAGE, Staged, StartContainer};
-use crate::supervisor::users::Users;
-use crate::supervisor::{overlay, shared};
+use crate::supervisor::protocol::{STAGE_DIR, StagedMount, StartContainer};
+use crate::supervisor::userns::UserNamespace;
+use crate::supervisor::{overlay, propagation};
 use crate::sys;
 use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::{self, File, Permissions};
@@ -14,42 +14,43 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-/// Where the root file system is laid out.
+/// The staged root file system.
 pub(crate) fn root() -> PathBuf {
-    Path::new(STAGE).join("rootfs")
+    Path::new(STAGE_DIR).join("rootfs")
 }
 
-/// Where the rest is.
+/// The directory of all other staged mounts.
 pub(crate) fn mounts() -> PathBuf {
-    Path::new(STAGE).join("mounts")
+    Path::new(STAGE_DIR).join("mounts")
 }
 
-/// Makes the places, which stay empty on the host. libcontainer looks for the root's at each exec, too.
-pub(crate) fn make_places() -> io::Result<()> {
-    for place in [PathBuf::from(STAGE), root(), mounts()] {
-        fs::create_dir_all(&place)?;
-        fs::set_permissions(&place, Permissions::from_mode(0o755))?;
+/// Creates the staging directories, which stay empty on the host. libcontainer also needs the root directory to exist
+/// for each exec.
+pub(crate) fn create_dirs() -> io::Result<()> {
+    for dir in [PathBuf::from(STAGE_DIR), root(), mounts()] {
+        fs::create_dir_all(&dir)?;
+        fs::set_permissions(&dir, Permissions::from_mode(0o755))?;
     }
     Ok(())
 }
 
-/// This process is in the mount namespace of one start until it is dropped.
+/// Guard: this process stays in the temporary mount namespace until it is dropped.
 pub(crate) struct Stage {
-    own: File,
+    original: File,
     directory: PathBuf,
 }
 
 impl Stage {
-    /// Lays out the container whose directory this is.
-    pub(crate) fn set(directory: &Path, start: &StartContainer, users: &Users) -> io::Result<Self> {
-        make_places()?;
-        let stage = Self { own: shared::namespace()?, directory: std::env::current_dir()? };
+    /// Enters a new mount namespace and stages the container in `directory`.
+    pub(crate) fn enter(directory: &Path, start: &StartContainer, users: &UserNamespace) -> io::Result<Self> {
+        create_dirs()?;
+        let stage = Self { original: propagation::open_mount_namespace()?, directory: std::env::current_dir()? };
         unshare(CloneFlags::CLONE_NEWNS)?;
         sys::make_slave_tree()?;
         sys::mount_tmpfs(&mounts(), "mode=755")?;
         mount_root(directory, &start.layers, users)?;
         for staged in &start.staged {
-            lay_out(staged, users)?;
+            stage_mount(staged, users)?;
         }
         Ok(stage)
     }
@@ -57,47 +58,48 @@ impl Stage {
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        let back = setns(&self.own, CloneFlags::CLONE_NEWNS).map_err(io::Error::from);
-        if let Err(error) = back.and_then(|()| std::env::set_current_dir(&self.directory)) {
-            // The agent starts another supervisor, which has the right mounts.
-            super::complain(&format!("pod supervisor cannot return to its mounts: {error}\n"));
+        let restored = setns(&self.original, CloneFlags::CLONE_NEWNS).map_err(io::Error::from);
+        if let Err(error) = restored.and_then(|()| std::env::set_current_dir(&self.directory)) {
+            // The agent starts a new supervisor with the right mounts.
+            super::log_error(&format!("pod supervisor failed to return to its mount namespace: {error}\n"));
             std::process::exit(1);
         }
     }
 }
 
-/// The layers are mapped and not the overlay, which cannot be; what the container writes has its ids on the host.
-fn mount_root(directory: &Path, layers: &[PathBuf], users: &Users) -> io::Result<()> {
+/// An overlay cannot be ID-mapped, so its layers are. Files that the container writes get host IDs.
+fn mount_root(directory: &Path, layers: &[PathBuf], users: &UserNamespace) -> io::Result<()> {
     let mut mapped = Vec::new();
-    for (number, layer) in layers.iter().enumerate() {
-        let at = mounts().join(format!("layer-{number}"));
-        let staged = Staged { source: layer.clone(), at, mapped: Some("the image".to_owned()), ..Staged::default() };
-        lay_out(&staged, users)?;
+    for (index, layer) in layers.iter().enumerate() {
+        let at = mounts().join(format!("layer-{index}"));
+        let staged =
+            StagedMount { source: layer.clone(), at, mapped: Some("the image".to_owned()), ..StagedMount::default() };
+        stage_mount(&staged, users)?;
         mapped.push(staged.at);
     }
     let overlay = overlay::mount_root(directory, &mapped).map_err(|error| {
         io::Error::other(format!("{error}; layers with mapped ids (hostUsers: false) need Linux 5.19 or newer"))
     })?;
-    chown(&overlay, Some(users.first), Some(users.first))?;
+    chown(&overlay, Some(users.first_id), Some(users.first_id))?;
     sys::move_tree(&sys::clone_tree(&overlay)?, &root())?;
     mapped.iter().try_for_each(|layer| sys::detach(layer))
 }
 
-fn lay_out(staged: &Staged, users: &Users) -> io::Result<()> {
+fn stage_mount(staged: &StagedMount, users: &UserNamespace) -> io::Result<()> {
     let tree = sys::clone_tree(&staged.source)?;
     let kind = File::from(tree.try_clone()?).metadata()?.file_type();
-    // A device keeps its owner, as with runc: it is of use to the pod if every user of the host may open it.
-    if let Some(what) = staged.mapped.as_ref().filter(|_| !kind.is_char_device() && !kind.is_block_device()) {
+    // As in runc, a device keeps its owner, so the pod can use it only if it is world-accessible.
+    if let Some(description) = staged.mapped.as_ref().filter(|_| !kind.is_char_device() && !kind.is_block_device()) {
         sys::map_ids(&tree, &users.namespace).map_err(|error| {
             io::Error::other(format!(
-                "{what} ({}) cannot be mounted with mapped ids, as hostUsers: false needs: {error}; its file system or \
+                "{description} ({}) cannot be mounted with mapped ids, as hostUsers: false needs: {error}; its file system or \
                  the node's kernel has no id-mapped mounts (ext4, xfs and btrfs have them, tmpfs from Linux 6.3, NFS not)",
                 staged.source.display()
             ))
         })?;
     }
     if staged.read_only {
-        // What is read-only before the container's namespace is made, its root cannot make writable.
+        // The container's root user cannot undo a read-only flag set before its namespace was created.
         sys::make_read_only(&tree, staged.all_read_only)?;
     }
     match kind.is_dir() {

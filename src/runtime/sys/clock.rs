@@ -1,17 +1,17 @@
-//! CLOCK_BOOTTIME: it goes on while the machine sleeps, and no setting of the calendar moves it.
+//! CLOCK_BOOTTIME: advances during suspend and is unaffected by changes to the wall clock.
 
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
-/// Since the machine was started. A clock that cannot be read is as if all time had passed.
+/// Time since boot. Returns `Duration::MAX` if the clock is unreadable, so that every deadline counts as expired.
 pub(crate) fn boottime() -> Duration {
     clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(Duration::MAX, Duration::from)
 }
 
-/// Sleeps until then, on CLOCK_BOOTTIME. May return early.
-pub(crate) fn sleep_until(at: Duration) {
-    let at = TimeSpec::from_duration(at);
+/// Sleeps until `deadline` on CLOCK_BOOTTIME. May return early.
+pub(crate) fn sleep_until(deadline: Duration) {
+    let deadline = TimeSpec::from_duration(deadline);
     let flags = nix::time::ClockNanosleepFlags::TIMER_ABSTIME;
-    let _ = nix::time::clock_nanosleep(ClockId::CLOCK_BOOTTIME, flags, &at);
+    let _ = nix::time::clock_nanosleep(ClockId::CLOCK_BOOTTIME, flags, &deadline);
 }

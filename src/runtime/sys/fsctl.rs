@@ -1,4 +1,4 @@
-//! Files: atomic writes, locks, extended attributes, opening inside a root.
+//! File helpers: atomic writes, locks, extended attributes, and confined path resolution.
 
 use std::ffi::CString;
 use std::fs::{self, File};
@@ -8,13 +8,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Makes a directory that its owner alone may enter, with those above it, or makes one that is there such a directory: what keeps
-/// Secrets, and the set-user-id programs of images, from other users of the machine. A directory that is everybody's, as `/tmp`,
-/// stays so.
+/// Creates a directory and its parents with mode 0700, or sets an existing directory to that mode. This keeps Secrets
+/// and the setuid binaries of images from other host users. A sticky directory such as `/tmp` is left unchanged.
 ///
 /// # Errors
-/// It cannot be made or changed.
-pub fn private_directory(path: &Path) -> io::Result<()> {
+/// The directory cannot be created or changed.
+pub fn ensure_private_dir(path: &Path) -> io::Result<()> {
     const MODE: u32 = 0o700;
     const STICKY: u32 = 0o1000;
     fs::DirBuilder::new().recursive(true).mode(MODE).create(path)?;
@@ -25,13 +24,13 @@ pub fn private_directory(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(MODE))
 }
 
-/// Writes a file so that a reader, or a power cut, sees the old content or the new, never a part.
+/// Replaces a file atomically, for concurrent readers and across a power cut.
 pub(crate) fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
     replace(path, content, true)
 }
 
-/// Writes a file so that a reader sees the old content or the new, never a part. A power cut may leave it empty.
-pub(crate) fn write_passing(path: &Path, content: &[u8]) -> io::Result<()> {
+/// Replaces a file atomically for concurrent readers, without fsync. A power cut may leave it empty.
+pub(crate) fn write_volatile(path: &Path, content: &[u8]) -> io::Result<()> {
     replace(path, content, false)
 }
 
@@ -46,13 +45,13 @@ fn replace(path: &Path, content: &[u8], sync: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Has the disk keep all that was written to the file system of an open file or directory (syncfs(2)).
-pub(crate) fn sync_file_system(of: &File) -> io::Result<()> {
+/// Flushes the whole file system that contains `file` (syncfs(2)).
+pub(crate) fn sync_file_system(file: &File) -> io::Result<()> {
     // SAFETY: a valid descriptor.
-    if unsafe { libc::syncfs(of.as_raw_fd()) } == 0 { Ok(()) } else { Err(super::os_error("syncfs")) }
+    if unsafe { libc::syncfs(file.as_raw_fd()) } == 0 { Ok(()) } else { Err(super::os_error("syncfs")) }
 }
 
-/// Holds a lock on a file until dropped, against other threads and other processes. Blocks.
+/// Takes a flock(2) lock, blocking. It excludes other threads and processes until the file is dropped.
 pub(crate) fn file_lock(path: &Path, exclusive: bool) -> io::Result<File> {
     let file = fs::OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
     let operation = if exclusive { libc::LOCK_EX } else { libc::LOCK_SH };
@@ -88,35 +87,36 @@ pub(crate) fn get_xattr(path: &Path, name: &str) -> io::Result<Vec<u8>> {
     Ok(value)
 }
 
-/// A path that names what a descriptor has open, wherever it is by now.
-pub(crate) fn by_descriptor(file: &impl AsRawFd) -> PathBuf {
+/// The `/proc/self/fd` path of a descriptor, which stays valid if the file is moved.
+pub(crate) fn proc_fd_path(file: &impl AsRawFd) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
-/// Opens `path` as if `root` were `/`: no link and no `..` leads out (openat2(2), RESOLVE_IN_ROOT).
+/// Opens `path` as if `root` were `/`, so that no symlink or `..` can escape (openat2(2), RESOLVE_IN_ROOT).
 pub(crate) fn open_in_root(root: &impl AsRawFd, path: &Path, flags: i32) -> io::Result<OwnedFd> {
-    resolve(root, path, flags, libc::RESOLVE_IN_ROOT)
+    openat2(root, path, flags, libc::RESOLVE_IN_ROOT)
 }
 
-/// Opens `path` below `root`; a link that leads out is an error, EXDEV (openat2(2), RESOLVE_BENEATH).
+/// Opens `path` beneath `root`; a symlink that escapes fails with EXDEV (openat2(2), RESOLVE_BENEATH).
 pub(crate) fn open_beneath(root: &impl AsRawFd, path: &Path, flags: i32) -> io::Result<OwnedFd> {
-    resolve(root, path, flags, libc::RESOLVE_BENEATH)
+    openat2(root, path, flags, libc::RESOLVE_BENEATH)
 }
 
 /// Opens `path` from `root` without leaving the mount that `root` is on (openat2(2), RESOLVE_NO_XDEV).
 pub(crate) fn open_on_mount(root: &impl AsRawFd, path: &Path, flags: i32) -> io::Result<OwnedFd> {
-    resolve(root, path, flags, libc::RESOLVE_NO_XDEV)
+    openat2(root, path, flags, libc::RESOLVE_NO_XDEV)
 }
 
-/// The working directory has a path from this process's root (getcwd(2)). The C library's function may find another one.
-pub(crate) fn is_below_root() -> io::Result<bool> {
+/// Whether the working directory is reachable from this process's root. Calls getcwd(2) directly, because the libc
+/// function may fall back to finding another path.
+pub(crate) fn cwd_is_below_root() -> io::Result<bool> {
     let mut path = [0u8; libc::PATH_MAX as usize];
     // SAFETY: the buffer is valid for its length.
     let length = unsafe { libc::syscall(libc::SYS_getcwd, path.as_mut_ptr(), path.len()) };
     if length < 0 { Err(io::Error::last_os_error()) } else { Ok(path[0] == b'/') }
 }
 
-pub(super) fn resolve(root: &impl AsRawFd, path: &Path, flags: i32, how_far: u64) -> io::Result<OwnedFd> {
+pub(super) fn openat2(root: &impl AsRawFd, path: &Path, flags: i32, resolve_flags: u64) -> io::Result<OwnedFd> {
     let mut text = path.as_os_str().as_bytes();
     if text.is_empty() {
         text = b".";
@@ -125,7 +125,7 @@ pub(super) fn resolve(root: &impl AsRawFd, path: &Path, flags: i32, how_far: u64
     // SAFETY: open_how is plain data for which all zeroes is valid.
     let mut how: libc::open_how = unsafe { std::mem::zeroed() };
     how.flags = (flags | libc::O_CLOEXEC) as u64;
-    how.resolve = how_far | libc::RESOLVE_NO_MAGICLINKS;
+    how.resolve = resolve_flags | libc::RESOLVE_NO_MAGICLINKS;
     // SAFETY: the path ends in NUL, `how` is valid and its size is given.
     let fd = unsafe {
         libc::syscall(
@@ -149,21 +149,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_private_directory_is_its_owners_alone_also_if_it_was_not() {
+    fn creates_or_restricts_private_directory() {
         let dir = tempfile::tempdir().unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o7777;
         let (old, new) = (dir.path().join("old"), dir.path().join("new/one"));
         fs::create_dir(&old).unwrap();
         fs::set_permissions(&old, fs::Permissions::from_mode(0o755)).unwrap();
         for path in [&old, &new, &new] {
-            private_directory(path).unwrap();
+            ensure_private_dir(path).unwrap();
             assert_eq!(mode(path), 0o700);
         }
         assert_eq!(mode(new.parent().unwrap()), 0o700);
         fs::set_permissions(&old, fs::Permissions::from_mode(0o1777)).unwrap();
-        private_directory(&old).unwrap();
+        ensure_private_dir(&old).unwrap();
         assert_eq!(mode(&old), 0o1777);
         fs::write(dir.path().join("file"), "").unwrap();
-        assert!(private_directory(&dir.path().join("file")).is_err());
+        assert!(ensure_private_dir(&dir.path().join("file")).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! inotify(7), as far as a log reader needs it.
+//! A minimal inotify(7) wrapper.
 
 use std::ffi::CString;
 use std::io;
@@ -6,12 +6,12 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Tells that something below watched paths changed; what it was is not kept.
+/// Signals that a watched directory has changed, without event details.
 #[derive(Debug)]
 pub(crate) struct Inotify(OwnedFd);
 
 impl Inotify {
-    /// A new, non-blocking watcher without watches.
+    /// Creates a non-blocking instance without watches.
     pub(crate) fn new() -> io::Result<Self> {
         // SAFETY: plain flags; the returned descriptor is ours.
         let fd = unsafe { libc::inotify_init1(libc::IN_NONBLOCK | libc::IN_CLOEXEC) };
@@ -22,11 +22,11 @@ impl Inotify {
         Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) }))
     }
 
-    /// Watches a directory: files in it written, created, moved or deleted, and itself deleted.
+    /// Watches a directory for modified, created, moved and deleted files, and for its own deletion.
     pub(crate) fn watch(&self, directory: &Path) -> io::Result<()> {
         let path = CString::new(directory.as_os_str().as_bytes())?;
-        let written = libc::IN_MODIFY | libc::IN_CREATE | libc::IN_MOVED_TO | libc::IN_MOVED_FROM;
-        let mask = written | libc::IN_DELETE | libc::IN_DELETE_SELF;
+        let changes = libc::IN_MODIFY | libc::IN_CREATE | libc::IN_MOVED_TO | libc::IN_MOVED_FROM;
+        let mask = changes | libc::IN_DELETE | libc::IN_DELETE_SELF;
         // SAFETY: the path ends in NUL.
         if unsafe { libc::inotify_add_watch(self.0.as_raw_fd(), path.as_ptr(), mask) } < 0 {
             return Err(super::os_error(format!("watch {}", directory.display())));
@@ -34,7 +34,7 @@ impl Inotify {
         Ok(())
     }
 
-    /// Forgets what has happened so far. `WouldBlock` when nothing had.
+    /// Discards pending events. Fails with `WouldBlock` if there are none.
     pub(crate) fn drain(&self) -> io::Result<()> {
         let mut buffer = [0u8; 4096];
         // SAFETY: the buffer is valid for its length.

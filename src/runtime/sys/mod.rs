@@ -2,61 +2,61 @@
 
 #![allow(unsafe_code, reason = "system calls that nix lacks: this module is their safe wrapper")]
 
-mod arguments;
 mod clock;
-mod frame;
 mod fsctl;
 mod inotify;
 mod kernel;
 mod memory;
 mod mounts;
-mod names;
+mod nss;
+mod packet;
 mod page;
 mod pipes;
 mod priority;
 mod process;
+mod proctitle;
 mod readiness;
 mod remove;
-mod resend;
 mod sockets;
+mod tcp_rto;
 mod terminal;
-mod users;
+mod userns;
 
-pub(crate) use arguments::show_as;
 pub(crate) use clock::{boottime, sleep_until};
-pub use frame::{ask_link, send_frame};
-pub use fsctl::private_directory;
+pub use fsctl::ensure_private_dir;
 pub(crate) use fsctl::{
-    by_descriptor, file_lock, get_xattr, is_below_root, open_beneath, open_in_root, open_on_mount, set_xattr,
-    sync_file_system, write_atomic, write_passing,
+    cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
+    sync_file_system, write_atomic, write_volatile,
 };
 pub(crate) use inotify::Inotify;
 #[cfg(test)]
-pub(crate) use kernel::has_call;
-pub(crate) use kernel::missing_calls;
-pub(crate) use memory::keep_freed;
+pub(crate) use kernel::has_syscall;
+pub(crate) use kernel::missing_syscalls;
+pub(crate) use memory::set_purge_delay;
 pub use mounts::mounts_below;
 pub(crate) use mounts::{
-    bind_file, bind_open, clone_tree, detach, is_mount_point, is_shared_mount, make_harmless, make_private,
-    make_shared, make_slave_tree, mount_tmpfs, mounts_of_others, move_tree, self_bind, unmount_below,
+    bind_fd, bind_file, clone_tree, detach, is_mount_point, is_shared_mount, make_private, make_shared,
+    make_slave_tree, mount_tmpfs, move_tree, other_agent_mounts, remount_noexec, self_bind, unmount_below,
 };
-pub(crate) use names::resolve_without_modules;
-pub(crate) use page::{Page, wait_while, wake};
-pub(crate) use pipes::{readable, splice};
-pub(crate) use priority::{hurry, real_time};
+pub(crate) use nss::disable_nss_modules;
+pub use packet::{exchange_frames, send_frame};
+pub(crate) use page::{SharedPage, futex_wait, futex_wake};
+pub(crate) use pipes::{bytes_available, splice};
+pub(crate) use priority::{set_nice, set_real_time};
 pub(crate) use process::{
-    PidFd, Waited, become_subreaper, children, ended_child, has_live_thread, kill_pid, session_of, start_time,
+    ExitInfo, PidFd, become_subreaper, children, has_live_thread, kill_pid, peek_exited_child, session_of, start_time,
     state_of, wait_child,
 };
+pub(crate) use proctitle::set_process_title;
 pub(crate) use readiness::register;
 pub(crate) use remove::remove_tree;
-pub use resend::resend_soon;
 pub(crate) use sockets::{bind_listener, connect_path, loopback_up, recv_with_fds, send_with_fds};
+pub use tcp_rto::cap_tcp_rto;
 pub(crate) use terminal::set_terminal_size;
-pub(crate) use users::{make_read_only, map_ids, owner_of};
+pub(crate) use userns::{make_read_only, map_ids, owning_user_namespace};
 
-/// The last operating system error with what was being done.
-pub(crate) fn os_error(what: impl std::fmt::Display) -> std::io::Error {
+/// The last OS error, prefixed with the failed operation.
+pub(crate) fn os_error(operation: impl std::fmt::Display) -> std::io::Error {
     let error = std::io::Error::last_os_error();
-    std::io::Error::new(error.kind(), format!("{what}: {error}"))
+    std::io::Error::new(error.kind(), format!("{operation}: {error}"))
 }

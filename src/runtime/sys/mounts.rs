@@ -1,4 +1,4 @@
-//! Mounts of the agent and of a supervisor.
+//! Mount helpers for the agent and supervisors.
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::collections::HashSet;
@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 const NONE: Option<&str> = None;
 
-fn context(what: &str, path: &Path) -> impl FnOnce(nix::Error) -> io::Error {
-    let text = format!("{what} {}", path.display());
+fn context(operation: &str, path: &Path) -> impl FnOnce(nix::Error) -> io::Error {
+    let text = format!("{operation} {}", path.display());
     move |error| {
         let error = io::Error::from(error);
         io::Error::new(error.kind(), format!("{text}: {error}"))
@@ -27,14 +27,14 @@ fn unescape(field: &str) -> String {
     field.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\")
 }
 
-/// The path without links, as mountinfo has it; what does not exist of it stays as it is.
-pub(crate) fn real(path: &Path) -> PathBuf {
-    let found = path.ancestors().find_map(|above| Some((above, fs::canonicalize(above).ok()?)));
+/// Resolves the symlinks in the existing part of `path`, to match mountinfo. The rest is kept as it is.
+pub(crate) fn canonicalize_existing(path: &Path) -> PathBuf {
+    let found = path.ancestors().find_map(|ancestor| Some((ancestor, fs::canonicalize(ancestor).ok()?)));
     match found {
-        Some((above, real)) => match path.strip_prefix(above) {
-            // Joined with nothing, a path would end in a slash.
-            Ok(rest) if rest.as_os_str().is_empty() => real,
-            Ok(rest) => real.join(rest),
+        Some((ancestor, resolved)) => match path.strip_prefix(ancestor) {
+            // Joining an empty path would add a trailing slash.
+            Ok(rest) if rest.as_os_str().is_empty() => resolved,
+            Ok(rest) => resolved.join(rest),
             Err(_) => path.to_owned(),
         },
         None => path.to_owned(),
@@ -43,7 +43,7 @@ pub(crate) fn real(path: &Path) -> PathBuf {
 
 /// All mount points at or below one of `paths` in this mount namespace, in the order they were made.
 fn mount_points_below(paths: &[&Path]) -> io::Result<Vec<PathBuf>> {
-    let paths: Vec<PathBuf> = paths.iter().map(|path| real(path)).collect();
+    let paths: Vec<PathBuf> = paths.iter().map(|path| canonicalize_existing(path)).collect();
     let text = fs::read_to_string("/proc/self/mountinfo")?;
     Ok(text
         .lines()
@@ -53,54 +53,54 @@ fn mount_points_below(paths: &[&Path]) -> io::Result<Vec<PathBuf>> {
         .collect())
 }
 
-/// Where something is mounted below a directory, not at it.
+/// The mount points strictly below a directory.
 ///
 /// # Errors
-/// The kernel does not say what is mounted.
+/// The mount table cannot be read.
 pub fn mounts_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let own = real(directory);
-    Ok(mount_points_below(&[directory])?.into_iter().filter(|point| *point != own).collect())
+    let root = canonicalize_existing(directory);
+    Ok(mount_points_below(&[directory])?.into_iter().filter(|point| *point != root).collect())
 }
 
-/// Something is mounted exactly there. Asks for this one place only: the table of all mounts grows with the machine's pods.
+/// Uses statx rather than the mount table, which grows with the number of pods.
 pub(crate) fn is_mount_point(path: &Path) -> bool {
     let Ok(path) = CString::new(path.as_os_str().as_bytes()) else {
         return false;
     };
     // SAFETY: statx is plain data for which all zeroes is valid.
     let mut found: libc::statx = unsafe { std::mem::zeroed() };
-    // A file server that does not answer is not asked.
+    // Do not contact a file server, which may be unresponsive.
     let flags = libc::AT_NO_AUTOMOUNT | libc::AT_STATX_DONT_SYNC;
     // SAFETY: the path ends in NUL, and the structure is valid.
     let result = unsafe { libc::statx(libc::AT_FDCWD, path.as_ptr(), flags, 0, &mut found) };
     result == 0 && found.stx_attributes & libc::STATX_ATTR_MOUNT_ROOT as u64 != 0
 }
 
-/// What is mounted exactly at `path`, last, is shared with other mount namespaces.
+/// Whether the topmost mount at exactly `path` has shared propagation.
 pub(crate) fn is_shared_mount(path: &Path) -> io::Result<bool> {
-    let path = real(path);
+    let path = canonicalize_existing(path);
     let text = fs::read_to_string("/proc/self/mountinfo")?;
-    let at = |line: &&str| line.split(' ').nth(4).is_some_and(|field| Path::new(&unescape(field)) == path);
-    let last = text.lines().rfind(at);
-    // The optional fields stand before a single "-".
+    let matches_path = |line: &&str| line.split(' ').nth(4).is_some_and(|field| Path::new(&unescape(field)) == path);
+    let last = text.lines().rfind(matches_path);
+    // The optional fields end at a single "-".
     Ok(last.is_some_and(|line| {
         line.split(' ').skip(6).take_while(|field| *field != "-").any(|field| field.starts_with("shared:"))
     }))
 }
 
-/// What other agents of this machine have mounted for their pods, by the pair of mounts that each of them makes.
-pub(crate) fn mounts_of_others(pods: &Path, pins: &Path) -> io::Result<Vec<PathBuf>> {
+/// The pod and pin mounts of other agents on this host, recognized as sibling mounts with the same names as ours.
+pub(crate) fn other_agent_mounts(pods: &Path, pins: &Path) -> io::Result<Vec<PathBuf>> {
     let (Some(pods_name), Some(pins_name)) = (pods.file_name(), pins.file_name()) else {
         return Ok(Vec::new());
     };
     let all: HashSet<PathBuf> = mount_points_below(&[Path::new("/")])?.into_iter().collect();
-    let own = real(pods);
+    let own = canonicalize_existing(pods);
     let others = all.iter().filter(|point| point.file_name() == Some(pods_name) && **point != own);
     let pairs = others.map(|point| [point.clone(), point.with_file_name(pins_name)]);
     Ok(pairs.filter(|[_, pins]| all.contains(pins)).flatten().collect())
 }
 
-/// Mounts a directory on itself, so that it is a mount of its own. `false`: it was one already.
+/// Bind-mounts a directory onto itself. Returns false if it was already a mount point.
 pub(crate) fn self_bind(path: &Path) -> io::Result<bool> {
     if is_mount_point(path) {
         return Ok(false);
@@ -109,23 +109,23 @@ pub(crate) fn self_bind(path: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// New mounts below `path` reach the mount namespaces copied from this one.
+/// New mounts below `path` propagate to mount namespaces copied from this one.
 pub(crate) fn make_shared(path: &Path) -> io::Result<()> {
     mount(NONE, path, NONE, MsFlags::MS_SHARED, NONE).map_err(context("share", path))
 }
 
-/// From what is mounted at `path`, without what is mounted below, nothing is run and no device is opened.
-pub(crate) fn make_harmless(path: &Path) -> io::Result<()> {
+/// Remounts `path`, not recursively, with nosuid, nodev and noexec.
+pub(crate) fn remount_noexec(path: &Path) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(NONE, path, NONE, MsFlags::MS_REMOUNT | MsFlags::MS_BIND | flags, NONE).map_err(context("remount", path))
 }
 
-/// Mounts below `path` stay here.
+/// Disables mount propagation at `path`.
 pub(crate) fn make_private(path: &Path) -> io::Result<()> {
     mount(NONE, path, NONE, MsFlags::MS_PRIVATE, NONE).map_err(context("make private", path))
 }
 
-/// Mounts arrive here but none leaves, for all of this mount namespace.
+/// Makes all mounts of this namespace slaves: they receive propagation but send none.
 pub(crate) fn make_slave_tree() -> io::Result<()> {
     let root = Path::new("/");
     mount(NONE, root, NONE, MsFlags::MS_SLAVE | MsFlags::MS_REC, NONE).map_err(context("make slave", root))
@@ -137,13 +137,13 @@ pub(crate) fn bind_file(source: &Path, target: &Path) -> io::Result<()> {
     mount(Some(source), target, NONE, MsFlags::MS_BIND, NONE).map_err(context("bind", target))
 }
 
-/// A fresh tmpfs.
+/// Mounts a new tmpfs with nosuid, nodev and noexec.
 pub(crate) fn mount_tmpfs(target: &Path, options: &str) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("tmpfs"), target, Some("tmpfs"), flags, Some(options)).map_err(context("mount tmpfs on", target))
 }
 
-/// Unmounts with all that is mounted below; what is still used goes when its last user goes.
+/// Lazily unmounts `path` and its submounts (MNT_DETACH). Succeeds if nothing is mounted there.
 pub(crate) fn detach(path: &Path) -> io::Result<()> {
     match umount2(path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
         Ok(()) | Err(nix::Error::EINVAL | nix::Error::ENOENT) => Ok(()),
@@ -163,8 +163,8 @@ pub(crate) fn unmount_below(paths: &[&Path]) -> io::Result<()> {
     }
 }
 
-/// Binds what a descriptor has open to `target`, without what is mounted below it. Mounts below either do not reach the other.
-pub(crate) fn bind_open(source: &OwnedFd, target: &Path) -> io::Result<()> {
+/// Bind-mounts an open file or directory at `target`, non-recursively and with private propagation.
+pub(crate) fn bind_fd(source: &OwnedFd, target: &Path) -> io::Result<()> {
     let source = PathBuf::from(format!("/proc/self/fd/{}", source.as_raw_fd()));
     mount(Some(&source), target, NONE, MsFlags::MS_BIND, NONE).map_err(context("bind", target))?;
     make_private(target)
@@ -183,7 +183,7 @@ pub(crate) fn clone_tree(path: &Path) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
-/// Attaches what [`clone_tree`] gave at `path`.
+/// Attaches a tree from [`clone_tree`] at `path` (move_mount(2)).
 pub(crate) fn move_tree(tree: &OwnedFd, path: &Path) -> io::Result<()> {
     const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 4;
     let c_path = CString::new(path.as_os_str().as_bytes())?;
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_a_mount_point_or_not_also_by_a_link() {
+    fn detects_mount_points_also_through_symlinks() {
         let dir = tempfile::tempdir().unwrap();
         let (mounted, link) = (dir.path().join("mounted"), dir.path().join("link"));
         fs::create_dir(&mounted).unwrap();
@@ -222,21 +222,21 @@ mod tests {
     }
 
     #[test]
-    fn other_agents_are_known_by_their_mounts() {
+    fn finds_mounts_of_other_agents() {
         let dir = tempfile::tempdir().unwrap();
         let home = fs::canonicalize(dir.path()).unwrap();
         for name in ["n1/pods", "n1/pins", "n2/pods", "n2/pins", "other/pods"] {
             fs::create_dir_all(home.join(name)).unwrap();
             self_bind(&home.join(name)).unwrap();
         }
-        let mut found = mounts_of_others(&home.join("n1/pods"), &home.join("n1/pins")).unwrap();
+        let mut found = other_agent_mounts(&home.join("n1/pods"), &home.join("n1/pins")).unwrap();
         unmount_below(&[&home]).unwrap();
         found.retain(|point| point.starts_with(&home));
         assert_eq!(found, [home.join("n2/pods"), home.join("n2/pins")]);
     }
 
     #[test]
-    fn links_are_resolved_as_far_as_there_is_something() {
+    fn resolves_symlinks_in_existing_prefix() {
         let dir = tempfile::tempdir().unwrap();
         let home = fs::canonicalize(dir.path()).unwrap();
         fs::create_dir(home.join("there")).unwrap();
@@ -244,7 +244,7 @@ mod tests {
         for (path, expected) in
             [("link", "there"), ("link/new/one", "there/new/one"), ("there", "there"), ("none", "none")]
         {
-            assert_eq!(real(&home.join(path)).as_os_str(), home.join(expected).as_os_str(), "{path}");
+            assert_eq!(canonicalize_existing(&home.join(path)).as_os_str(), home.join(expected).as_os_str(), "{path}");
         }
     }
 }

@@ -4,18 +4,17 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
-/// A process's end, as wait(2) gives it.
+/// A process's exit status from wait(2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Waited {
-    /// Which process.
+pub(crate) struct ExitInfo {
     pub pid: i32,
     /// Its exit code, or 128 + signal.
     pub code: i32,
-    /// The signal that ended it.
+    /// The terminating signal, if any.
     pub signal: Option<i32>,
 }
 
-impl Waited {
+impl ExitInfo {
     fn from_status(pid: i32, status: i32) -> Self {
         if libc::WIFSIGNALED(status) {
             let signal = libc::WTERMSIG(status);
@@ -26,12 +25,12 @@ impl Waited {
     }
 }
 
-/// A stable handle on one process: never means another one after the pid is reused.
+/// A process handle that is safe against PID reuse.
 #[derive(Debug)]
 pub(crate) struct PidFd(OwnedFd);
 
 impl PidFd {
-    /// Opens the process `pid` if it is still the one that began at `start_time` (clock ticks since boot).
+    /// Opens the process `pid` if its start time is `start_time` (clock ticks since boot).
     pub(crate) fn open(pid: i32, start_time: u64) -> Option<Self> {
         // SAFETY: pidfd_open takes plain integers and returns a new descriptor or -1.
         let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
@@ -42,7 +41,7 @@ impl PidFd {
         (self::start_time(pid) == Some(start_time)).then_some(handle)
     }
 
-    /// Sends a signal; an ended process is no error.
+    /// Sends a signal. Errors, such as an exited process, are ignored.
     pub(crate) fn kill(&self, signal: i32) {
         // SAFETY: plain integers and a null siginfo, as pidfd_send_signal(2) allows.
         unsafe {
@@ -70,7 +69,8 @@ fn stat_fields(pid: i32) -> Option<Vec<String>> {
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
 
-/// When a process began, in clock ticks since boot (proc(5), field 22). With the pid it names a process for good.
+/// The start time of a process in clock ticks since boot (proc(5), field 22). Together with the PID it identifies a
+/// process uniquely.
 pub(crate) fn start_time(pid: i32) -> Option<u64> {
     stat_fields(pid)?.get(19)?.parse().ok()
 }
@@ -88,7 +88,6 @@ pub(crate) fn has_live_thread(pid: i32, start_time: u64) -> bool {
     started.and_then(|ticks| ticks.parse().ok()) == Some(start_time) && (state != Some("Z") || threads != Some("1"))
 }
 
-/// The session of a process.
 pub(crate) fn session_of(pid: i32) -> Option<i32> {
     stat_fields(pid)?.get(3)?.parse().ok()
 }
@@ -105,8 +104,8 @@ pub(crate) fn children() -> Vec<i32> {
         .collect()
 }
 
-/// A child that has ended and is not reaped yet, if there is one. It stays as it is.
-pub(crate) fn ended_child() -> Option<Waited> {
+/// Returns an exited child, if there is one, without reaping it.
+pub(crate) fn peek_exited_child() -> Option<ExitInfo> {
     // SAFETY: siginfo_t is plain data for which all zeroes is valid.
     let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
     let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT | libc::__WALL;
@@ -117,17 +116,17 @@ pub(crate) fn ended_child() -> Option<Waited> {
     // SAFETY: waitid fills in these fields; all zeroes means that there is none.
     let (pid, status) = unsafe { (info.si_pid(), info.si_status()) };
     (pid > 0).then_some(match info.si_code {
-        libc::CLD_EXITED => Waited { pid, code: status, signal: None },
-        _ => Waited { pid, code: 128 + status, signal: Some(status) },
+        libc::CLD_EXITED => ExitInfo { pid, code: status, signal: None },
+        _ => ExitInfo { pid, code: 128 + status, signal: Some(status) },
     })
 }
 
-/// Reaps a child that has ended: one pid, or any with -1. `None` when there is none (yet).
-pub(crate) fn wait_child(pid: i32) -> Option<Waited> {
+/// Reaps the exited child `pid`, or any with -1, without blocking. Returns `None` if there is none.
+pub(crate) fn wait_child(pid: i32) -> Option<ExitInfo> {
     let mut status = 0;
     // SAFETY: waitpid writes the status through a valid pointer.
     let reaped = unsafe { libc::waitpid(pid, &mut status, libc::WNOHANG | libc::__WALL) };
-    (reaped > 0).then(|| Waited::from_status(reaped, status))
+    (reaped > 0).then(|| ExitInfo::from_status(reaped, status))
 }
 
 /// Sends a signal to a pid, which must be known to be unreaped.
@@ -138,7 +137,7 @@ pub(crate) fn kill_pid(pid: i32, signal: i32) {
     }
 }
 
-/// Orphans below this process become its children.
+/// Makes orphaned descendants reparent to this process.
 pub(crate) fn become_subreaper() -> io::Result<()> {
     // SAFETY: plain integers.
     if unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) } == -1 {
@@ -154,12 +153,12 @@ mod tests {
     use nix::sys::wait::{Id, WaitPidFlag, waitid};
 
     #[test]
-    fn knows_itself() {
-        let me = std::process::id() as i32;
-        let start = start_time(me).unwrap();
-        assert!(PidFd::open(me, start).is_some());
-        assert!(PidFd::open(me, start + 1).is_none());
-        assert!(session_of(me).is_some());
+    fn pidfd_open_checks_start_time() {
+        let pid = std::process::id() as i32;
+        let start = start_time(pid).unwrap();
+        assert!(PidFd::open(pid, start).is_some());
+        assert!(PidFd::open(pid, start + 1).is_none());
+        assert!(session_of(pid).is_some());
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Removal of directory trees that a container or an image has shaped.
+//! Removes untrusted directory trees, created by a container or an image.
 
-use super::fsctl::{by_descriptor, resolve};
+use super::fsctl::{openat2, proc_fd_path};
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
@@ -34,18 +34,18 @@ pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
         if current.metadata()?.ino() != level.parent_inode {
             return Err(io::Error::other(format!("{} changed while it was being removed", path.display())));
         }
-        fs::remove_dir(by_descriptor(&current).join(&level.name))?;
+        fs::remove_dir(proc_fd_path(&current).join(&level.name))?;
         levels.pop();
     }
     Ok(())
 }
 
-/// Makes the subdirectory `name` the current one, and removes all of its entries but directories.
+/// Enters the subdirectory `name` and removes all its entries except directories.
 fn descend(current: &mut File, name: OsString) -> io::Result<Level> {
     let parent_inode = current.metadata()?.ino();
     *current = open(current, &name)?;
     let mut subdirectories = Vec::new();
-    for entry in fs::read_dir(by_descriptor(current))? {
+    for entry in fs::read_dir(proc_fd_path(current))? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             subdirectories.push(entry.file_name());
@@ -58,7 +58,7 @@ fn descend(current: &mut File, name: OsString) -> io::Result<Level> {
 
 fn open(directory: &File, name: &OsStr) -> io::Result<File> {
     let restrictions = libc::RESOLVE_NO_XDEV | libc::RESOLVE_NO_SYMLINKS;
-    match resolve(directory, Path::new(name), libc::O_PATH | libc::O_DIRECTORY, restrictions) {
+    match openat2(directory, Path::new(name), libc::O_PATH | libc::O_DIRECTORY, restrictions) {
         Err(error) if error.raw_os_error() == Some(libc::EXDEV) => {
             Err(io::Error::new(io::ErrorKind::ResourceBusy, format!("directory {name:?} is still a mount point")))
         }
@@ -73,11 +73,11 @@ mod tests {
     use crate::sys;
 
     #[test]
-    fn depth_costs_no_stack() {
+    fn removes_deep_tree_with_small_stack() {
         let dir = tempfile::tempdir().unwrap();
         let mut current = File::open(dir.path()).unwrap();
         for _ in 0..3000 {
-            fs::create_dir(by_descriptor(&current).join("d")).unwrap();
+            fs::create_dir(proc_fd_path(&current).join("d")).unwrap();
             current = open(&current, OsStr::new("d")).unwrap();
         }
         drop(current);
@@ -95,10 +95,10 @@ mod tests {
         fs::create_dir(&volume).unwrap();
         fs::write(volume.join("data"), "").unwrap();
         std::os::unix::fs::symlink(&volume, pod.join("linked")).unwrap();
-        sys::bind_open(&File::open(&volume).unwrap().into(), &pod.join("mounted")).unwrap();
-        let refused = remove_tree(&pod);
+        sys::bind_fd(&File::open(&volume).unwrap().into(), &pod.join("mounted")).unwrap();
+        let result = remove_tree(&pod);
         sys::detach(&pod.join("mounted")).unwrap();
-        assert!(refused.unwrap_err().to_string().contains("still a mount point"));
+        assert!(result.unwrap_err().to_string().contains("still a mount point"));
         remove_tree(&pod).unwrap();
         assert!(!pod.exists() && volume.join("data").exists());
     }

@@ -8,13 +8,13 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
-/// Most descriptors in one message.
-const MOST_FDS: usize = 4;
+/// Maximum descriptors in one message.
+const MAX_FDS: usize = 4;
 
-/// `path` by way of an open directory, so that it fits into a socket address (108 bytes) however deep it is.
-fn short(path: &Path) -> io::Result<(File, PathBuf)> {
+/// Rewrites `path` through an open directory, so that it fits into a socket address (108 bytes) however long it is.
+fn short_path(path: &Path) -> io::Result<(File, PathBuf)> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-        return Err(io::Error::other(format!("{} is no socket path", path.display())));
+        return Err(io::Error::other(format!("{} is not a valid socket path", path.display())));
     };
     let directory = File::open(parent)?;
     let short = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name);
@@ -23,19 +23,19 @@ fn short(path: &Path) -> io::Result<(File, PathBuf)> {
 
 /// Listens at `path`, replacing a stale socket.
 pub(crate) fn bind_listener(path: &Path) -> io::Result<UnixListener> {
-    let (_directory, short) = short(path)?;
+    let (_directory, short) = short_path(path)?;
     let _ = std::fs::remove_file(&short);
     UnixListener::bind(short)
 }
 
 /// Connects to the socket at `path`.
 pub(crate) fn connect_path(path: &Path) -> io::Result<UnixStream> {
-    let (_directory, short) = short(path)?;
+    let (_directory, short) = short_path(path)?;
     UnixStream::connect(short)
 }
 
-/// Sends bytes, the descriptors with the first of them. Never waits: a full socket is `WouldBlock`. Gives how many
-/// bytes went.
+/// Sends bytes, with the descriptors attached to the first, and returns the number sent. Never blocks: a full socket
+/// gives `WouldBlock`.
 pub(crate) fn send_with_fds(socket: &impl AsRawFd, bytes: &[u8], fds: &[RawFd]) -> io::Result<usize> {
     let rights = [ControlMessage::ScmRights(fds)];
     let control: &[ControlMessage<'_>] = if fds.is_empty() { &[] } else { &rights };
@@ -43,9 +43,9 @@ pub(crate) fn send_with_fds(socket: &impl AsRawFd, bytes: &[u8], fds: &[RawFd]) 
     Ok(sendmsg::<UnixAddr>(socket.as_raw_fd(), &[IoSlice::new(bytes)], control, flags, None)?)
 }
 
-/// Receives bytes and the descriptors that came with them. 0 bytes: the other side closed. Never waits.
+/// Receives bytes and any attached descriptors, without blocking. Zero bytes means that the peer has closed.
 pub(crate) fn recv_with_fds(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
-    let mut space = cmsg_space!([RawFd; MOST_FDS]);
+    let mut space = cmsg_space!([RawFd; MAX_FDS]);
     let mut slices = [IoSliceMut::new(buffer)];
     let flags = MsgFlags::MSG_CMSG_CLOEXEC | MsgFlags::MSG_DONTWAIT;
     let message = recvmsg::<UnixAddr>(socket.as_raw_fd(), &mut slices, Some(&mut space), flags)?;

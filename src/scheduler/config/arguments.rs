@@ -1,68 +1,68 @@
-//! What plugins are told (`pluginConfig`), and what they do untold.
+//! Plugin arguments (`pluginConfig`) and their defaults.
 
-use crate::amounts::Which;
-use crate::rules::{Scoring, Strategy};
+use crate::amounts::ResourceName;
+use crate::plugins::{Scoring, Strategy};
 use k8s_openapi::api::core::v1::{NodeAffinity, TopologySpreadConstraint};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-/// Most points of a shape, as upstream counts them; nodes get up to 100.
-const SHAPE_MOST: i64 = 10;
+/// Maximum score in a shape, as upstream. It is scaled to node scores of up to 100.
+const MAX_SHAPE_SCORE: i64 = 10;
 
-/// All that one profile tells its plugins.
+/// The plugin arguments of one profile.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Arguments {
-    /// `NodeResourcesFit`: these are not counted. A name that ends with `/` stands for its group.
+pub struct PluginArgs {
+    /// `NodeResourcesFit`: resources to ignore. A name that ends with `/` matches its whole group.
     pub ignored: Vec<String>,
-    /// `NodeResourcesFit`: which nodes are preferred.
+    /// `NodeResourcesFit`: the scoring strategy.
     pub scoring: Scoring,
-    /// `NodeResourcesBalancedAllocation`: what is to be used alike; cpu and memory when empty.
-    pub balanced: Vec<Which>,
-    /// `NodeAffinity`: what every pod asks for besides its own.
+    /// `NodeResourcesBalancedAllocation`: resources to balance; CPU and memory if empty.
+    pub balanced: Vec<ResourceName>,
+    /// `NodeAffinity`: affinity added to every pod.
     pub added_affinity: Option<NodeAffinity>,
-    /// `PodTopologySpread`: the constraints of pods without any; upstream's when absent.
+    /// `PodTopologySpread`: constraints for pods that set none; upstream's defaults if `None`.
     pub spread: Option<Vec<TopologySpreadConstraint>>,
     /// `InterPodAffinity`.
     pub affinity: AffinityWeights,
-    /// `DefaultPreemption`: nodes that are looked at for victims at least.
-    pub candidates: Candidates,
+    /// `DefaultPreemption`: the minimum number of candidate nodes.
+    pub candidates: CandidateLimits,
 }
 
-/// How much the wishes of pods that are there already count for those that come.
+/// How the terms of existing pods affect the score of an incoming pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AffinityWeights {
-    /// Their required affinity.
+    /// `hardPodAffinityWeight`.
     pub required: i64,
-    /// Their preferences count for pods with terms of their own only.
-    pub ignores_others: bool,
+    /// `ignorePreferredTermsOfExistingPods`: existing pods' preferences count only for incoming pods that have terms of
+    /// their own.
+    pub ignore_existing_preferred: bool,
 }
 
 impl Default for AffinityWeights {
     fn default() -> Self {
-        Self { required: 1, ignores_others: false }
+        Self { required: 1, ignore_existing_preferred: false }
     }
 }
 
-/// A part of all nodes, and a number.
+/// How many preemption candidates to look for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Candidates {
-    /// Hundredths of all nodes.
+pub struct CandidateLimits {
+    /// `minCandidateNodesPercentage`.
     pub percent: usize,
-    /// So many, however few nodes there are.
-    pub least: usize,
+    /// `minCandidateNodesAbsolute`.
+    pub min: usize,
 }
 
-impl Default for Candidates {
+impl Default for CandidateLimits {
     fn default() -> Self {
-        Self { percent: 10, least: 100 }
+        Self { percent: 10, min: 100 }
     }
 }
 
-impl Candidates {
-    /// Of so many nodes.
-    pub fn of(self, nodes: usize) -> usize {
-        (nodes.saturating_mul(self.percent) / 100).max(self.least)
+impl CandidateLimits {
+    pub fn for_cluster(self, nodes: usize) -> usize {
+        (nodes.saturating_mul(self.percent) / 100).max(self.min)
     }
 }
 
@@ -139,7 +139,7 @@ struct PreemptionArgs {
     min_candidate_nodes_absolute: Option<i64>,
 }
 
-/// Volumes are waited for as long as it takes.
+/// `bindTimeoutSeconds` is accepted and ignored: volume binding has no timeout.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 struct VolumeArgs {
@@ -147,7 +147,7 @@ struct VolumeArgs {
     _bind_timeout_seconds: IgnoredAny,
 }
 
-fn read<T: for<'de> Deserialize<'de>>(args: &Value) -> Result<T, String> {
+fn parse_args<T: for<'de> Deserialize<'de>>(args: &Value) -> Result<T, String> {
     let mut args = args.clone();
     if let Some(fields) = args.as_object_mut() {
         fields.remove("apiVersion");
@@ -159,17 +159,17 @@ fn read<T: for<'de> Deserialize<'de>>(args: &Value) -> Result<T, String> {
     serde_json::from_value(args).map_err(|error| error.to_string())
 }
 
-fn within(name: &str, number: i64, least: i64, most: i64) -> Result<i64, String> {
-    let outside = || format!("{name}: {number} lies outside of {least} to {most}");
-    (least..=most).contains(&number).then_some(number).ok_or_else(outside)
+fn check_range(name: &str, number: i64, min: i64, max: i64) -> Result<i64, String> {
+    let out_of_range = || format!("{name}: {number} is not between {min} and {max}");
+    (min..=max).contains(&number).then_some(number).ok_or_else(out_of_range)
 }
 
-fn resources(specs: &[ResourceSpec]) -> Result<Vec<(Which, i64)>, String> {
-    let one = |spec: &ResourceSpec| {
-        let weight = within("resources.weight", spec.weight, 0, 100)?.max(1);
-        Ok((Which::named(&spec.name), weight))
+fn resources(specs: &[ResourceSpec]) -> Result<Vec<(ResourceName, i64)>, String> {
+    let parse = |spec: &ResourceSpec| {
+        let weight = check_range("resources.weight", spec.weight, 0, 100)?.max(1);
+        Ok((ResourceName::from_name(&spec.name), weight))
     };
-    specs.iter().map(one).collect()
+    specs.iter().map(parse).collect()
 }
 
 fn scoring(file: &StrategyFile) -> Result<Scoring, String> {
@@ -179,13 +179,13 @@ fn scoring(file: &StrategyFile) -> Result<Scoring, String> {
         "RequestedToCapacityRatio" => Strategy::RequestedToCapacityRatio(shape(file)?),
         other => {
             return Err(format!(
-                "scoringStrategy.type: {other:?} is none of LeastAllocated, MostAllocated, RequestedToCapacityRatio"
+                "scoringStrategy.type: {other:?} is not one of LeastAllocated, MostAllocated, RequestedToCapacityRatio"
             ));
         }
     };
     let resources = resources(&file.resources)?;
-    let usual = Scoring::default();
-    Ok(Scoring { strategy, resources: if resources.is_empty() { usual.resources } else { resources } })
+    let default = Scoring::default();
+    Ok(Scoring { strategy, resources: if resources.is_empty() { default.resources } else { resources } })
 }
 
 fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, String> {
@@ -196,12 +196,12 @@ fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, String> {
     }
     let mut shape: Vec<(i64, i64)> = Vec::new();
     for point in points {
-        let used = within(&format!("{name}.utilization"), point.utilization, 0, 100)?;
-        let score = within(&format!("{name}.score"), point.score, 0, SHAPE_MOST)?;
+        let used = check_range(&format!("{name}.utilization"), point.utilization, 0, 100)?;
+        let score = check_range(&format!("{name}.score"), point.score, 0, MAX_SHAPE_SCORE)?;
         if shape.last().is_some_and(|(before, _)| *before >= used) {
             return Err(format!("{name}: utilization values must be sorted in increasing order"));
         }
-        shape.push((used, score * (crate::rules::BEST / SHAPE_MOST)));
+        shape.push((used, score * (crate::plugins::MAX_NODE_SCORE / MAX_SHAPE_SCORE)));
     }
     Ok(shape)
 }
@@ -209,62 +209,58 @@ fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, String> {
 fn constraints(args: SpreadArgs) -> Result<Option<Vec<TopologySpreadConstraint>>, String> {
     match args.defaulting_type.as_str() {
         "" | "System" if args.default_constraints.is_empty() => Ok(None),
-        "" | "System" => {
-            Err("defaultConstraints: are for the defaultingType List, and take its place of System".to_owned())
-        }
-        "List" if args.default_constraints.iter().any(|one| one.label_selector.is_some()) => {
-            Err("defaultConstraints.labelSelector: must be empty: it follows from a pod's Services and workload".into())
+        "" | "System" => Err("defaultConstraints: requires defaultingType List instead of System".to_owned()),
+        "List" if args.default_constraints.iter().any(|constraint| constraint.label_selector.is_some()) => {
+            Err("defaultConstraints.labelSelector: must be empty; it is derived from the pod's Services and workload"
+                .into())
         }
         "List" => Ok(Some(args.default_constraints)),
-        other => Err(format!("defaultingType: {other:?} is none of System, List")),
+        other => Err(format!("defaultingType: {other:?} is not one of System, List")),
     }
 }
 
-impl Arguments {
-    /// Takes what one plugin is told.
+impl PluginArgs {
+    /// Applies one plugin's arguments.
     ///
     /// # Errors
-    /// What is wrong with it, and where.
-    pub fn tell(&mut self, plugin: &str, args: &Value) -> Result<(), String> {
+    /// The invalid field and the reason.
+    pub fn apply(&mut self, plugin: &str, args: &Value) -> Result<(), String> {
         match plugin {
             "NodeResourcesFit" => {
-                let args: FitArgs = read(args)?;
+                let args: FitArgs = parse_args(args)?;
                 let groups = args.ignored_resource_groups.iter().map(|group| format!("{group}/"));
                 self.ignored = args.ignored_resources.iter().cloned().chain(groups).collect();
                 self.scoring = args.scoring_strategy.as_ref().map(scoring).transpose()?.unwrap_or_default();
             }
             "NodeResourcesBalancedAllocation" => {
-                let args: BalancedArgs = read(args)?;
-                self.balanced = resources(&args.resources)?.into_iter().map(|(which, _)| which).collect();
+                let args: BalancedArgs = parse_args(args)?;
+                self.balanced = resources(&args.resources)?.into_iter().map(|(resource, _)| resource).collect();
             }
-            "NodeAffinity" => self.added_affinity = read::<NodeAffinityArgs>(args)?.added_affinity,
-            "PodTopologySpread" => self.spread = constraints(read(args)?)?,
+            "NodeAffinity" => self.added_affinity = parse_args::<NodeAffinityArgs>(args)?.added_affinity,
+            "PodTopologySpread" => self.spread = constraints(parse_args(args)?)?,
             "InterPodAffinity" => {
-                let args: PodAffinityArgs = read(args)?;
+                let args: PodAffinityArgs = parse_args(args)?;
                 let required = args.hard_pod_affinity_weight.unwrap_or(AffinityWeights::default().required);
-                let required = within("hardPodAffinityWeight", required, 0, 100)?;
-                self.affinity =
-                    AffinityWeights { required, ignores_others: args.ignore_preferred_terms_of_existing_pods };
+                let required = check_range("hardPodAffinityWeight", required, 0, 100)?;
+                self.affinity = AffinityWeights {
+                    required,
+                    ignore_existing_preferred: args.ignore_preferred_terms_of_existing_pods,
+                };
             }
-            super::plugins::PREEMPTION => {
-                let (args, usual): (PreemptionArgs, _) = (read(args)?, Candidates::default());
-                let number = |name, given: Option<i64>, usual: usize, most| {
-                    let Some(given) = given else { return Ok(usual) };
-                    within(name, given, 0, most).map(|number| usize::try_from(number).unwrap_or(usual))
+            super::extension_points::PREEMPTION => {
+                let (args, default): (PreemptionArgs, _) = (parse_args(args)?, CandidateLimits::default());
+                let number = |name, value: Option<i64>, default: usize, max| {
+                    let Some(value) = value else { return Ok(default) };
+                    check_range(name, value, 0, max).map(|number| usize::try_from(number).unwrap_or(default))
                 };
                 let percent = args.min_candidate_nodes_percentage;
-                self.candidates = Candidates {
-                    percent: number("minCandidateNodesPercentage", percent, usual.percent, 100)?,
-                    least: number(
-                        "minCandidateNodesAbsolute",
-                        args.min_candidate_nodes_absolute,
-                        usual.least,
-                        i64::MAX,
-                    )?,
+                self.candidates = CandidateLimits {
+                    percent: number("minCandidateNodesPercentage", percent, default.percent, 100)?,
+                    min: number("minCandidateNodesAbsolute", args.min_candidate_nodes_absolute, default.min, i64::MAX)?,
                 };
             }
             "VolumeBinding" => {
-                read::<VolumeArgs>(args)?;
+                parse_args::<VolumeArgs>(args)?;
             }
             other => return Err(format!("{other:?} takes no arguments")),
         }

@@ -1,4 +1,4 @@
-//! Servers that have a say in where pods go (`Extender`).
+//! Scheduler extender configuration (upstream's `Extender`).
 
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::duration;
@@ -6,47 +6,44 @@ use serde::Deserialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How long an answer is waited for, untold.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One of them, as the configuration has it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Extender {
-    /// What comes before the verbs.
+    /// The URL to which a verb is appended.
     pub url_prefix: String,
-    /// Says which nodes will do.
+    /// The verb that filters nodes.
     pub filter_verb: String,
-    /// Says which victims will do.
+    /// The verb that reviews preemption victims.
     pub preempt_verb: String,
-    /// Says how good nodes are.
+    /// The verb that scores nodes.
     pub prioritize_verb: String,
-    /// What its points count.
+    /// Multiplier for the extender's scores.
     pub weight: i64,
-    /// Binds the pod in the scheduler's place.
+    /// The verb that binds the pod instead of the scheduler.
     pub bind_verb: String,
-    /// It speaks TLS.
+    /// Whether to use TLS.
     #[serde(rename = "enableHTTPS")]
     pub enable_https: bool,
-    /// Whom to believe, and what to show.
+    /// The CA and client certificate.
     pub tls_config: Option<ExtenderTls>,
-    /// How long an answer is waited for, as Go writes it; 5 s when empty.
+    /// Request timeout as a Go duration; 5 s if empty.
     pub http_timeout: String,
-    /// It knows the nodes itself, and is told their names only.
+    /// The extender caches nodes, so only node names are sent.
     pub node_cache_capable: bool,
-    /// It is asked only about pods that ask for one of these; about all when empty.
+    /// Call the extender only for pods that request one of these; for all pods if empty.
     pub managed_resources: Vec<ManagedResource>,
-    /// Pods are scheduled without its word when it does not answer.
+    /// Continue scheduling if the extender fails.
     pub ignorable: bool,
 }
 
-/// A resource that an extender counts.
+/// A resource that an extender manages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ManagedResource {
-    /// Its name.
     pub name: String,
-    /// Nobody else counts it.
+    /// The scheduler does not check this resource itself.
     pub ignored_by_scheduler: bool,
 }
 
@@ -54,31 +51,31 @@ pub struct ManagedResource {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ExtenderTls {
-    /// Whoever answers is believed.
+    /// Skip server certificate verification.
     pub insecure: bool,
-    /// What its certificate must name, if not the host.
+    /// The name to verify in the server's certificate, if not the URL's host.
     pub server_name: String,
-    /// A client's certificate.
+    /// The client certificate.
     pub cert_file: Option<PathBuf>,
-    /// Its key.
+    /// The client key.
     pub key_file: Option<PathBuf>,
-    /// Who vouches for the server.
+    /// The CA that signs the server's certificate.
     pub ca_file: Option<PathBuf>,
-    /// The same in place, Base64.
+    /// Inline client certificate, Base64-encoded.
     pub cert_data: String,
-    /// The same in place, Base64.
+    /// Inline client key, Base64-encoded.
     pub key_data: String,
-    /// The same in place, Base64.
+    /// Inline CA certificate, Base64-encoded.
     pub ca_data: String,
 }
 
 impl Extender {
-    /// It has a say about nodes.
-    pub fn judges(&self) -> bool {
+    /// Whether the extender filters or scores nodes.
+    pub fn checks_nodes(&self) -> bool {
         !self.filter_verb.is_empty() || !self.prioritize_verb.is_empty()
     }
 
-    /// It wants to hear of a pod.
+    /// Whether the extender must be called for this pod.
     pub fn is_interested(&self, pod: &Pod) -> bool {
         let spec = pod.spec.as_ref();
         let containers = spec.map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
@@ -88,30 +85,31 @@ impl Extender {
             || names.any(|name| self.managed_resources.iter().any(|managed| managed.name == *name))
     }
 
-    /// How long an answer is waited for; `None`: what is written is no time.
+    /// The request timeout; `None` if `httpTimeout` is invalid.
     pub fn timeout(&self) -> Option<Duration> {
-        let given = if self.http_timeout.is_empty() { Some(PATIENCE) } else { duration::parse(&self.http_timeout) };
-        given.map(|given| if given.is_zero() { PATIENCE } else { given })
+        let value =
+            if self.http_timeout.is_empty() { Some(DEFAULT_TIMEOUT) } else { duration::parse(&self.http_timeout) };
+        value.map(|value| if value.is_zero() { DEFAULT_TIMEOUT } else { value })
     }
 }
 
-/// What contradicts itself, each with the field that it is about.
-pub fn problems(extenders: &[Extender]) -> Vec<String> {
-    let mut problems = Vec::new();
-    for (at, extender) in extenders.iter().enumerate() {
-        let mut wrong = |why: &str| problems.push(format!("extenders[{at}].{why}"));
+/// Returns all validation errors, each with its field path.
+pub fn validate(extenders: &[Extender]) -> Vec<String> {
+    let mut errors = Vec::new();
+    for (position, extender) in extenders.iter().enumerate() {
+        let mut report = |reason: &str| errors.push(format!("extenders[{position}].{reason}"));
         if !extender.url_prefix.starts_with("http://") && !extender.url_prefix.starts_with("https://") {
-            wrong("urlPrefix: must begin with http:// or https://");
+            report("urlPrefix: must begin with http:// or https://");
         }
         if !extender.prioritize_verb.is_empty() && extender.weight < 1 {
-            wrong("weight: must be at least 1 with a prioritizeVerb");
+            report("weight: must be at least 1 with a prioritizeVerb");
         }
         if extender.timeout().is_none() {
-            wrong("httpTimeout: is no time such as 5s");
+            report("httpTimeout: must be a duration such as 5s");
         }
     }
     if extenders.iter().filter(|extender| !extender.bind_verb.is_empty()).count() > 1 {
-        problems.push("extenders: only one can have a bindVerb".to_owned());
+        errors.push("extenders: only one can have a bindVerb".to_owned());
     }
-    problems
+    errors
 }

@@ -1,11 +1,12 @@
-//! `kubescheduler.config.k8s.io/v1 KubeSchedulerConfiguration`, as it is written.
+//! The file format of `kubescheduler.config.k8s.io/v1 KubeSchedulerConfiguration`.
 
 use super::extender::Extender;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-/// The whole object. How a scheduler's own process runs is read over: here the leading master schedules.
+/// The top-level object. Settings for a standalone scheduler process are ignored, because the leader does the
+/// scheduling.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct File {
@@ -32,7 +33,6 @@ pub struct File {
     _delay_cache_until_active: IgnoredAny,
 }
 
-/// One profile.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ProfileFile {
@@ -44,7 +44,7 @@ pub struct ProfileFile {
     pub plugin_config: Vec<PluginConfig>,
 }
 
-/// Which plugins take part where.
+/// Plugins per extension point.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Plugins {
@@ -63,22 +63,22 @@ pub struct Plugins {
     pub multi_point: PluginSet,
 }
 
-/// Changes of the default set at one point, or at all of them.
+/// Changes to the default plugins at one extension point, or at all of them.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct PluginSet {
-    pub enabled: Vec<Plugin>,
-    pub disabled: Vec<Plugin>,
+    pub enabled: Vec<PluginRef>,
+    pub disabled: Vec<PluginRef>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Plugin {
+pub struct PluginRef {
     pub name: String,
     pub weight: Option<i64>,
 }
 
-/// What one plugin is told.
+/// One plugin's arguments.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PluginConfig {

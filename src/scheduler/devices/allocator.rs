@@ -1,72 +1,71 @@
-//! Devices for the open claims of one pod, node by node.
+//! Allocates devices for one pod's unallocated ResourceClaims, per node.
 
 use super::claims::Claims;
-use super::pool::Offer;
+use super::pool::PoolDevice;
 use super::request::{Alternative, Request};
-use super::search::{Candidates, DEPTH_MOST, Exhausted, Pick, Search};
+use super::search::{Candidates, Exhausted, MAX_DEVICES_PER_POD, Pick, Search};
 use super::selectors;
-use crate::index::NodeFacts;
-use crate::rules::Reason;
-use crate::{Demand, Index};
+use crate::index::NodeAttributes;
+use crate::plugins::Reason;
+use crate::{Index, PodInfo};
 use raftsman_api::cel::Budget;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
-/// Steps of the search on one node at most.
-const NODE_STEPS: usize = 200_000;
-/// Steps that all nodes share. Beyond them each has only what a search needs that hardly goes back.
-const POD_STEPS: usize = 1_000_000;
-const SPARE_STEPS: usize = 1000;
+const MAX_STEPS_PER_NODE: usize = 200_000;
+/// Search steps shared by all nodes. Once they are spent, each node gets only enough for a search with little
+/// backtracking.
+const MAX_STEPS_PER_POD: usize = 1_000_000;
+const MIN_STEPS_PER_NODE: usize = 1000;
 
-type Pair = (*const Alternative, *const Offer);
+type Pair = (*const Alternative, *const PoolDevice);
 
-/// What is known of one pod's claims. Its work is bounded, whatever they ask for.
+/// Allocation state for one pod. Its work is bounded, whatever the claims request.
 pub struct Allocator<'a> {
     index: &'a Index,
     pub(super) claims: Claims,
     pub(super) requests: Vec<Request>,
-    /// What selectors said, by the addresses of alternative and device: many nodes may reach one device.
-    chosen: RefCell<HashMap<Pair, Result<bool, String>>>,
+    /// Selector results, keyed by the addresses of alternative and device, because many nodes may reach one device.
+    match_cache: RefCell<HashMap<Pair, Result<bool, String>>>,
     budget: RefCell<Budget>,
     steps: Cell<usize>,
 }
 
 impl<'a> Allocator<'a> {
-    /// For a pod.
-    ///
     /// # Errors
-    /// Why it can go nowhere for now.
-    pub fn new(pod: &Demand, index: &'a Index) -> Result<Self, String> {
-        let claims = Claims::of(&index.view, pod)?;
-        let requests = Request::all(&claims.open, index)?;
-        let least = requests.iter().filter_map(|one| one.alternatives.iter().map(|one| one.count.unwrap_or(1)).min());
-        if least.sum::<usize>() > DEPTH_MOST {
-            return Err(format!("the pod's claims ask for more than {DEPTH_MOST} devices together"));
+    /// Why the pod is currently unschedulable on every node.
+    pub fn new(pod: &PodInfo, index: &'a Index) -> Result<Self, String> {
+        let claims = Claims::for_pod(&index.view, pod)?;
+        let requests = Request::from_claims(&claims.unallocated, index)?;
+        let min_count =
+            requests.iter().filter_map(|item| item.alternatives.iter().map(|item| item.count.unwrap_or(1)).min());
+        if min_count.sum::<usize>() > MAX_DEVICES_PER_POD {
+            return Err(format!("the pod's claims ask for more than {MAX_DEVICES_PER_POD} devices together"));
         }
-        let (chosen, budget) = (RefCell::default(), RefCell::new(Budget::for_request()));
-        Ok(Self { index, claims, requests, chosen, budget, steps: Cell::new(POD_STEPS) })
+        let (match_cache, budget) = (RefCell::default(), RefCell::new(Budget::for_request()));
+        Ok(Self { index, claims, requests, match_cache, budget, steps: Cell::new(MAX_STEPS_PER_POD) })
     }
 
-    /// The devices that the pod's open claims get if it goes to the node.
+    /// Picks devices on the node for the pod's unallocated claims.
     ///
     /// # Errors
-    /// Why it cannot go there.
-    pub(super) fn allocate(&self, node: &NodeFacts) -> Result<Vec<Pick<'a>>, Reason> {
-        if !self.claims.allocated.iter().all(|claim| claim.reaches(node)) {
+    /// Why the node cannot run the pod.
+    pub(super) fn allocate(&self, node: &NodeAttributes) -> Result<Vec<Pick<'a>>, Reason> {
+        if !self.claims.allocated.iter().all(|claim| claim.is_available_on(node)) {
             return Err("resourceclaim not available on the node".into());
         }
-        let pools: Vec<_> = self.index.devices.pools(&node.name).filter(|(_, pool)| pool.concerns(node)).collect();
-        let flaw = pools.iter().find_map(|(id, pool)| Some((*id, pool.flaw?)));
-        let offers = pools.iter().flat_map(|(_, pool)| &pool.offers);
-        let offers: Vec<&'a Offer> = offers.filter(|offer| offer.reach().has(node)).collect();
+        let pools: Vec<_> = self.index.devices.pools(&node.name).filter(|(_, pool)| pool.may_serve(node)).collect();
+        let problem = pools.iter().find_map(|(id, pool)| Some((*id, pool.problem?)));
+        let devices = pools.iter().flat_map(|(_, pool)| &pool.devices);
+        let devices: Vec<&'a PoolDevice> = devices.filter(|device| device.scope().contains(node)).collect();
         let mut candidates = Vec::new();
         for request in &self.requests {
-            let of = |alternative| self.candidates(request, alternative, &offers, flaw);
-            candidates.push(request.alternatives.iter().map(of).collect::<Result<Vec<_>, String>>()?);
+            let candidates_for = |alternative| self.candidates(request, alternative, &devices, problem);
+            candidates.push(request.alternatives.iter().map(candidates_for).collect::<Result<Vec<_>, String>>()?);
         }
-        let steps = self.steps.get().clamp(SPARE_STEPS, NODE_STEPS);
-        let (claims, requests) = (&self.claims.open[..], &self.requests[..]);
+        let steps = self.steps.get().clamp(MIN_STEPS_PER_NODE, MAX_STEPS_PER_NODE);
+        let (claims, requests) = (&self.claims.unallocated[..], &self.requests[..]);
         let mut search = Search { claims, requests, candidates: &candidates, picks: Vec::new(), steps };
         let found = search.run();
         self.index.devices.spent.fetch_add((steps - search.steps) as u64, Ordering::Relaxed);
@@ -80,11 +79,11 @@ impl<'a> Allocator<'a> {
         }
     }
 
-    /// How well a node can serve the pod: the earlier its alternatives, the higher.
+    /// Scores a node: the earlier the alternatives that it satisfies, the higher.
     ///
     /// # Errors
-    /// Why it cannot.
-    pub fn judge(&self, node: &NodeFacts) -> Result<i64, Reason> {
+    /// Why the node cannot run the pod.
+    pub fn score(&self, node: &NodeAttributes) -> Result<i64, Reason> {
         let mut picks = self.allocate(node)?;
         picks.dedup_by_key(|pick| pick.request);
         let listed = picks.iter().filter(|pick| self.requests[pick.request].alternatives.len() > 1);
@@ -95,44 +94,44 @@ impl<'a> Allocator<'a> {
     fn candidates(
         &self,
         request: &Request,
-        asked: &Alternative,
-        offers: &[&'a Offer],
-        flaw: Option<(&str, &str)>,
+        alternative: &Alternative,
+        devices: &[&'a PoolDevice],
+        problem: Option<(&str, &str)>,
     ) -> Result<Option<Candidates<'a>>, String> {
-        let claim = &self.claims.open[request.claim];
-        if let (None, Some((pool, flaw))) = (asked.count, flaw) {
-            let (claim, name) = (claim.called(), &asked.name);
+        let claim = &self.claims.unallocated[request.claim];
+        if let (None, Some((pool, problem))) = (alternative.count, problem) {
+            let (claim, name) = (claim.display_name(), &alternative.name);
             return Err(format!(
-                "{claim}, request {name}: asks for all devices, but resource pool {pool} is currently {flaw}"
+                "{claim}, request {name}: asks for all devices, but resource pool {pool} is currently {problem}"
             ));
         }
         let mut found = Vec::new();
-        for offer in offers {
-            let free = asked.admin || self.index.devices.is_free_for(&offer.id, &claim.object.key);
-            let usable = free && offer.is_supported() && asked.tolerates(offer);
-            if (usable || asked.count.is_none()) && self.matches(asked, offer)? {
+        for device in devices {
+            let free = alternative.admin || self.index.devices.is_free_for(&device.id, &claim.object.key);
+            let usable = free && device.is_supported() && alternative.tolerates(device);
+            if (usable || alternative.count.is_none()) && self.matches(alternative, device)? {
                 if !usable {
-                    // All that match are asked for, and this one cannot be had.
+                    // All matching devices are requested, and this one is unavailable.
                     return Ok(None);
                 }
-                found.push(*offer);
+                found.push(*device);
             }
         }
-        let count = asked.count.unwrap_or(found.len());
-        Ok((1..=found.len()).contains(&count).then_some(Candidates { count, offers: found }))
+        let count = alternative.count.unwrap_or(found.len());
+        Ok((1..=found.len()).contains(&count).then_some(Candidates { count, devices: found }))
     }
 
-    fn matches(&self, asked: &Alternative, offer: &Offer) -> Result<bool, String> {
-        let key = (std::ptr::from_ref(asked), std::ptr::from_ref(offer));
-        let choose = || {
+    fn matches(&self, alternative: &Alternative, device: &PoolDevice) -> Result<bool, String> {
+        let key = (std::ptr::from_ref(alternative), std::ptr::from_ref(device));
+        let evaluate = || {
             let mut budget = self.budget.borrow_mut();
-            let before = budget.left();
-            let chosen = selectors::choose(&asked.selectors, offer, &mut budget);
-            self.index.devices.spent.fetch_add(before - budget.left(), Ordering::Relaxed);
-            chosen
+            let before = budget.remaining();
+            let matched = selectors::matches_all(&alternative.selectors, device, &mut budget);
+            self.index.devices.spent.fetch_add(before - budget.remaining(), Ordering::Relaxed);
+            matched
         };
-        if asked.has_room(offer) {
-            self.chosen.borrow_mut().entry(key).or_insert_with(choose).clone()
+        if alternative.has_capacity(device) {
+            self.match_cache.borrow_mut().entry(key).or_insert_with(evaluate).clone()
         } else {
             Ok(false)
         }

@@ -1,16 +1,16 @@
-//! The claims of a pod that looks for a node.
+//! The ResourceClaims of a pending pod.
 
-use super::pool::Reach;
-use crate::Demand;
-use crate::index::NodeFacts;
+use super::pool::NodeScope;
+use crate::PodInfo;
+use crate::index::NodeAttributes;
 use k8s_openapi::api::resource::v1::ResourceClaim;
-use raftsman_api::devices::{self, Source, USERS_MOST};
+use raftsman_api::devices::{self, ClaimSource, MAX_CONSUMERS_PER_CLAIM};
 use raftsman_controllers::Key;
 use raftsman_controllers::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 
-/// One claim as it was seen.
+/// A ResourceClaim at the observed revision.
 #[derive(Debug, Clone)]
 pub struct Claim {
     pub object: Arc<Object>,
@@ -19,38 +19,34 @@ pub struct Claim {
 
 impl Claim {
     /// `claim NAMESPACE/NAME`, for messages.
-    pub fn called(&self) -> String {
+    pub fn display_name(&self) -> String {
         format!("claim {}/{}", self.object.key.namespace(), self.object.key.name())
     }
 
-    /// The devices that it has, if any, can be used from the node.
-    pub fn reaches(&self, node: &NodeFacts) -> bool {
+    /// Whether the claim's allocated devices, if any, are accessible from the node.
+    pub fn is_available_on(&self, node: &NodeAttributes) -> bool {
         let allocation = self.typed.status.as_ref().and_then(|status| status.allocation.as_ref());
         allocation
             .and_then(|allocation| allocation.node_selector.as_ref())
-            .is_none_or(|nodes| Reach::Selected(nodes).has(node))
+            .is_none_or(|nodes| NodeScope::Selected(nodes).contains(node))
     }
 }
 
-/// All of them, each once.
+/// A pod's claims, deduplicated.
 #[derive(Debug, Default)]
 pub struct Claims {
-    /// Those that have their devices.
     pub allocated: Vec<Claim>,
-    /// Those that are to get some.
-    pub open: Vec<Claim>,
+    pub unallocated: Vec<Claim>,
 }
 
 impl Claims {
-    /// Looks them up.
-    ///
     /// # Errors
-    /// Why the pod can go nowhere for now.
-    pub fn of(view: &View, pod: &Demand) -> Result<Self, String> {
-        let (namespace, called) = (pod.key.namespace(), format!("{}/{}", pod.key.namespace(), pod.key.name()));
+    /// Why the pod is currently unschedulable on every node.
+    pub fn for_pod(view: &View, pod: &PodInfo) -> Result<Self, String> {
+        let (namespace, pod_name) = (pod.key.namespace(), format!("{}/{}", pod.key.namespace(), pod.key.name()));
         let mut claims = Self::default();
         for source in pod.device_claims() {
-            let name = source.claim().ok_or_else(|| format!("pod {called:?}: ResourceClaim not created yet"))?;
+            let name = source.claim().ok_or_else(|| format!("pod {pod_name:?}: ResourceClaim not created yet"))?;
             let key = Key::new(&DEVICE_CLAIMS, namespace, name);
             let (object, typed) = objects::get::<ResourceClaim>(view, &key)
                 .ok_or_else(|| format!("could not find ResourceClaim \"{namespace}/{name}\""))?;
@@ -58,15 +54,17 @@ impl Claims {
                 return Err(format!("resourceclaim {name:?} is being deleted"));
             }
             let is_own = object.meta.owners.iter().any(|owner| owner.controller && owner.uid == pod.meta.uid);
-            if matches!(source, Source::Own(_)) && !is_own {
+            if matches!(source, ClaimSource::Generated(_)) && !is_own {
                 return Err(format!(
-                    "ResourceClaim {namespace}/{name} was not created for Pod {called} (Pod is not owner)"
+                    "ResourceClaim {namespace}/{name} was not created for Pod {pod_name} (Pod is not owner)"
                 ));
             }
-            if devices::users(&typed).len() >= USERS_MOST && !devices::is_reserved_for(&typed, &pod.meta.uid) {
+            if devices::consumers(&typed).len() >= MAX_CONSUMERS_PER_CLAIM
+                && !devices::is_reserved_for(&typed, &pod.meta.uid)
+            {
                 return Err("resourceclaim in use".to_owned());
             }
-            let list = if devices::is_allocated(&typed) { &mut claims.allocated } else { &mut claims.open };
+            let list = if devices::is_allocated(&typed) { &mut claims.allocated } else { &mut claims.unallocated };
             if list.iter().all(|other| other.object.key != key) {
                 list.push(Claim { object, typed });
             }
@@ -75,11 +73,13 @@ impl Claims {
     }
 }
 
-/// The pod lacks claims that are about to be made of their templates: that is no failure to tell of.
-pub fn is_being_made(view: &View, pod: &Demand) -> bool {
+/// Whether the pod's missing claims are about to be generated from templates, which is not reported as a failure.
+pub fn awaits_generated_claims(view: &View, pod: &PodInfo) -> bool {
     let mut templates = pod.device_claims().iter().filter_map(|source| match source {
-        Source::Template(name) => Some(view.get(&Key::new(&DEVICE_TEMPLATES, pod.key.namespace(), name)).is_some()),
+        ClaimSource::Template(name) => {
+            Some(view.get(&Key::new(&DEVICE_TEMPLATES, pod.key.namespace(), name)).is_some())
+        }
         _ => None,
     });
-    templates.next().is_some_and(|there| there && templates.all(|there| there))
+    templates.next().is_some_and(|exists| exists && templates.all(|exists| exists))
 }

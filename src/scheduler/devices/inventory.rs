@@ -1,12 +1,12 @@
-//! Which devices there are and which are taken, kept from changes.
+//! The inventory of devices and their allocations, updated incrementally.
 
 use super::pool::Pool;
-use super::selectors::Selectors;
-use crate::news::{AllNews, News};
+use super::selectors::SelectorCache;
+use crate::events::{ClusterEvent, ClusterEvents};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceSlice};
 use raftsman_api::devices;
 use raftsman_controllers::objects::{self, DEVICE_CLAIMS, DEVICE_CLASSES, DEVICE_SLICES};
-use raftsman_controllers::{Key, panics};
+use raftsman_controllers::{Key, panic_guard};
 use raftsman_state::{Object, View};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,48 +14,47 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// `DRIVER/POOL`.
 type PoolId = String;
 
-/// Devices that a claim may get by a write whose outcome no View has shown yet.
-struct Promise {
-    /// The write is refused unless the claim is at this revision: any change of the claim settles it.
+/// Devices that a claim may get through a write whose outcome is not yet visible in a `View`.
+struct InFlightAllocation {
+    /// The write's revision precondition. Any change to the claim therefore resolves it.
     revision: u64,
     devices: Vec<String>,
-    /// The write only sets the finalizer: the devices are kept for the rest of its plan, and no longer.
-    brief: bool,
+    /// The write only adds the finalizer, so the devices are held only until the end of the plan.
+    finalizer_only: bool,
 }
 
-/// What the searches of one plan may cost before further pods with claims are put off, in steps and in units of selectors.
-const PLAN_COST: u64 = 10_000_000;
+/// Search budget per plan, in steps plus CEL cost units. Beyond it, further pods with claims are deferred.
+const MAX_PLAN_COST: u64 = 10_000_000;
 
-/// The devices of the cluster.
 #[derive(Default)]
 pub struct Inventory {
     pools: HashMap<PoolId, Pool>,
     /// Each slice's pool and node.
     slices: HashMap<Key, (PoolId, Option<String>)>,
-    /// Slices by the one node that they are of; under `None` those of several.
+    /// Slices by node; multi-node slices are under `None`.
     by_node: HashMap<Option<String>, HashSet<Key>>,
     allocated: HashMap<Key, Vec<String>>,
-    promised: HashMap<Key, Promise>,
-    /// The claims that have a device or were promised it, once for each.
+    in_flight: HashMap<Key, InFlightAllocation>,
+    /// The claims that hold each device, with one entry per allocation, including in-flight ones.
     holders: HashMap<String, Vec<Key>>,
-    /// Claims that the plan under way writes.
+    /// Claims that the current plan writes.
     written: HashSet<Key>,
-    pub(super) selectors: Selectors,
-    /// What the searches of the plan under way have cost.
+    pub(super) selectors: SelectorCache,
+    /// Search cost of the current plan.
     pub(super) spent: AtomicU64,
     revision: Option<u64>,
 }
 
 impl Inventory {
-    /// Catches up with a View.
-    pub fn sync(&mut self, view: &View, news: &mut AllNews) {
+    /// Applies the changes up to `view`.
+    pub fn sync(&mut self, view: &View, events: &mut ClusterEvents) {
         self.spent = AtomicU64::default();
         for key in std::mem::take(&mut self.written) {
-            if self.promised.get(&key).is_some_and(|promise| promise.brief)
-                && let Some(promise) = self.promised.remove(&key)
-                && self.let_go(&key, promise.devices)
+            if self.in_flight.get(&key).is_some_and(|assumed| assumed.finalizer_only)
+                && let Some(assumed) = self.in_flight.remove(&key)
+                && self.release(&key, assumed.devices)
             {
-                news.push(News::Devices);
+                events.push(ClusterEvent::Devices);
             }
         }
         if self.revision == Some(view.revision()) {
@@ -68,19 +67,19 @@ impl Inventory {
             Some(claims?.chain(slices?).chain(classes?).map(|change| change.key().clone()).collect::<BTreeSet<Key>>())
         });
         let changed = changed.unwrap_or_else(|| {
-            news.push(News::Anything);
-            let known = self.slices.keys().chain(self.allocated.keys()).chain(self.promised.keys()).cloned();
+            events.push(ClusterEvent::Wildcard);
+            let known = self.slices.keys().chain(self.allocated.keys()).chain(self.in_flight.keys()).cloned();
             known.chain(objects::keys(view, &DEVICE_CLAIMS)).chain(objects::keys(view, &DEVICE_SLICES)).collect()
         });
-        let (mut touched, mut more) = (HashSet::new(), false);
+        let (mut touched, mut devices_changed) = (HashSet::new(), false);
         for key in changed {
             let object = view.get(&key).map(|object| &**object);
-            panics::contain("default-scheduler", &key, || {
+            panic_guard::catch("default-scheduler", &key, || {
                 if key.resource == *DEVICE_CLAIMS {
-                    more |= self.put_claim(&key, object);
-                    news.push(News::DeviceClaim(key.clone()));
+                    devices_changed |= self.put_claim(&key, object);
+                    events.push(ClusterEvent::DeviceClaim(key.clone()));
                 } else {
-                    more = true;
+                    devices_changed = true;
                     if key.resource == *DEVICE_SLICES {
                         touched.extend(self.put_slice(&key, object));
                     }
@@ -93,12 +92,12 @@ impl Inventory {
                 _ => drop(self.pools.remove(&id)),
             }
         }
-        if more {
-            news.push(News::Devices);
+        if devices_changed {
+            events.push(ClusterEvent::Devices);
         }
     }
 
-    /// Gives the pools that the slice was in and is in.
+    /// Returns the slice's old and new pools.
     fn put_slice(&mut self, key: &Key, object: Option<&Object>) -> Vec<PoolId> {
         let mut touched = Vec::new();
         if let Some((id, node)) = self.slices.remove(key) {
@@ -118,30 +117,31 @@ impl Inventory {
         touched
     }
 
-    /// Gives whether a device has become free.
+    /// Returns whether a device became free.
     fn put_claim(&mut self, key: &Key, object: Option<&Object>) -> bool {
-        let mut had = self.allocated.remove(key).unwrap_or_default();
-        if self.promised.get(key).is_some_and(|promise| object.is_none_or(|now| now.revision != promise.revision)) {
-            had.extend(self.promised.remove(key).into_iter().flat_map(|promise| promise.devices));
+        let mut previous = self.allocated.remove(key).unwrap_or_default();
+        if self.in_flight.get(key).is_some_and(|assumed| object.is_none_or(|now| now.revision != assumed.revision)) {
+            previous.extend(self.in_flight.remove(key).into_iter().flat_map(|assumed| assumed.devices));
         }
         let claim = object.and_then(objects::decode::<ResourceClaim>);
-        let has: Vec<String> = claim.iter().flat_map(|claim| devices::exclusive(devices::results(claim))).collect();
-        for device in &has {
+        let current: Vec<String> =
+            claim.iter().flat_map(|claim| devices::exclusive_ids(devices::results(claim))).collect();
+        for device in &current {
             self.holders.entry(device.clone()).or_default().push(key.clone());
         }
-        if !has.is_empty() {
-            self.allocated.insert(key.clone(), has);
+        if !current.is_empty() {
+            self.allocated.insert(key.clone(), current);
         }
-        self.let_go(key, had)
+        self.release(key, previous)
     }
 
-    /// A claim holds each of these once less. Gives whether one has become free.
-    fn let_go(&mut self, key: &Key, devices: Vec<String>) -> bool {
+    /// Drops one of the claim's references to each device. Returns whether a device became free.
+    fn release(&mut self, key: &Key, devices: Vec<String>) -> bool {
         let mut freed = false;
         for device in devices {
             let Some(holders) = self.holders.get_mut(&device) else { continue };
-            if let Some(at) = holders.iter().position(|holder| holder == key) {
-                holders.swap_remove(at);
+            if let Some(position) = holders.iter().position(|holder| holder == key) {
+                holders.swap_remove(position);
             }
             if holders.is_empty() {
                 self.holders.remove(&device);
@@ -151,39 +151,41 @@ impl Inventory {
         freed
     }
 
-    /// The pools that may have devices for a node, in the order of their names.
+    /// The pools that may have devices for a node, sorted by name.
     pub(super) fn pools(&self, node: &str) -> impl Iterator<Item = (&str, &Pool)> {
         let slices = [Some(node.to_owned()), None].into_iter().filter_map(|node| self.by_node.get(&node)).flatten();
         let ids: BTreeSet<&PoolId> = slices.filter_map(|key| self.slices.get(key)).map(|(id, _)| id).collect();
         ids.into_iter().filter_map(|id| Some((id.as_str(), self.pools.get(id)?)))
     }
 
-    /// No other claim has the device, or was promised it. Of two writes to one claim at one revision only one can succeed.
+    /// Whether no other claim holds the device, even in flight. Of two writes to one claim at one revision, only one
+    /// can succeed.
     pub(super) fn is_free_for(&self, device: &str, claim: &Key) -> bool {
         self.holders.get(device).is_none_or(|holders| holders.iter().all(|holder| holder == claim))
     }
 
-    /// The plan under way writes the claim as it was seen: these devices are the claim's until it has changed.
-    pub(super) fn promise(&mut self, claim: &Object, devices: impl Iterator<Item = String>, brief: bool) {
+    /// Records a write to the claim in the current plan. The claim holds `devices` until it changes.
+    pub(super) fn assume(&mut self, claim: &Object, devices: impl Iterator<Item = String>, finalizer_only: bool) {
         self.written.insert(claim.key.clone());
         for device in devices {
-            let new = || Promise { revision: claim.revision, devices: Vec::new(), brief };
-            let promise = self.promised.entry(claim.key.clone()).or_insert_with(new);
-            if !promise.devices.contains(&device) {
+            let new = || InFlightAllocation { revision: claim.revision, devices: Vec::new(), finalizer_only };
+            let assumed = self.in_flight.entry(claim.key.clone()).or_insert_with(new);
+            if !assumed.devices.contains(&device) {
                 self.holders.entry(device.clone()).or_default().push(claim.key.clone());
-                promise.devices.push(device);
+                assumed.devices.push(device);
             }
         }
     }
 
-    /// The plan under way has searched for long enough: costly claims must not keep all other pods waiting.
-    pub fn is_spent(&self) -> bool {
-        self.spent.load(Ordering::Relaxed) >= PLAN_COST
+    /// Whether the current plan has spent its search budget. Expensive claims must not delay all other pods.
+    pub fn is_over_budget(&self) -> bool {
+        self.spent.load(Ordering::Relaxed) >= MAX_PLAN_COST
     }
 
-    /// The plan under way writes one of the pod's claims: the pod is decided by the next one, which sees what became of that.
-    pub fn is_writing(&self, pod: &crate::Demand) -> bool {
-        let mut claims = pod.device_claims().iter().filter_map(devices::Source::claim);
+    /// Whether the current plan writes one of the pod's claims. If so, the pod waits for the next plan, which sees the
+    /// outcome.
+    pub fn has_pending_write(&self, pod: &crate::PodInfo) -> bool {
+        let mut claims = pod.device_claims().iter().filter_map(devices::ClaimSource::claim);
         claims.any(|name| self.written.contains(&Key::new(&DEVICE_CLAIMS, pod.key.namespace(), name)))
     }
 }

@@ -1,9 +1,9 @@
-//! Devices for the claims of pods (Dynamic Resource Allocation): what drivers offer and what is taken of it, the search for devices
-//! that fit on a node, and the writes that give them.
+//! Dynamic Resource Allocation (DRA): the device inventory, the search for devices on a node, and the writes to
+//! ResourceClaims.
 //!
-//! No device is given twice. The scheduler is the only one to allocate, and it makes one plan at a time. Each allocation is one
-//! write that is refused unless the claim is as it was seen and the leadership still lasts; its devices count as taken from the
-//! decision until the claim has changed, so also while nobody knows what became of the write. The pod is bound after it.
+//! No device is allocated twice. Only the scheduler allocates, and it builds one plan at a time. Each allocation is one
+//! write that fails if the claim has changed or leadership was lost. Its devices count as allocated from the decision
+//! until the claim changes, and so also while the write's outcome is unknown. The pod is bound after that write.
 
 mod allocator;
 mod claims;
@@ -18,9 +18,8 @@ mod tests;
 mod writes;
 
 pub use allocator::Allocator;
-pub use claims::is_being_made;
+pub use claims::awaits_generated_claims;
 pub use inventory::Inventory;
-pub use writes::{Step, give_up, reserve};
+pub use writes::{ClaimWrites, deallocate_stale, reserve};
 
-/// The rule's name.
-pub const RULE: &str = "DynamicResources";
+pub const PLUGIN_NAME: &str = "DynamicResources";

@@ -1,6 +1,6 @@
-//! The devices that one driver offers under one name, in slices.
+//! Resource pools: the devices that a driver publishes in ResourceSlices under one pool name.
 
-use crate::index::NodeFacts;
+use crate::index::NodeAttributes;
 use k8s_openapi::api::core::v1::NodeSelector;
 use k8s_openapi::api::resource::v1::{Device, ResourceSlice, ResourceSliceSpec};
 use raftsman_api::{devices, node_affinity};
@@ -9,60 +9,54 @@ use std::sync::Arc;
 
 /// One device of a slice.
 #[derive(Debug)]
-pub struct Offer {
-    /// What tells it from all others.
+pub struct PoolDevice {
+    /// Unique across the cluster.
     pub id: String,
     slice: Arc<ResourceSlice>,
-    at: usize,
+    position: usize,
 }
 
-/// The nodes from which something can be used.
+/// The nodes from which a device is accessible.
 #[derive(Debug, Clone, Copy)]
-pub enum Reach<'a> {
-    /// One.
+pub enum NodeScope<'a> {
     Node(&'a str),
-    /// Those that match.
     Selected(&'a NodeSelector),
-    /// All.
     All,
 }
 
-impl<'a> Reach<'a> {
-    fn of(name: &'a Option<String>, selector: &'a Option<NodeSelector>) -> Option<Self> {
+impl<'a> NodeScope<'a> {
+    fn new(name: &'a Option<String>, selector: &'a Option<NodeSelector>) -> Option<Self> {
         name.as_deref().map(Self::Node).or(selector.as_ref().map(Self::Selected))
     }
 
-    /// Whether a node is among them.
-    pub fn has(self, node: &NodeFacts) -> bool {
+    pub fn contains(self, node: &NodeAttributes) -> bool {
         match self {
             Self::Node(name) => *name == *node.name,
-            Self::Selected(selector) => {
-                selector.node_selector_terms.iter().any(|term| node_affinity::holds(term, &node.name, &node.labels))
-            }
+            Self::Selected(selector) => selector
+                .node_selector_terms
+                .iter()
+                .any(|term| node_affinity::term_matches(term, &node.name, &node.labels)),
             Self::All => true,
         }
     }
 }
 
-impl Offer {
-    /// Its slice.
+impl PoolDevice {
     pub fn slice(&self) -> &ResourceSliceSpec {
         &self.slice.spec
     }
 
-    /// What its driver says of it.
     pub fn device(&self) -> &Device {
-        &self.slice.spec.devices.as_deref().unwrap_or_default()[self.at]
+        &self.slice.spec.devices.as_deref().unwrap_or_default()[self.position]
     }
 
-    /// Where it can be used.
-    pub fn reach(&self) -> Reach<'_> {
+    pub fn scope(&self) -> NodeScope<'_> {
         let (slice, device) = (self.slice(), self.device());
-        let own = || Reach::of(&device.node_name, &device.node_selector);
-        Reach::of(&slice.node_name, &slice.node_selector).or_else(own).unwrap_or(Reach::All)
+        let own = || NodeScope::new(&device.node_name, &device.node_selector);
+        NodeScope::new(&slice.node_name, &slice.node_selector).or_else(own).unwrap_or(NodeScope::All)
     }
 
-    /// It needs nothing that this scheduler does not do. Whoever wrote another one was told that it is never allocated.
+    /// Whether the device uses only supported features. The API server warns that other devices are never allocated.
     pub fn is_supported(&self) -> bool {
         let device = self.device();
         device.consumes_counters.as_ref().is_none_or(Vec::is_empty)
@@ -71,15 +65,15 @@ impl Offer {
     }
 }
 
-/// The slices of a pool, and what its newest generation offers.
+/// A pool's slices, and the devices of its newest generation.
 #[derive(Debug, Default)]
 pub struct Pool {
-    /// By their names.
+    /// By name.
     pub slices: BTreeMap<String, Arc<ResourceSlice>>,
-    /// Its devices; none while it has a flaw.
-    pub offers: Vec<Offer>,
-    /// Why it cannot be used: "being updated" or "invalid".
-    pub flaw: Option<&'static str>,
+    /// Empty while `problem` is set.
+    pub devices: Vec<PoolDevice>,
+    /// Why the pool is unusable: "being updated" or "invalid".
+    pub problem: Option<&'static str>,
 }
 
 impl Pool {
@@ -88,26 +82,26 @@ impl Pool {
         self.slices.values().filter(move |slice| Some(slice.spec.pool.generation) == generation)
     }
 
-    /// Reads its slices again.
+    /// Recomputes `devices` and `problem` from the slices.
     pub fn refresh(&mut self) {
-        let (mut offers, mut count) = (Vec::new(), 0_i64);
+        let (mut found, mut count) = (Vec::new(), 0_i64);
         for slice in self.newest() {
             count += 1;
-            for (at, device) in slice.spec.devices.iter().flatten().enumerate() {
+            for (position, device) in slice.spec.devices.iter().flatten().enumerate() {
                 let id = devices::id(&slice.spec.driver, &slice.spec.pool.name, &device.name);
-                offers.push(Offer { id, slice: slice.clone(), at });
+                found.push(PoolDevice { id, slice: slice.clone(), position });
             }
         }
         let complete = self.newest().all(|slice| slice.spec.pool.resource_slice_count == count);
-        let distinct = offers.iter().map(|offer| &offer.id).collect::<HashSet<_>>().len() == offers.len();
-        self.flaw = (!complete).then_some("being updated").or((!distinct).then_some("invalid"));
-        self.offers = if self.flaw.is_none() { offers } else { Vec::new() };
+        let distinct = found.iter().map(|device| &device.id).collect::<HashSet<_>>().len() == found.len();
+        self.problem = (!complete).then_some("being updated").or((!distinct).then_some("invalid"));
+        self.devices = if self.problem.is_none() { found } else { Vec::new() };
     }
 
-    /// It may have devices for the node.
-    pub fn concerns(&self, node: &NodeFacts) -> bool {
+    /// Whether the pool may have devices for the node.
+    pub fn may_serve(&self, node: &NodeAttributes) -> bool {
         self.newest().any(|slice| {
-            Reach::of(&slice.spec.node_name, &slice.spec.node_selector).is_none_or(|reach| reach.has(node))
+            NodeScope::new(&slice.spec.node_name, &slice.spec.node_selector).is_none_or(|scope| scope.contains(node))
         })
     }
 }

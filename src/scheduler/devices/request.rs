@@ -1,13 +1,13 @@
-//! What the requests of a claim ask for, ready to be held against devices.
+//! Device requests, compiled for matching.
 
 use super::claims::Claim;
-use super::pool::Offer;
+use super::pool::PoolDevice;
 use super::selectors::Selector;
 use crate::Index;
 use k8s_openapi::api::resource::v1::{
     DeviceClass, DeviceConstraint, DeviceRequest, DeviceSubRequest, DeviceTaint, DeviceToleration,
 };
-use raftsman_api::devices::{DEVICES_MOST, qualified};
+use raftsman_api::devices::{MAX_DEVICES_PER_CLAIM, split_qualified_name};
 use raftsman_api::quantity::Quantity;
 use raftsman_controllers::Key;
 use raftsman_controllers::objects::{self, DEVICE_CLASSES};
@@ -15,51 +15,50 @@ use std::sync::Arc;
 
 /// One request of one of a pod's claims.
 pub struct Request {
-    /// The claim, by its place among those that are open.
+    /// Index into the unallocated claims.
     pub claim: usize,
-    /// The first that can be served is taken; a request for exactly one thing has one.
+    /// In order of preference. An `exactly` request has one.
     pub alternatives: Vec<Alternative>,
 }
 
-/// One way to serve a request.
+/// One way to satisfy a request.
 pub struct Alternative {
     /// `REQUEST` or `REQUEST/SUBREQUEST`.
     pub name: String,
-    /// So many devices; `None`: all that match.
+    /// Number of devices; `None` means all that match.
     pub count: Option<usize>,
     pub admin: bool,
     pub class: Arc<DeviceClass>,
-    /// The class's, then its own.
+    /// The class's selectors, then the request's.
     pub selectors: Vec<Selector>,
     pub tolerations: Vec<DeviceToleration>,
     capacity: Vec<(String, Quantity)>,
 }
 
-/// The requests of a claim, and its constraints.
-pub fn of(claim: &Claim) -> (&[DeviceRequest], &[DeviceConstraint]) {
+pub fn requests_and_constraints(claim: &Claim) -> (&[DeviceRequest], &[DeviceConstraint]) {
     let devices = claim.typed.spec.devices.as_ref();
     let requests = devices.and_then(|devices| devices.requests.as_deref());
     (requests.unwrap_or_default(), devices.and_then(|devices| devices.constraints.as_deref()).unwrap_or_default())
 }
 
 impl Request {
-    /// All of some claims.
-    ///
     /// # Errors
-    /// Why no node can serve them.
-    pub fn all(claims: &[Claim], index: &Index) -> Result<Vec<Self>, String> {
+    /// Why no node can satisfy the claims.
+    pub fn from_claims(claims: &[Claim], index: &Index) -> Result<Vec<Self>, String> {
         let mut all = Vec::new();
-        for (at, claim) in claims.iter().enumerate() {
-            let mut least = 0_usize;
-            for request in of(claim).0 {
+        for (position, claim) in claims.iter().enumerate() {
+            let mut minimum = 0_usize;
+            for request in requests_and_constraints(claim).0 {
                 let alternatives = alternatives(claim, request, index)?;
-                least = least.saturating_add(alternatives.iter().map(|one| one.count.unwrap_or(1)).min().unwrap_or(0));
-                all.push(Self { claim: at, alternatives });
+                minimum = minimum.saturating_add(
+                    alternatives.iter().map(|alternative| alternative.count.unwrap_or(1)).min().unwrap_or(0),
+                );
+                all.push(Self { claim: position, alternatives });
             }
-            if least > DEVICES_MOST {
-                let claim = claim.called();
+            if minimum > MAX_DEVICES_PER_CLAIM {
+                let claim = claim.display_name();
                 return Err(format!(
-                    "{claim}: number of requested devices {least} exceeds the claim limit of {DEVICES_MOST}"
+                    "{claim}: number of requested devices {minimum} exceeds the claim limit of {MAX_DEVICES_PER_CLAIM}"
                 ));
             }
         }
@@ -69,11 +68,11 @@ impl Request {
 
 fn alternatives(claim: &Claim, request: &DeviceRequest, index: &Index) -> Result<Vec<Alternative>, String> {
     let Some(exactly) = request.exactly.clone() else {
-        let one =
+        let compile =
             |sub: &DeviceSubRequest| Alternative::new(claim, format!("{}/{}", request.name, sub.name), sub, index);
-        return request.first_available.iter().flatten().map(one).collect();
+        return request.first_available.iter().flatten().map(compile).collect();
     };
-    let asked = DeviceSubRequest {
+    let sub_request = DeviceSubRequest {
         name: String::new(),
         allocation_mode: exactly.allocation_mode,
         capacity: exactly.capacity,
@@ -83,44 +82,47 @@ fn alternatives(claim: &Claim, request: &DeviceRequest, index: &Index) -> Result
         tolerations: exactly.tolerations,
     };
     let admin = exactly.admin_access == Some(true);
-    Ok(vec![Alternative { admin, ..Alternative::new(claim, request.name.clone(), &asked, index)? }])
+    Ok(vec![Alternative { admin, ..Alternative::new(claim, request.name.clone(), &sub_request, index)? }])
 }
 
 impl Alternative {
-    fn new(claim: &Claim, name: String, asked: &DeviceSubRequest, index: &Index) -> Result<Self, String> {
-        let class_name = &asked.device_class_name;
+    fn new(claim: &Claim, name: String, request: &DeviceSubRequest, index: &Index) -> Result<Self, String> {
+        let class_name = &request.device_class_name;
         let (_, class) = objects::get::<DeviceClass>(&index.view, &Key::new(&DEVICE_CLASSES, "", class_name))
             .ok_or_else(|| format!("request {name}: device class {class_name} does not exist"))?;
         let mut selectors = index.devices.selectors.compile(&format!("class {class_name}"), &class.spec.selectors)?;
-        selectors.extend(index.devices.selectors.compile(&claim.called(), &asked.selectors)?);
-        let count = usize::try_from(asked.count.unwrap_or(1)).unwrap_or(usize::MAX);
-        let count = (asked.allocation_mode.as_deref() != Some("All")).then_some(count);
-        let capacity = asked.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten());
+        selectors.extend(index.devices.selectors.compile(&claim.display_name(), &request.selectors)?);
+        let count = usize::try_from(request.count.unwrap_or(1)).unwrap_or(usize::MAX);
+        let count = (request.allocation_mode.as_deref() != Some("All")).then_some(count);
+        let capacity = request.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten());
         let capacity = capacity.map(|(name, amount)| (name.clone(), amount.0.parse().unwrap_or_default())).collect();
-        let tolerations = asked.tolerations.clone().unwrap_or_default();
+        let tolerations = request.tolerations.clone().unwrap_or_default();
         Ok(Self { name, count, admin: false, class, selectors, tolerations, capacity })
     }
 
-    /// A constraint or a configuration for these requests is for this one; none stands for all.
-    pub fn is_among(&self, names: &Option<Vec<String>>) -> bool {
+    /// Whether a constraint or configuration that lists these requests applies to this one. An empty list applies to
+    /// all.
+    pub fn is_targeted_by(&self, names: &Option<Vec<String>>) -> bool {
         let request = self.name.split_once('/').map_or(self.name.as_str(), |(request, _)| request);
         let names = names.as_deref().unwrap_or_default();
         names.is_empty() || names.iter().any(|name| *name == self.name || name == request)
     }
 
-    /// The device has at least the capacity that is asked for.
-    pub fn has_room(&self, offer: &Offer) -> bool {
-        let driver = &offer.slice().driver;
-        self.capacity.iter().all(|(name, least)| {
-            let mut all = offer.device().capacity.iter().flatten();
-            let found = all.find(|(own, _)| qualified(own, driver) == qualified(name, driver));
-            found.and_then(|(_, has)| has.value.0.parse::<Quantity>().ok()).is_some_and(|has| has >= *least)
+    /// Whether the device has at least the requested capacity.
+    pub fn has_capacity(&self, device: &PoolDevice) -> bool {
+        let driver = &device.slice().driver;
+        self.capacity.iter().all(|(name, minimum)| {
+            let mut all = device.device().capacity.iter().flatten();
+            let found = all.find(|(own, _)| split_qualified_name(own, driver) == split_qualified_name(name, driver));
+            found
+                .and_then(|(_, capacity)| capacity.value.0.parse::<Quantity>().ok())
+                .is_some_and(|capacity| capacity >= *minimum)
         })
     }
 
-    /// No taint of the device keeps the request away.
-    pub fn tolerates(&self, offer: &Offer) -> bool {
-        let taints = offer.device().taints.iter().flatten();
+    /// Whether the request tolerates the device's taints.
+    pub fn tolerates(&self, device: &PoolDevice) -> bool {
+        let taints = device.device().taints.iter().flatten();
         let mut taints = taints.filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"));
         taints.all(|taint| self.tolerations.iter().any(|toleration| tolerates(toleration, taint)))
     }

@@ -1,50 +1,54 @@
-//! Picked devices as a claim's status has them (`status.allocation`).
+//! Builds a claim's `status.allocation` from the picked devices.
 
 use super::claims::Claim;
-use super::pool::{Offer, Reach};
+use super::pool::{NodeScope, PoolDevice};
 use super::request::Alternative;
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
 use k8s_openapi::api::resource::v1::{
     AllocationResult, DeviceAllocationConfiguration, DeviceAllocationResult, DeviceRequestAllocationResult,
 };
 
-/// Devices, each with what it serves, in the order of the requests.
-type Given<'a> = [(&'a Alternative, &'a Offer)];
+/// Each device with the alternative that it satisfies, in request order.
+type Assignments<'a> = [(&'a Alternative, &'a PoolDevice)];
 
 /// The allocation of a claim whose pod goes to this node.
-pub fn allocation(claim: &Claim, given: &Given<'_>, node: &str) -> AllocationResult {
-    let result = |(asked, offer): &(&Alternative, &Offer)| DeviceRequestAllocationResult {
-        request: asked.name.clone(),
-        driver: offer.slice().driver.clone(),
-        pool: offer.slice().pool.name.clone(),
-        device: offer.device().name.clone(),
-        admin_access: asked.admin.then_some(true),
-        tolerations: some(asked.tolerations.clone()),
+pub fn allocation(claim: &Claim, assignments: &Assignments<'_>, node: &str) -> AllocationResult {
+    let result = |(alternative, device): &(&Alternative, &PoolDevice)| DeviceRequestAllocationResult {
+        request: alternative.name.clone(),
+        driver: device.slice().driver.clone(),
+        pool: device.slice().pool.name.clone(),
+        device: device.device().name.clone(),
+        admin_access: alternative.admin.then_some(true),
+        tolerations: non_empty(alternative.tolerations.clone()),
         ..DeviceRequestAllocationResult::default()
     };
     let devices = DeviceAllocationResult {
-        results: some(given.iter().map(result).collect()),
-        config: some(config(claim, given)),
+        results: non_empty(assignments.iter().map(result).collect()),
+        config: non_empty(config(claim, assignments)),
     };
-    AllocationResult { devices: Some(devices), node_selector: nodes(given, node), allocation_timestamp: None }
+    AllocationResult {
+        devices: Some(devices),
+        node_selector: node_selector(assignments, node),
+        allocation_timestamp: None,
+    }
 }
 
-fn some<T>(all: Vec<T>) -> Option<Vec<T>> {
+fn non_empty<T>(all: Vec<T>) -> Option<Vec<T>> {
     (!all.is_empty()).then_some(all)
 }
 
-/// What drivers are told: that of the classes first, so that the claim's own goes over it.
-fn config(claim: &Claim, given: &Given<'_>) -> Vec<DeviceAllocationConfiguration> {
-    let mut served: Vec<&Alternative> = given.iter().map(|(asked, _)| *asked).collect();
-    served.dedup_by(|one, other| one.name == other.name);
+/// Driver configuration. The classes' comes first, so that the claim's overrides it.
+fn config(claim: &Claim, assignments: &Assignments<'_>) -> Vec<DeviceAllocationConfiguration> {
+    let mut served: Vec<&Alternative> = assignments.iter().map(|(alternative, _)| *alternative).collect();
+    served.dedup_by(|first, other| first.name == other.name);
     let mut all = Vec::new();
-    for (at, asked) in served.iter().enumerate() {
-        let same_class = |other: &&&Alternative| other.class.metadata.name == asked.class.metadata.name;
-        if served[..at].iter().any(|other| same_class(&other)) {
+    for (position, alternative) in served.iter().enumerate() {
+        let same_class = |other: &&&Alternative| other.class.metadata.name == alternative.class.metadata.name;
+        if served[..position].iter().any(|other| same_class(&other)) {
             continue;
         }
         let requests: Vec<String> = served.iter().filter(same_class).map(|other| other.name.clone()).collect();
-        all.extend(asked.class.spec.config.iter().flatten().map(|config| DeviceAllocationConfiguration {
+        all.extend(alternative.class.spec.config.iter().flatten().map(|config| DeviceAllocationConfiguration {
             source: "FromClass".to_owned(),
             requests: Some(requests.clone()),
             opaque: config.opaque.clone(),
@@ -52,7 +56,7 @@ fn config(claim: &Claim, given: &Given<'_>) -> Vec<DeviceAllocationConfiguration
     }
     for config in claim.typed.spec.devices.iter().flat_map(|devices| devices.config.iter().flatten()) {
         if config.requests.as_ref().is_none_or(Vec::is_empty)
-            || served.iter().any(|asked| asked.is_among(&config.requests))
+            || served.iter().any(|alternative| alternative.is_targeted_by(&config.requests))
         {
             let (requests, opaque) = (config.requests.clone(), config.opaque.clone());
             all.push(DeviceAllocationConfiguration { source: "FromClaim".to_owned(), requests, opaque });
@@ -61,29 +65,29 @@ fn config(claim: &Claim, given: &Given<'_>) -> Vec<DeviceAllocationConfiguration
     all
 }
 
-/// The nodes that reach all of the devices; `None`: every node does.
-fn nodes(given: &Given<'_>, node: &str) -> Option<NodeSelector> {
+/// Selects the nodes that can access all the devices; `None` means every node.
+fn node_selector(assignments: &Assignments<'_>, node: &str) -> Option<NodeSelector> {
     let (mut labels, mut fields) = (Vec::new(), Vec::new());
-    for (_, offer) in given {
-        let reach = if offer.device().binds_to_node == Some(true) { Reach::Node(node) } else { offer.reach() };
-        match reach {
-            Reach::Node(name) => {
+    for (_, device) in assignments {
+        let scope = if device.device().binds_to_node == Some(true) { NodeScope::Node(node) } else { device.scope() };
+        match scope {
+            NodeScope::Node(name) => {
                 let (key, operator) = ("metadata.name".to_owned(), "In".to_owned());
                 (labels, fields) =
                     (Vec::new(), vec![NodeSelectorRequirement { key, operator, values: Some(vec![name.to_owned()]) }]);
                 break;
             }
-            // The API lets slices and devices have one term only.
-            Reach::Selected(selector) => {
+            // The API allows only one term per slice or device.
+            NodeScope::Selected(selector) => {
                 for term in &selector.node_selector_terms {
                     add(&mut labels, &term.match_expressions);
                     add(&mut fields, &term.match_fields);
                 }
             }
-            Reach::All => {}
+            NodeScope::All => {}
         }
     }
-    let term = NodeSelectorTerm { match_expressions: some(labels), match_fields: some(fields) };
+    let term = NodeSelectorTerm { match_expressions: non_empty(labels), match_fields: non_empty(fields) };
     (term != NodeSelectorTerm::default()).then(|| NodeSelector { node_selector_terms: vec![term] })
 }
 

@@ -1,21 +1,21 @@
-//! The search for devices that serve all requests of a pod together: depth first, in the order of requests, alternatives and
-//! devices, so that the same question has the same answer.
+//! Backtracking search for devices that satisfy all of a pod's requests. Depth-first in the order of requests,
+//! alternatives and devices, so the result is deterministic.
 
 use super::claims::Claim;
-use super::pool::Offer;
+use super::pool::PoolDevice;
 use super::request::{self, Alternative, Request};
 use k8s_openapi::api::resource::v1::{DeviceAttribute, DeviceConstraint};
-use raftsman_api::devices::{DEVICES_MOST, qualified};
+use raftsman_api::devices::{MAX_DEVICES_PER_CLAIM, split_qualified_name};
 use std::collections::HashSet;
 
-/// Devices that one pod gets at most: the search goes a call deeper for each.
-pub const DEPTH_MOST: usize = 256;
+/// Limits the recursion depth, which grows by one per device.
+pub const MAX_DEVICES_PER_POD: usize = 256;
 
-/// What an alternative may have on a node.
+/// The devices on a node that match an alternative.
 pub struct Candidates<'a> {
-    /// So many of them it needs.
+    /// How many of them are needed.
     pub count: usize,
-    pub offers: Vec<&'a Offer>,
+    pub devices: Vec<&'a PoolDevice>,
 }
 
 /// A device for a request.
@@ -23,10 +23,10 @@ pub struct Candidates<'a> {
 pub struct Pick<'a> {
     pub request: usize,
     pub alternative: usize,
-    pub offer: &'a Offer,
+    pub device: &'a PoolDevice,
 }
 
-/// The search has used up its steps.
+/// The search ran out of steps.
 #[derive(Debug)]
 pub struct Exhausted;
 
@@ -34,42 +34,47 @@ pub struct Exhausted;
 pub struct Search<'s, 'a> {
     pub claims: &'s [Claim],
     pub requests: &'s [Request],
-    /// For each request, for each of its alternatives; `None`: it cannot be served here.
+    /// Indexed by request, then alternative; `None` if the alternative cannot be satisfied on this node.
     pub candidates: &'s [Vec<Option<Candidates<'a>>>],
     pub picks: Vec<Pick<'a>>,
-    /// What is left: a device that is tried costs one, and one for each that it is held against.
+    /// Remaining steps. Trying a device costs one, plus one per device already picked.
     pub steps: usize,
 }
 
 impl<'s, 'a> Search<'s, 'a> {
-    /// Whether all requests can be served; the picks say how.
+    /// Returns whether all requests can be satisfied; `picks` then holds the solution.
     pub fn run(&mut self) -> Result<bool, Exhausted> {
-        if self.has_enough() { self.serve(0) } else { Ok(false) }
+        if self.has_enough() { self.satisfy(0) } else { Ok(false) }
     }
 
-    /// Too few devices for all requests together is the usual reason to fail, and the slowest to find out by trying.
+    /// Checks the total device count first: too few devices is the most common failure, and the slowest to find by
+    /// search.
     fn has_enough(&self) -> bool {
-        let (mut needed, mut there) = (0, HashSet::new());
+        let (mut needed, mut available) = (0, HashSet::new());
         for (request, candidates) in self.requests.iter().zip(self.candidates) {
-            let Some(least) = candidates.iter().flatten().map(|one| one.count).min() else { return false };
+            let Some(min_count) = candidates.iter().flatten().map(|candidate| candidate.count).min() else {
+                return false;
+            };
             if !request.alternatives.iter().any(|alternative| alternative.admin) {
-                needed += least;
-                there.extend(candidates.iter().flatten().flat_map(|one| &one.offers).map(|offer| &offer.id));
+                needed += min_count;
+                available.extend(
+                    candidates.iter().flatten().flat_map(|candidate| &candidate.devices).map(|device| &device.id),
+                );
             }
         }
-        needed <= there.len()
+        needed <= available.len()
     }
 
-    /// Serves this request and those after it.
-    fn serve(&mut self, request: usize) -> Result<bool, Exhausted> {
+    /// Satisfies this request and all later ones.
+    fn satisfy(&mut self, request: usize) -> Result<bool, Exhausted> {
         let Some(alternatives) = self.candidates.get(request) else { return Ok(true) };
         let claim = self.requests[request].claim;
-        let held = self.picks.iter().filter(|pick| self.requests[pick.request].claim == claim).count();
+        let picked = self.picks.iter().filter(|pick| self.requests[pick.request].claim == claim).count();
         for (alternative, candidates) in alternatives.iter().enumerate() {
-            if let Some(Candidates { count, offers }) = candidates
-                && held + count <= DEVICES_MOST
-                && self.picks.len() + count <= DEPTH_MOST
-                && self.pick((request, alternative), *count, offers)?
+            if let Some(Candidates { count, devices }) = candidates
+                && picked + count <= MAX_DEVICES_PER_CLAIM
+                && self.picks.len() + count <= MAX_DEVICES_PER_POD
+                && self.pick((request, alternative), *count, devices)?
             {
                 return Ok(true);
             }
@@ -77,20 +82,20 @@ impl<'s, 'a> Search<'s, 'a> {
         Ok(false)
     }
 
-    /// Picks so many more of these devices, then goes on with the next request.
-    fn pick(&mut self, of: (usize, usize), missing: usize, offers: &[&'a Offer]) -> Result<bool, Exhausted> {
-        let (request, alternative) = of;
+    /// Picks `missing` more of these devices, then continues with the next request.
+    fn pick(&mut self, target: (usize, usize), missing: usize, devices: &[&'a PoolDevice]) -> Result<bool, Exhausted> {
+        let (request, alternative) = target;
         if missing == 0 {
-            return self.serve(request + 1);
+            return self.satisfy(request + 1);
         }
-        for (at, offer) in offers.iter().enumerate().take((offers.len() + 1).saturating_sub(missing)) {
+        for (position, device) in devices.iter().enumerate().take((devices.len() + 1).saturating_sub(missing)) {
             self.steps = self.steps.checked_sub(1 + self.picks.len()).ok_or(Exhausted)?;
-            let pick = Pick { request, alternative, offer };
+            let pick = Pick { request, alternative, device };
             if !self.allows(pick) {
                 continue;
             }
             self.picks.push(pick);
-            if self.pick(of, missing - 1, &offers[at + 1..])? {
+            if self.pick(target, missing - 1, &devices[position + 1..])? {
                 return Ok(true);
             }
             self.picks.pop();
@@ -98,34 +103,38 @@ impl<'s, 'a> Search<'s, 'a> {
         Ok(false)
     }
 
-    fn of(&self, pick: &Pick<'_>) -> (usize, &'s Alternative) {
+    fn resolve(&self, pick: &Pick<'_>) -> (usize, &'s Alternative) {
         let request = &self.requests[pick.request];
         (request.claim, &request.alternatives[pick.alternative])
     }
 
-    /// The device is not picked yet, and the constraints of its claim hold with it.
+    /// Whether the device is not already picked and satisfies its claim's constraints.
     fn allows(&self, pick: Pick<'a>) -> bool {
-        let (claim, asked) = self.of(&pick);
-        let is_rival = |other: &Pick<'_>| {
-            let (theirs, other) = self.of(other);
-            theirs == claim || !(asked.admin || other.admin)
+        let (claim, alternative) = self.resolve(&pick);
+        let conflicts = |other: &Pick<'_>| {
+            let (other_claim, other) = self.resolve(other);
+            other_claim == claim || !(alternative.admin || other.admin)
         };
-        if self.picks.iter().any(|other| std::ptr::eq(other.offer, pick.offer) && is_rival(other)) {
+        if self.picks.iter().any(|other| std::ptr::eq(other.device, pick.device) && conflicts(other)) {
             return false;
         }
-        let constraints = request::of(&self.claims[claim]).1.iter();
-        constraints.filter(|constraint| asked.is_among(&constraint.requests)).all(|constraint| {
+        let constraints = request::requests_and_constraints(&self.claims[claim]).1.iter();
+        constraints.filter(|constraint| alternative.is_targeted_by(&constraint.requests)).all(|constraint| {
             let others = self.picks.iter().filter(|other| {
-                let (theirs, other) = self.of(other);
-                theirs == claim && other.is_among(&constraint.requests)
+                let (other_claim, other) = self.resolve(other);
+                other_claim == claim && other.is_targeted_by(&constraint.requests)
             });
-            holds(constraint, pick.offer, others.map(|other| other.offer))
+            constraint_holds(constraint, pick.device, others.map(|other| other.device))
         })
     }
 }
 
-/// A constraint that holds among some devices holds with one more.
-fn holds<'o>(constraint: &DeviceConstraint, new: &Offer, mut others: impl Iterator<Item = &'o Offer>) -> bool {
+/// Whether a constraint that holds among `others` still holds with `new`.
+fn constraint_holds<'o>(
+    constraint: &DeviceConstraint,
+    new: &PoolDevice,
+    mut others: impl Iterator<Item = &'o PoolDevice>,
+) -> bool {
     let Some(name) = constraint.match_attribute.as_ref().or(constraint.distinct_attribute.as_ref()) else {
         return false;
     };
@@ -136,10 +145,10 @@ fn holds<'o>(constraint: &DeviceConstraint, new: &Offer, mut others: impl Iterat
     }
 }
 
-/// The attribute with this full name, if it has one value.
-fn attribute<'o>(offer: &'o Offer, name: &str) -> Option<&'o DeviceAttribute> {
-    let (all, driver) = (offer.device().attributes.as_ref()?, &offer.slice().driver);
-    let (domain, short) = qualified(name, driver);
+/// The attribute with this qualified name, if it is a scalar.
+fn attribute<'o>(device: &'o PoolDevice, name: &str) -> Option<&'o DeviceAttribute> {
+    let (all, driver) = (device.device().attributes.as_ref()?, &device.slice().driver);
+    let (domain, short) = split_qualified_name(name, driver);
     let found = all.get(name).or_else(|| all.get(short).filter(|_| domain == driver))?;
     (found.bool.is_some() || found.int.is_some() || found.string.is_some() || found.version.is_some()).then_some(found)
 }

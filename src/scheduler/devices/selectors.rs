@@ -1,63 +1,63 @@
-//! Expressions that choose devices, compiled once.
+//! CEL device selectors and their compilation cache.
 
-use super::pool::Offer;
+use super::pool::PoolDevice;
 use k8s_openapi::api::resource::v1::DeviceSelector;
 use parking_lot::Mutex;
 use raftsman_api::cel::{Budget, Environment, Expression, Inputs};
 use serde_json::Value;
 use std::collections::HashMap;
 
-/// So many are kept.
-const MOST: usize = 256;
+const CACHE_CAPACITY: usize = 256;
 
-/// Those that were needed of late, by their texts.
+/// Recently compiled expressions, by source text.
 #[derive(Default)]
-pub struct Selectors(Mutex<HashMap<String, Expression>>);
+pub struct SelectorCache(Mutex<HashMap<String, Expression>>);
 
-/// One of them, and how messages call it.
+/// A compiled selector and its label for error messages.
 pub struct Selector {
-    called: String,
+    label: String,
     expression: Expression,
 }
 
-impl Selectors {
-    /// The selectors of a class or a claim, which messages call `of`.
-    pub fn compile(&self, of: &str, all: &Option<Vec<DeviceSelector>>) -> Result<Vec<Selector>, String> {
-        let compile = |(at, selector): (usize, &DeviceSelector)| {
-            let called = format!("{of}: selector #{at}");
+impl SelectorCache {
+    /// Compiles the selectors of a class or claim; `owner` names it in error messages.
+    pub fn compile(&self, owner: &str, all: &Option<Vec<DeviceSelector>>) -> Result<Vec<Selector>, String> {
+        let compile = |(position, selector): (usize, &DeviceSelector)| {
+            let label = format!("{owner}: selector #{position}");
             let text = selector.cel.as_ref().map_or("", |cel| &cel.expression);
-            let expression = self.get(text).map_err(|wrong| format!("{called}: CEL compile error: {wrong}"))?;
-            Ok(Selector { called, expression })
+            let expression = self.get(text).map_err(|error| format!("{label}: CEL compile error: {error}"))?;
+            Ok(Selector { label, expression })
         };
         all.iter().flatten().enumerate().map(compile).collect()
     }
 
     fn get(&self, text: &str) -> Result<Expression, String> {
-        let mut known = self.0.lock();
-        if let Some(expression) = known.get(text) {
+        let mut cache = self.0.lock();
+        if let Some(expression) = cache.get(text) {
             return Ok(expression.clone());
         }
         let expression = Environment::for_devices().compile(text)?;
-        if known.len() >= MOST {
-            known.clear();
+        if cache.len() >= CACHE_CAPACITY {
+            cache.clear();
         }
-        known.insert(text.to_owned(), expression.clone());
+        cache.insert(text.to_owned(), expression.clone());
         Ok(expression)
     }
 }
 
-/// Whether all choose the device. Those after one that does not are not asked: a class shields a claim's from other drivers' devices.
-pub fn choose(selectors: &[Selector], offer: &Offer, budget: &mut Budget) -> Result<bool, String> {
+/// Whether all selectors match. Stops at the first mismatch, so a class's selectors shield a claim's from other
+/// drivers' devices.
+pub fn matches_all(selectors: &[Selector], device: &PoolDevice, budget: &mut Budget) -> Result<bool, String> {
     if selectors.is_empty() {
         return Ok(true);
     }
-    let inputs = Inputs::new().with_device(&offer.slice().driver, offer.device());
-    for Selector { called, expression } in selectors {
+    let inputs = Inputs::new().with_device(&device.slice().driver, device.device());
+    for Selector { label, expression } in selectors {
         match expression.evaluate(&inputs, budget) {
             Ok(Value::Bool(true)) => {}
             Ok(Value::Bool(false)) => return Ok(false),
-            Ok(_) => return Err(format!("{called}: CEL runtime error: CEL result could not be converted to bool")),
-            Err(fault) => return Err(format!("{called}: CEL runtime error: {fault}")),
+            Ok(_) => return Err(format!("{label}: CEL runtime error: CEL result could not be converted to bool")),
+            Err(error) => return Err(format!("{label}: CEL runtime error: {error}")),
         }
     }
     Ok(true)

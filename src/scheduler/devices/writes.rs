@@ -1,78 +1,79 @@
-//! What is written to a pod's claims once it is decided where the pod goes, or that it goes nowhere.
+//! Writes to a pod's ResourceClaims after a scheduling decision: finalizer, allocation, reservation and deallocation.
 
 use super::allocator::Allocator;
 use super::claims::{Claim, Claims};
 use super::result;
-use crate::{Demand, Index};
+use crate::{Index, PodInfo};
 use k8s_openapi::api::resource::v1::AllocationResult;
 use raftsman_api::devices::{self, FINALIZER};
 use raftsman_controllers::Action;
 use serde_json::json;
 
-/// The next writes for a pod that is to go to a node.
-pub enum Step {
-    /// Claims get their finalizer first, so that none has devices which nobody would take back. The pod is decided again then.
-    Protect(Vec<Action>),
-    /// Claims get their devices and the pod as a user; after these it may be bound.
+/// The next writes for a pod that has been assigned a node.
+pub enum ClaimWrites {
+    /// Finalizers are added first, so that every allocation is eventually released. The pod is then scheduled again.
+    AddFinalizers(Vec<Action>),
+    /// Allocates the claims and reserves them for the pod, which can then be bound.
     Reserve(Vec<Action>),
 }
 
-/// Decides on them; the devices count as taken from now on.
+/// Computes the writes. The devices count as allocated from now on.
 ///
 /// # Errors
-/// Why the pod cannot go there.
-pub fn reserve(index: &mut Index, pod: &Demand, node: &str) -> Result<Step, String> {
+/// Why the node cannot run the pod.
+pub fn reserve(index: &mut Index, pod: &PodInfo, node: &str) -> Result<ClaimWrites, String> {
     let mut written = allocations(index, pod, node)?;
     let lacks_finalizer =
         |(claim, new): &(Claim, Option<AllocationResult>)| new.is_some() && !devices::is_protected(&claim.typed);
-    let protects = written.iter().any(lacks_finalizer);
-    written.retain(|one| !protects || lacks_finalizer(one));
+    let needs_finalizers = written.iter().any(lacks_finalizer);
+    written.retain(|entry| !needs_finalizers || lacks_finalizer(entry));
     for (claim, allocation) in &written {
         let results = allocation.as_ref().and_then(|allocation| allocation.devices.as_ref()?.results.as_deref());
-        index.devices.promise(&claim.object, devices::exclusive(results.unwrap_or_default()), protects);
+        index.devices.assume(&claim.object, devices::exclusive_ids(results.unwrap_or_default()), needs_finalizers);
     }
-    if protects {
-        return Ok(Step::Protect(written.iter().map(|(claim, _)| protect(claim)).collect()));
+    if needs_finalizers {
+        return Ok(ClaimWrites::AddFinalizers(written.iter().map(|(claim, _)| add_finalizer(claim)).collect()));
     }
     let reserve = |(claim, allocation): &(Claim, Option<AllocationResult>)| {
-        let mut status = json!({ "reservedFor": devices::users_and(&claim.typed, pod.key.name(), &pod.meta.uid) });
+        let mut status =
+            json!({ "reservedFor": devices::consumers_with_pod(&claim.typed, pod.key.name(), &pod.meta.uid) });
         if let Some(allocation) = allocation {
             status["allocation"] = json!(allocation);
         }
         Action::patch_status(&claim.object, json!({ "status": status }))
     };
-    Ok(Step::Reserve(written.iter().map(reserve).collect()))
+    Ok(ClaimWrites::Reserve(written.iter().map(reserve).collect()))
 }
 
-/// The claims that the pod is no user of yet, each with its new allocation if it needs one.
-fn allocations(index: &Index, pod: &Demand, node: &str) -> Result<Vec<(Claim, Option<AllocationResult>)>, String> {
+/// The claims not yet reserved for the pod, each with its new allocation if it needs one.
+fn allocations(index: &Index, pod: &PodInfo, node: &str) -> Result<Vec<(Claim, Option<AllocationResult>)>, String> {
     let allocator = Allocator::new(pod, index)?;
-    let picks = allocator.allocate(index.nodes.find(node).ok_or_else(|| format!("node {node} is gone"))?)?;
-    let open = allocator.claims.open.iter().enumerate().map(|(at, claim)| {
-        let own = picks.iter().filter(|pick| allocator.requests[pick.request].claim == at);
-        let given: Vec<_> =
-            own.map(|pick| (&allocator.requests[pick.request].alternatives[pick.alternative], pick.offer)).collect();
-        (claim.clone(), Some(result::allocation(claim, &given, node)))
+    let picks = allocator.allocate(index.nodes.find(node).ok_or_else(|| format!("node {node} no longer exists"))?)?;
+    let unallocated = allocator.claims.unallocated.iter().enumerate().map(|(position, claim)| {
+        let own = picks.iter().filter(|pick| allocator.requests[pick.request].claim == position);
+        let assignments: Vec<_> =
+            own.map(|pick| (&allocator.requests[pick.request].alternatives[pick.alternative], pick.device)).collect();
+        (claim.clone(), Some(result::allocation(claim, &assignments, node)))
     });
     let shared =
         allocator.claims.allocated.iter().filter(|claim| !devices::is_reserved_for(&claim.typed, &pod.meta.uid));
-    Ok(open.chain(shared.map(|claim| (claim.clone(), None))).collect())
+    Ok(unallocated.chain(shared.map(|claim| (claim.clone(), None))).collect())
 }
 
-fn protect(claim: &Claim) -> Action {
+fn add_finalizer(claim: &Claim) -> Action {
     let finalizers: Vec<&str> =
         claim.typed.metadata.finalizers.iter().flatten().map(String::as_str).chain([FINALIZER]).collect();
     Action::patch(&claim.object, json!({ "metadata": { "finalizers": finalizers } }))
 }
 
-/// A pod fits nowhere. If it alone has a claim that ties it to some nodes, left by a binding that failed, the claim gives its
-/// devices back: others may be found elsewhere.
-pub fn give_up(index: &mut Index, pod: &Demand) -> Option<Action> {
-    let claim = Claims::of(&index.view, pod).ok()?.allocated.into_iter().find(|claim| {
+/// For an unschedulable pod, deallocates a claim that no other pod uses and that ties it to some nodes, as a failed
+/// binding leaves behind. Other devices may then be found elsewhere.
+pub fn deallocate_stale(index: &mut Index, pod: &PodInfo) -> Option<Action> {
+    let claim = Claims::for_pod(&index.view, pod).ok()?.allocated.into_iter().find(|claim| {
         devices::is_protected(&claim.typed)
-            && devices::users(&claim.typed).iter().all(|user| *user.uid == *pod.meta.uid)
-            && index.nodes.iter().any(|node| !claim.reaches(node))
+            && devices::consumers(&claim.typed).iter().all(|consumer| *consumer.uid == *pod.meta.uid)
+            && index.nodes.iter().any(|node| !claim.is_available_on(node))
     })?;
-    index.devices.promise(&claim.object, std::iter::empty(), false);
+    index.devices.assume(&claim.object, std::iter::empty(), false);
     Some(Action::patch_status(&claim.object, json!({ "status": { "reservedFor": null, "allocation": null } })))
 }

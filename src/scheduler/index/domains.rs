@@ -1,60 +1,64 @@
-//! Which nodes count for a topology spread constraint, and how many domains they make.
+//! The nodes that are eligible for a topology spread constraint, and their number of domains.
 
 use super::nodes::Nodes;
-use crate::constraint::Constraint;
-use crate::demand::Choice;
-use crate::rules::taint_toleration;
+use crate::constraint::SpreadConstraint;
+use crate::plugins::taint_toleration;
+use crate::pod_info::Placement;
 use parking_lot::Mutex;
 use raftsman_api::node_affinity;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// Answers that are kept at most.
-const MOST: usize = 512;
+const CACHE_CAPACITY: usize = 512;
 
-/// The nodes that count for one constraint.
+/// The eligible nodes of one constraint.
 #[derive(Debug, Default)]
 pub struct Domains {
-    /// By [`super::NodeId`].
+    /// Indexed by [`super::NodeId`].
     nodes: Vec<bool>,
-    /// Different values of the constraint's key that they have.
+    /// The number of distinct values of the topology key among them.
     pub count: usize,
 }
 
 impl Domains {
-    /// Whether a node counts.
-    pub fn has(&self, node: super::NodeId) -> bool {
+    pub fn contains(&self, node: super::NodeId) -> bool {
         self.nodes.get(node) == Some(&true)
     }
 }
 
-/// Answers that hold until a node changes: all pods of a workload ask the same.
+/// Caches results until a node changes. All pods of a workload share one entry.
 #[derive(Default)]
 pub struct DomainCache(Mutex<HashMap<String, Arc<Domains>>>);
 
 impl DomainCache {
-    /// A node has changed.
+    /// Called when a node changes.
     pub fn clear(&mut self) {
         self.0.get_mut().clear();
     }
 
-    /// The nodes that count for one of several constraints of a pod: they have the keys of all.
-    pub fn get(&self, nodes: &Nodes, constraint: &Constraint, keys: &[&str], choice: &Choice) -> Arc<Domains> {
-        let affinity = constraint.honors_affinity.then_some((&choice.node_selector, &choice.affinity));
-        let tolerations = constraint.honors_taints.then_some(&choice.tolerations);
-        let question = format!("{} {keys:?} {affinity:?} {tolerations:?}", constraint.key());
-        if let Some(known) = self.0.lock().get(&question) {
-            return known.clone();
+    /// The eligible nodes for one of a pod's constraints. They must have the topology `keys` of all its constraints.
+    pub fn get(
+        &self,
+        nodes: &Nodes,
+        constraint: &SpreadConstraint,
+        keys: &[&str],
+        placement: &Placement,
+    ) -> Arc<Domains> {
+        let affinity = constraint.honors_affinity.then_some((&placement.node_selector, &placement.affinity));
+        let tolerations = constraint.honors_taints.then_some(&placement.tolerations);
+        let cache_key = format!("{} {keys:?} {affinity:?} {tolerations:?}", constraint.key());
+        if let Some(cache) = self.0.lock().get(&cache_key) {
+            return cache.clone();
         }
         let mut domains = Domains::default();
         let mut values: HashSet<&str> = HashSet::new();
         for node in nodes.iter() {
-            let counts = keys.iter().all(|key| node.labels.contains_key(*key))
+            let is_eligible = keys.iter().all(|key| node.labels.contains_key(*key))
                 && affinity.is_none_or(|(selector, affinity)| {
-                    node_affinity::fits(Some(selector), affinity.as_ref(), &node.name, &node.labels)
+                    node_affinity::matches_node(Some(selector), affinity.as_ref(), &node.name, &node.labels)
                 })
                 && tolerations.is_none_or(|all| taint_toleration::untolerated(all, &node.taints).is_none());
-            if counts {
+            if is_eligible {
                 if domains.nodes.len() <= node.id {
                     domains.nodes.resize(node.id + 1, false);
                 }
@@ -64,11 +68,11 @@ impl DomainCache {
         }
         domains.count = values.len();
         let domains = Arc::new(domains);
-        let mut known = self.0.lock();
-        if known.len() >= MOST {
-            known.clear();
+        let mut cache = self.0.lock();
+        if cache.len() >= CACHE_CAPACITY {
+            cache.clear();
         }
-        known.insert(question, domains.clone());
+        cache.insert(cache_key, domains.clone());
         domains
     }
 }

@@ -1,29 +1,29 @@
-//! What nodes offer and what is taken of it, kept from changes.
+//! The scheduler cache: nodes, their pods and their resource usage, updated incrementally.
 
-mod census;
 mod domains;
 mod nodes;
+mod pod_counts;
 mod pods;
 mod services;
 mod terms;
 mod topology;
 
-pub use census::{Census, Crowd, Question};
 pub use domains::{DomainCache, Domains};
-pub use nodes::{NodeFacts, NodeId, NodeInfo, Nodes};
-pub use pods::{Placed, Pods};
+pub use nodes::{NodeAttributes, NodeId, NodeInfo, Nodes};
+pub use pod_counts::{DomainCounts, PodCount, PodCountQuery};
+pub use pods::{PlacedPod, Pods};
 pub use services::Services;
-pub use terms::{HeldTerms, Wish};
+pub use terms::{ExistingTerms, TermKind};
 pub use topology::{DomainId, Topology};
 
-use crate::demand::Demand;
 use crate::devices::Inventory;
-use crate::news::{AllNews, News};
-use crate::pending::Pending;
-use crate::supply::CAPACITIES;
-use census::Censuses;
+use crate::events::{ClusterEvent, ClusterEvents};
+use crate::pod_info::PodInfo;
+use crate::queue::SchedulingQueue;
+use crate::volume_supply::CAPACITIES;
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
-use raftsman_controllers::{Key, objects, panics, pods as state_of};
+use pod_counts::PodCountCache;
+use raftsman_controllers::{Key, objects, panic_guard, pods as state_of};
 use raftsman_state::{Change, Object, Resource, View};
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
@@ -31,74 +31,72 @@ use std::sync::{Arc, LazyLock};
 /// `storage.k8s.io/v1 CSINode`.
 pub static CSI_NODES: LazyLock<Resource> = LazyLock::new(|| Resource::from("storage.k8s.io/csinodes"));
 
-/// The index. Whatever takes or frees room does it here, whether it is written yet or not.
+/// The cache. Every use or release of capacity is recorded here, whether or not it has been written yet.
 #[derive(Default)]
 pub struct Index {
-    /// The snapshot that it has caught up with, for what is looked up rarely.
+    /// The last synced snapshot, for infrequent lookups.
     pub view: View,
-    /// Nodes.
     pub nodes: Nodes,
-    /// Pods that have one.
+    /// Bound and assumed pods.
     pub pods: Pods,
-    /// What these want of others.
-    pub terms: HeldTerms,
-    /// Services by their pods.
+    /// The affinity terms of those pods.
+    pub terms: ExistingTerms,
     pub services: Services,
-    /// Which nodes count for which constraint.
+    /// Eligible nodes per topology spread constraint.
     pub domains: DomainCache,
-    /// Devices, and which of them are taken.
+    /// DRA devices and their allocations.
     pub(crate) devices: Inventory,
-    censuses: Censuses,
-    /// Pods that wait for room on a node, by its name.
-    nominees: HashMap<Arc<str>, Vec<Arc<Demand>>>,
+    pod_counts: PodCountCache,
+    /// Nominated pods by node name.
+    nominees: HashMap<Arc<str>, Vec<Arc<PodInfo>>>,
     nominated: HashMap<Key, Arc<str>>,
-    /// Pods that count on a node before they are bound to it; true: until they are tried again.
+    /// Pods counted on a node before they are bound. `true` keeps the pod there until its next attempt.
     assumed: HashMap<Key, bool>,
-    doomed: Vec<Key>,
-    /// What decisions have let go of, for those that wait.
-    freed: Vec<News>,
+    preempted: Vec<Key>,
+    /// Events for capacity that decisions released, delivered by the next sync.
+    freed: Vec<ClusterEvent>,
     revision: u64,
     synced: bool,
 }
 
 impl Index {
-    /// Catches up with a View: by changes, or from scratch where history does not reach back. What the last plan took is
-    /// forgotten: a View shows what became of it.
-    pub fn sync(&mut self, view: &View, pending: &mut Pending) -> AllNews {
-        let mut news = AllNews::default();
-        // First: terms are read by the namespaces of a View.
+    /// Applies the changes up to `view`, or rebuilds if the history has been compacted. The last plan's assumptions are
+    /// dropped, because the view shows their outcome.
+    pub fn sync(&mut self, view: &View, queue: &mut SchedulingQueue) -> ClusterEvents {
+        let mut events = ClusterEvents::default();
+        // Set the view first: matching terms needs its namespaces.
         self.view = view.clone();
-        for key in std::mem::take(&mut self.doomed) {
-            self.pods.doom(&key, false);
+        for key in std::mem::take(&mut self.preempted) {
+            self.pods.set_preempted(&key, false);
         }
-        let written: Vec<Key> = self.assumed.extract_if(|_, stays| !*stays).map(|(key, _)| key).collect();
+        let written: Vec<Key> = self.assumed.extract_if(|_, keep| !*keep).map(|(key, _)| key).collect();
         let (bound, others): (HashSet<Key>, HashSet<Key>) =
             written.into_iter().partition(|key| self.is_as_assumed(key));
-        let taken: Vec<(Arc<Demand>, NodeId)> = others.iter().filter_map(|key| self.displace(key)).collect();
+        let taken: Vec<(Arc<PodInfo>, NodeId)> = others.iter().filter_map(|key| self.unplace(key)).collect();
         for key in &bound {
-            pending.remove(key);
-            self.forget_nomination(key);
-            self.pods.settle(key).into_iter().for_each(|pod| news.push(News::PodPlaced(pod)));
+            queue.remove(key);
+            self.remove_nomination(key);
+            self.pods.confirm_bound(key).into_iter().for_each(|pod| events.push(ClusterEvent::PodPlaced(pod)));
         }
         if view.revision() != self.revision || !self.synced {
-            self.follow(view, &bound, pending, &mut news);
+            self.apply_changes(view, &bound, queue, &mut events);
         }
         for (pod, node) in taken {
             if self.pods.find(&pod.key).is_none() {
-                news.push(News::PodLeft { pod, node: Some(node) });
+                events.push(ClusterEvent::PodLeft { pod, node: Some(node) });
             }
         }
-        std::mem::take(&mut self.freed).into_iter().for_each(|freed| news.push(freed));
-        self.devices.sync(view, &mut news);
-        self.nodes.arrange();
-        news
+        std::mem::take(&mut self.freed).into_iter().for_each(|freed| events.push(freed));
+        self.devices.sync(view, &mut events);
+        self.nodes.sort_by_zone();
+        events
     }
 
-    /// A pod is where it was assumed to be, and nothing else is new about it: it need not be read again.
+    /// Whether the pod was bound to its assumed node and is otherwise unchanged, so that it need not be decoded again.
     fn is_as_assumed(&self, key: &Key) -> bool {
-        let (Some(held), Some(object)) = (self.pods.find(key), self.view.get(key)) else { return false };
-        let (meta, known) = (&object.meta, &held.demand.meta);
-        let node = self.nodes.get(held.node).map(|node| &*node.name);
+        let (Some(cached), Some(object)) = (self.pods.find(key), self.view.get(key)) else { return false };
+        let (meta, known) = (&object.meta, &cached.info.meta);
+        let node = self.nodes.get(cached.node).map(|node| &*node.name);
         meta.uid == known.uid
             && !meta.deleting
             && meta.labels == known.labels
@@ -106,22 +104,28 @@ impl Index {
             && meta.field("status.phase") == Some("Pending")
     }
 
-    /// Takes up what has changed; of the pods that are `bound` where they were assumed to be, all is known.
-    fn follow(&mut self, view: &View, bound: &HashSet<Key>, pending: &mut Pending, news: &mut AllNews) {
+    /// Applies all changes, except to the pods in `bound`, which were bound as assumed.
+    fn apply_changes(
+        &mut self,
+        view: &View,
+        bound: &HashSet<Key>,
+        queue: &mut SchedulingQueue,
+        events: &mut ClusterEvents,
+    ) {
         let after = self.revision;
         let behind = !self.synced || view.revision() < after;
         (self.revision, self.synced) = (view.revision(), true);
         let followed = [&objects::NODES, &objects::SERVICES, &objects::PODS].map(|all| view.changes_after(all, after));
         let [Ok(nodes), Ok(services), Ok(pods)] = followed else {
-            return self.rebuild(view, pending, news);
+            return self.rebuild(view, queue, events);
         };
         if behind {
-            return self.rebuild(view, pending, news);
+            return self.rebuild(view, queue, events);
         }
         for change in nodes.chain(services).chain(pods).filter(|change| !bound.contains(change.key())) {
-            self.read(change.key(), |index| index.change(change, pending, news));
+            self.update(change.key(), |index| index.apply_change(change, queue, events));
         }
-        let told = [
+        let resources = [
             &objects::CLAIMS,
             &objects::VOLUMES,
             &objects::STORAGE_CLASSES,
@@ -129,252 +133,253 @@ impl Index {
             &*CAPACITIES,
             &objects::NAMESPACES,
         ];
-        for resource in told {
+        for resource in resources {
             let Ok(changes) = view.changes_after(resource, after) else {
-                self.censuses.clear();
-                news.push(News::Anything);
+                self.pod_counts.clear();
+                events.push(ClusterEvent::Wildcard);
                 continue;
             };
             for change in changes {
                 let key = change.key();
-                news.push(match key.resource {
-                    ref claims if *claims == *objects::CLAIMS => News::Claim(key.clone()),
+                events.push(match key.resource {
+                    ref claims if *claims == *objects::CLAIMS => ClusterEvent::Claim(key.clone()),
                     ref namespaces if *namespaces == *objects::NAMESPACES => {
-                        self.censuses.clear();
-                        News::Namespace
+                        self.pod_counts.clear();
+                        ClusterEvent::Namespace
                     }
-                    _ => News::Volume,
+                    _ => ClusterEvent::Volume,
                 });
             }
         }
     }
 
-    fn rebuild(&mut self, view: &View, pending: &mut Pending, news: &mut AllNews) {
-        // They know of writes that no View shows, and catch up by themselves.
+    fn rebuild(&mut self, view: &View, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
+        // Keep the inventory: it tracks in-flight writes that no view shows, and syncs itself.
         let devices = std::mem::take(&mut self.devices);
         *self = Self { view: view.clone(), devices, revision: self.revision, synced: true, ..Self::default() };
-        pending.forget_missing(|key| view.get(key).is_some());
-        let mut unheard = AllNews::default();
+        queue.remove_missing(|key| view.get(key).is_some());
+        let mut discarded = ClusterEvents::default();
         for resource in [&objects::NODES, &objects::SERVICES, &objects::PODS] {
             for object in view.list(resource, None) {
-                self.read(&object.key, |index| index.put(object, pending, &mut unheard));
+                self.update(&object.key, |index| index.put(object, queue, &mut discarded));
             }
         }
-        news.push(News::Anything);
+        events.push(ClusterEvent::Wildcard);
     }
 
-    /// One object that cannot be read keeps nobody from being scheduled.
-    fn read(&mut self, key: &Key, read: impl FnOnce(&mut Self)) {
-        panics::contain("default-scheduler", key, || read(self));
+    /// Catches panics, so that one bad object does not stop scheduling.
+    fn update(&mut self, key: &Key, update: impl FnOnce(&mut Self)) {
+        panic_guard::catch("default-scheduler", key, || update(self));
     }
 
-    fn change(&mut self, change: &Change, pending: &mut Pending, news: &mut AllNews) {
+    fn apply_change(&mut self, change: &Change, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
         let key = change.key();
         if !change.deleted {
-            self.put(&change.object, pending, news);
+            self.put(&change.object, queue, events);
         } else if key.resource == *objects::NODES {
-            self.remove_node(key.name(), news);
+            self.remove_node(key.name(), events);
         } else if key.resource == *objects::SERVICES {
             self.services.put(key, None);
         } else {
-            pending.remove(key);
-            self.remove_pod(key, news);
+            queue.remove(key);
+            self.remove_pod(key, events);
         }
     }
 
-    fn put(&mut self, object: &Arc<Object>, pending: &mut Pending, news: &mut AllNews) {
+    fn put(&mut self, object: &Arc<Object>, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
         if object.key.resource == *objects::NODES {
-            self.put_node(object, news);
+            self.put_node(object, events);
         } else if object.key.resource == *objects::SERVICES {
             let service = objects::decode::<Service>(object);
             self.services.put(&object.key, service.as_deref());
         } else {
-            self.put_pod(object, pending, news);
+            self.put_pod(object, queue, events);
         }
     }
 
-    fn remove_node(&mut self, name: &str, news: &mut AllNews) {
+    fn remove_node(&mut self, name: &str, events: &mut ClusterEvents) {
         if let Some(before) = self.nodes.remove(name) {
-            self.forget_domains();
-            news.push(News::Node { before: Some(before), after: None });
+            self.invalidate_domains();
+            events.push(ClusterEvent::Node { before: Some(before), after: None });
         }
     }
 
-    fn put_node(&mut self, object: &Object, news: &mut AllNews) {
+    fn put_node(&mut self, object: &Object, events: &mut ClusterEvents) {
         let Some(typed) = objects::decode::<Node>(object) else {
             return;
         };
         if object.meta.deleting {
-            return self.remove_node(object.key.name(), news);
+            return self.remove_node(object.key.name(), events);
         }
-        let facts = NodeFacts::of(object.key.name(), &typed);
-        let before = self.nodes.put(facts);
-        let after = self.nodes.find(object.key.name()).map(NodeInfo::facts);
+        let attributes = NodeAttributes::new(object.key.name(), &typed);
+        let before = self.nodes.put(attributes);
+        let after = self.nodes.find(object.key.name()).map(NodeInfo::attributes);
         if let (Some(before), Some(after)) = (&before, &after)
-            && before.same_but_for_images(after)
+            && before.eq_ignoring_images(after)
         {
             return;
         }
-        let stays = matches!((&before, &after),
+        let same_topology = matches!((&before, &after),
             (Some(before), Some(after)) if before.labels == after.labels && before.taints == after.taints);
-        if !stays {
-            self.forget_domains();
+        if !same_topology {
+            self.invalidate_domains();
         }
-        news.push(News::Node { before, after });
+        events.push(ClusterEvent::Node { before, after });
     }
 
-    /// Another node is there, or one stands elsewhere.
-    fn forget_domains(&mut self) {
+    /// Called when a node is added or removed, or its labels or taints change.
+    fn invalidate_domains(&mut self) {
         self.domains.clear();
-        self.censuses.clear();
+        self.pod_counts.clear();
     }
 
-    /// The domains of a label.
+    /// The topology domains of a node label.
     pub fn topology(&self, key: &str) -> Arc<Topology> {
-        self.censuses.topology(&self.nodes, key)
+        self.pod_counts.topology(&self.nodes, key)
     }
 
-    /// Where the pods are that something selects.
-    pub fn census(&self, question: &Question<'_>) -> Arc<Census> {
-        self.censuses.get(question, &self.nodes, &self.pods, &self.view)
+    /// Counts the matching pods per topology domain.
+    pub fn count_pods(&self, query: &PodCountQuery<'_>) -> Arc<PodCount> {
+        self.pod_counts.get(query, &self.nodes, &self.pods, &self.view)
     }
 
-    fn remove_pod(&mut self, key: &Key, news: &mut AllNews) {
+    fn remove_pod(&mut self, key: &Key, events: &mut ClusterEvents) {
         self.assumed.remove(key);
-        self.withdraw(key);
-        if let Some((pod, node)) = self.displace(key) {
-            news.push(News::PodLeft { pod, node: Some(node) });
+        self.withdraw_nomination(key);
+        if let Some((pod, node)) = self.unplace(key) {
+            events.push(ClusterEvent::PodLeft { pod, node: Some(node) });
         }
     }
 
-    fn put_pod(&mut self, object: &Arc<Object>, pending: &mut Pending, news: &mut AllNews) {
+    fn put_pod(&mut self, object: &Arc<Object>, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
         let Some(pod) = objects::decode::<Pod>(object) else {
             return;
         };
         let key = &object.key;
         if state_of::is_terminal(&pod) {
-            pending.remove(key);
-            return self.remove_pod(key, news);
+            queue.remove(key);
+            return self.remove_pod(key, events);
         }
         let Some(node) = state_of::node_name(&pod) else {
-            return self.queue(object, &pod, pending, news);
+            return self.enqueue(object, &pod, queue, events);
         };
-        pending.remove(key);
-        self.forget_nomination(key);
+        queue.remove(key);
+        self.remove_nomination(key);
         self.assumed.remove(key);
-        // Most changes of a placed pod are of its status.
-        let is_there = |held: &Placed| self.nodes.get(held.node).is_some_and(|place| *place.name == *node);
-        if self.pods.find(key).is_some_and(|held| held.demand.is(object, &pod) && is_there(held)) {
+        // Most updates of a bound pod change only its status.
+        let is_on_node =
+            |cached: &PlacedPod| self.nodes.get(cached.node).is_some_and(|cached_node| *cached_node.name == *node);
+        if self.pods.find(key).is_some_and(|cached| cached.info.is_unchanged(object, &pod) && is_on_node(cached)) {
             return;
         }
-        let demand = Arc::new(Demand::placed(object, &pod));
-        let before = self.displace(key);
-        let node = self.place(demand.clone(), node);
-        news.push(match before {
-            Some((before, _)) => News::PodChanged { before, after: demand, node },
-            None => News::PodPlaced(demand),
+        let info = Arc::new(PodInfo::for_bound(object, &pod));
+        let before = self.unplace(key);
+        let node = self.place(info.clone(), node);
+        events.push(match before {
+            Some((before, _)) => ClusterEvent::PodChanged { before, after: info, node },
+            None => ClusterEvent::PodPlaced(info),
         });
     }
 
-    /// A pod without a node.
-    fn queue(&mut self, object: &Arc<Object>, pod: &Pod, pending: &mut Pending, news: &mut AllNews) {
-        let Some(demand) = pending.put(object, pod) else {
-            return self.remove_pod(&object.key, news);
+    fn enqueue(&mut self, object: &Arc<Object>, pod: &Pod, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
+        let Some(info) = queue.put(object, pod) else {
+            return self.remove_pod(&object.key, events);
         };
         let nominated = pod.status.as_ref().and_then(|status| status.nominated_node_name.as_deref());
         match nominated.filter(|node| !node.is_empty()) {
-            Some(node) => self.nominate(&demand, node),
-            None => self.withdraw(&object.key),
+            Some(node) => self.nominate(&info, node),
+            None => self.withdraw_nomination(&object.key),
         }
     }
 
-    /// Its key must have no place yet.
-    fn place(&mut self, demand: Arc<Demand>, node: &str) -> NodeId {
-        let node = self.nodes.place(node);
-        let id = self.pods.insert(demand.clone(), node);
-        self.terms.count(&demand, node, 1);
-        self.censuses.count(&demand, node, 1, &self.view);
-        self.nodes.take(node, id, &demand);
+    /// The pod must not be placed already.
+    fn place(&mut self, info: Arc<PodInfo>, node: &str) -> NodeId {
+        let node = self.nodes.get_or_insert(node);
+        let id = self.pods.insert(info.clone(), node);
+        self.terms.update(&info, node, 1);
+        self.pod_counts.update(&info, node, 1, &self.view);
+        self.nodes.add_pod(node, id, &info);
         node
     }
 
-    fn displace(&mut self, key: &Key) -> Option<(Arc<Demand>, NodeId)> {
-        let (id, held) = self.pods.remove(key)?;
-        self.terms.count(&held.demand, held.node, -1);
-        self.censuses.count(&held.demand, held.node, -1, &self.view);
-        self.nodes.free(held.node, id, &held.demand);
-        Some((held.demand, held.node))
+    fn unplace(&mut self, key: &Key) -> Option<(Arc<PodInfo>, NodeId)> {
+        let (id, cached) = self.pods.remove(key)?;
+        self.terms.update(&cached.info, cached.node, -1);
+        self.pod_counts.update(&cached.info, cached.node, -1, &self.view);
+        self.nodes.remove_pod(cached.node, id, &cached.info);
+        Some((cached.info, cached.node))
     }
 
-    /// Counts a pod on a node before its binding is written. `stays`: for as long as it waits for something else there.
-    pub fn assume(&mut self, demand: &Arc<Demand>, node: &str, stays: bool) {
-        self.forget_nomination(&demand.key);
-        self.displace(&demand.key);
-        self.place(demand.clone(), node);
-        self.assumed.insert(demand.key.clone(), stays);
+    /// Counts a pod on a node before its binding is written. With `keep`, it stays there while it waits for something
+    /// else.
+    pub fn assume(&mut self, info: &Arc<PodInfo>, node: &str, keep: bool) {
+        self.remove_nomination(&info.key);
+        self.unplace(&info.key);
+        self.place(info.clone(), node);
+        self.assumed.insert(info.key.clone(), keep);
     }
 
-    /// A pod is tried again: it does not stand in its own way. Gives where it was counted.
-    pub fn release(&mut self, key: &Key) -> Option<(Arc<Demand>, NodeId)> {
+    /// Removes an assumed pod before its next attempt, so that it does not compete with itself. Returns where it was
+    /// counted.
+    pub fn release(&mut self, key: &Key) -> Option<(Arc<PodInfo>, NodeId)> {
         self.assumed.remove(key)?;
-        self.displace(key)
+        self.unplace(key)
     }
 
-    /// A pod was tried again that had been counted on a node: others may have the room if it is not there any more.
-    pub fn released(&mut self, (pod, node): (Arc<Demand>, NodeId)) {
-        if self.pods.find(&pod.key).is_none_or(|held| held.node != node) {
-            self.freed.push(News::PodLeft { pod, node: Some(node) });
+    /// After the attempt, reports the capacity as freed if the pod is no longer on that node.
+    pub fn finish_release(&mut self, (pod, node): (Arc<PodInfo>, NodeId)) {
+        if self.pods.find(&pod.key).is_none_or(|cached| cached.node != node) {
+            self.freed.push(ClusterEvent::PodLeft { pod, node: Some(node) });
         }
     }
 
-    /// These pods make room: their end is about to be written.
-    pub fn doom(&mut self, key: &Key) {
-        self.pods.doom(key, true);
-        self.doomed.push(key.clone());
+    /// Marks a preemption victim whose deletion is about to be written.
+    pub fn mark_preempted(&mut self, key: &Key) {
+        self.pods.set_preempted(key, true);
+        self.preempted.push(key.clone());
     }
 
-    /// All of these.
-    pub fn doomed(&self) -> impl Iterator<Item = &Arc<Demand>> {
-        self.doomed.iter().filter_map(|key| self.pods.find(key)).map(|placed| &placed.demand)
+    pub fn preempted(&self) -> impl Iterator<Item = &Arc<PodInfo>> {
+        self.preempted.iter().filter_map(|key| self.pods.find(key)).map(|placed| &placed.info)
     }
 
-    /// A pod waits for room on a node that others are to leave.
-    pub fn nominate(&mut self, demand: &Arc<Demand>, node: &str) {
-        self.forget_nomination(&demand.key);
+    /// Nominates a pod for a node on which it waits for victims to terminate.
+    pub fn nominate(&mut self, info: &Arc<PodInfo>, node: &str) {
+        self.remove_nomination(&info.key);
         let node: Arc<str> = node.into();
-        self.nominated.insert(demand.key.clone(), node.clone());
-        self.nominees.entry(node).or_default().push(demand.clone());
+        self.nominated.insert(info.key.clone(), node.clone());
+        self.nominees.entry(node).or_default().push(info.clone());
     }
 
-    /// The node that a pod waits for.
+    /// The pod's nominated node.
     pub fn nomination(&self, key: &Key) -> Option<&Arc<str>> {
         self.nominated.get(key)
     }
 
-    /// Pods that wait for room on a node.
-    pub fn nominees(&self, node: &str) -> &[Arc<Demand>] {
+    /// The pods nominated for a node.
+    pub fn nominees(&self, node: &str) -> &[Arc<PodInfo>] {
         if self.nominees.is_empty() {
             return &[];
         }
         self.nominees.get(node).map(Vec::as_slice).unwrap_or_default()
     }
 
-    fn forget_nomination(&mut self, key: &Key) -> Option<Arc<Demand>> {
+    fn remove_nomination(&mut self, key: &Key) -> Option<Arc<PodInfo>> {
         let node = self.nominated.remove(key)?;
         let nominees = self.nominees.get_mut(&node)?;
-        let at = nominees.iter().position(|demand| demand.key == *key)?;
-        let demand = nominees.swap_remove(at);
+        let position = nominees.iter().position(|info| info.key == *key)?;
+        let info = nominees.swap_remove(position);
         if nominees.is_empty() {
             self.nominees.remove(&node);
         }
-        Some(demand)
+        Some(info)
     }
 
-    /// A pod does not wait for its node any more: others may have the room.
-    pub fn withdraw(&mut self, key: &Key) {
+    /// Removes a pod's nomination and reports the capacity as freed.
+    pub fn withdraw_nomination(&mut self, key: &Key) {
         let node = self.nominated.get(key).and_then(|name| Some(self.nodes.find(name)?.id));
-        if let Some(pod) = self.forget_nomination(key) {
-            self.freed.push(News::PodLeft { pod, node });
+        if let Some(pod) = self.remove_nomination(key) {
+            self.freed.push(ClusterEvent::PodLeft { pod, node });
         }
     }
 }

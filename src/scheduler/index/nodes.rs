@@ -1,24 +1,22 @@
-//! Nodes, and what is taken of them.
+//! Cached nodes and their resource usage.
 
 use super::pods::PodId;
 use crate::amounts::Amounts;
 use crate::constraint::{REGION, ZONE};
-use crate::demand::{Demand, HostPort};
 use crate::disk::Disk;
+use crate::pod_info::{HostPort, PodInfo};
 use k8s_openapi::api::core::v1::{Node, Taint};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Where a node stands in the index, for as long as something is known of it.
+/// A node's slot in the cache, valid while the node or any of its pods exists.
 pub type NodeId = usize;
 
-/// What a node says of itself.
+/// The fields of a Node object that scheduling uses.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct NodeFacts {
-    /// Its name.
+pub struct NodeAttributes {
     pub name: Arc<str>,
-    /// Its labels.
     pub labels: BTreeMap<String, String>,
     /// `spec.taints`.
     pub taints: Vec<Taint>,
@@ -26,13 +24,12 @@ pub struct NodeFacts {
     pub unschedulable: bool,
     /// `status.allocatable`.
     pub allocatable: Amounts,
-    /// Bytes of the images that it has, by name.
+    /// Image sizes in bytes, by name.
     pub images: HashMap<String, i64>,
 }
 
-impl NodeFacts {
-    /// What a node's object says.
-    pub fn of(name: &str, node: &Node) -> Self {
+impl NodeAttributes {
+    pub fn new(name: &str, node: &Node) -> Self {
         let status = node.status.as_ref();
         let spec = node.spec.as_ref();
         let allocatable = status.and_then(|status| status.allocatable.as_ref().or(status.capacity.as_ref()));
@@ -46,18 +43,17 @@ impl NodeFacts {
             labels: node.metadata.labels.clone().unwrap_or_default(),
             taints: spec.and_then(|spec| spec.taints.clone()).unwrap_or_default(),
             unschedulable: spec.is_some_and(|spec| spec.unschedulable == Some(true)),
-            allocatable: Amounts::of(allocatable),
+            allocatable: Amounts::from_list(allocatable),
             images: images.collect(),
         }
     }
 
-    /// The value of a label.
     pub fn label(&self, key: &str) -> Option<&str> {
         self.labels.get(key).map(String::as_str)
     }
 
-    /// Nothing is different that a pod could have waited for.
-    pub fn same_but_for_images(&self, other: &Self) -> bool {
+    /// Compares everything that could make a pending pod schedulable.
+    pub fn eq_ignoring_images(&self, other: &Self) -> bool {
         self.labels == other.labels
             && self.taints == other.taints
             && self.unschedulable == other.unschedulable
@@ -69,69 +65,64 @@ impl NodeFacts {
     }
 }
 
-/// A node as the rules see it. A copy may be changed to ask what would be if other pods were there.
+/// A node as plugins see it. Copies are modified for what-if evaluation.
 #[derive(Debug, Clone, Default)]
 pub struct NodeInfo {
-    /// Where it stands.
     pub id: NodeId,
-    facts: Arc<NodeFacts>,
-    /// Requests of its pods.
+    attributes: Arc<NodeAttributes>,
+    /// The sum of the pods' requests.
     pub used: Amounts,
-    /// The same with assumptions for containers without requests.
-    pub assumed: Amounts,
-    /// Ports of the host that its pods hold.
+    /// Like `used`, with defaults for containers that set no requests.
+    pub non_zero_used: Amounts,
+    /// Host ports in use.
     pub ports: Vec<HostPort>,
-    /// Disks that its pods mount without a claim.
+    /// Inline disks in use.
     pub disks: Vec<Disk>,
-    /// Claims of its pods (`NAMESPACE/NAME`), and how many use each.
+    /// The number of pods that use each PVC (`NAMESPACE/NAME`).
     pub claims: BTreeMap<String, usize>,
-    /// Its pods.
     pub pods: Vec<PodId>,
-    /// The object is there: pods may be known before their node.
+    /// Whether the Node object exists; pods may be seen before their node.
     exists: bool,
 }
 
 impl Deref for NodeInfo {
-    type Target = NodeFacts;
+    type Target = NodeAttributes;
 
-    fn deref(&self) -> &NodeFacts {
-        &self.facts
+    fn deref(&self) -> &NodeAttributes {
+        &self.attributes
     }
 }
 
 impl NodeInfo {
-    /// What it says of itself.
-    pub fn facts(&self) -> Arc<NodeFacts> {
-        self.facts.clone()
+    pub fn attributes(&self) -> Arc<NodeAttributes> {
+        self.attributes.clone()
     }
 
-    /// Counts what a pod takes.
-    pub fn take(&mut self, demand: &Demand) {
-        self.used.add(&demand.requests);
-        self.assumed.add(&demand.assumed);
-        self.ports.extend(demand.ports.iter().cloned());
-        self.disks.extend(demand.disks.iter().cloned());
-        for claim in &demand.claims {
-            *self.claims.entry(full_name(demand, claim)).or_default() += 1;
+    pub fn add_pod(&mut self, info: &PodInfo) {
+        self.used.add(&info.requests);
+        self.non_zero_used.add(&info.non_zero_requests);
+        self.ports.extend(info.ports.iter().cloned());
+        self.disks.extend(info.disks.iter().cloned());
+        for claim in &info.claims {
+            *self.claims.entry(full_name(info, claim)).or_default() += 1;
         }
     }
 
-    /// Counts it no more.
-    pub fn free(&mut self, demand: &Demand) {
-        self.used.subtract(&demand.requests);
-        self.assumed.subtract(&demand.assumed);
-        for port in &demand.ports {
-            if let Some(at) = self.ports.iter().position(|held| held == port) {
-                self.ports.swap_remove(at);
+    pub fn remove_pod(&mut self, info: &PodInfo) {
+        self.used.subtract(&info.requests);
+        self.non_zero_used.subtract(&info.non_zero_requests);
+        for port in &info.ports {
+            if let Some(position) = self.ports.iter().position(|existing| existing == port) {
+                self.ports.swap_remove(position);
             }
         }
-        for disk in &demand.disks {
-            if let Some(at) = self.disks.iter().position(|held| held == disk) {
-                self.disks.swap_remove(at);
+        for disk in &info.disks {
+            if let Some(position) = self.disks.iter().position(|existing| existing == disk) {
+                self.disks.swap_remove(position);
             }
         }
-        for claim in &demand.claims {
-            let claim = full_name(demand, claim);
+        for claim in &info.claims {
+            let claim = full_name(info, claim);
             match self.claims.get_mut(&claim) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => drop(self.claims.remove(&claim)),
@@ -140,104 +131,103 @@ impl NodeInfo {
     }
 }
 
-fn full_name(demand: &Demand, claim: &str) -> String {
-    format!("{}/{claim}", demand.key.namespace())
+fn full_name(info: &PodInfo, claim: &str) -> String {
+    format!("{}/{claim}", info.key.namespace())
 }
 
-/// All nodes.
 #[derive(Default)]
 pub struct Nodes {
-    places: Vec<Option<NodeInfo>>,
+    slots: Vec<Option<NodeInfo>>,
     free: Vec<NodeId>,
     names: HashMap<Arc<str>, NodeId>,
-    /// Those that exist, zone by zone in turn: whoever looks at some of them sees all zones.
+    /// Existing nodes, round-robin across zones, so that a partial search covers all zones.
     order: Vec<NodeId>,
-    arranged: bool,
-    /// How many nodes have an image.
+    is_sorted: bool,
+    /// The number of nodes that have each image.
     images: HashMap<String, usize>,
 }
 
 impl Nodes {
-    /// Those that exist, in the order in which they are asked.
+    /// Existing nodes in search order.
     pub fn iter(&self) -> impl Iterator<Item = &NodeInfo> {
         self.order.iter().filter_map(|id| self.get(*id))
     }
 
-    /// The same, beginning somewhere else.
+    /// Like `iter`, starting at `start` and wrapping around.
     pub fn iter_from(&self, start: usize) -> impl Iterator<Item = &NodeInfo> {
         let (after, first) = self.order.split_at(start.min(self.order.len()));
         first.iter().chain(after).filter_map(|id| self.get(*id))
     }
 
-    /// How many exist.
+    /// The number of existing nodes.
     pub fn len(&self) -> usize {
         self.order.len()
     }
 
-    /// One of which something is known.
+    /// A node by ID, even if only its pods exist.
     pub fn get(&self, id: NodeId) -> Option<&NodeInfo> {
-        self.places.get(id)?.as_ref()
+        self.slots.get(id)?.as_ref()
     }
 
-    /// One that exists, by name.
+    /// An existing node by name.
     pub fn find(&self, name: &str) -> Option<&NodeInfo> {
         self.get(*self.names.get(name)?).filter(|node| node.exists)
     }
 
-    /// How many nodes have an image.
+    /// The number of nodes that have an image.
     pub fn with_image(&self, name: &str) -> usize {
         self.images.get(name).copied().unwrap_or(0)
     }
 
-    /// How many places are taken.
+    /// The number of occupied slots.
     #[cfg(test)]
-    pub fn known(&self) -> usize {
+    pub fn slot_count(&self) -> usize {
         self.names.len()
     }
 
-    /// The place of a node, whether it exists or not.
-    pub fn place(&mut self, name: &str) -> NodeId {
+    /// A node's ID, whether or not the node exists.
+    pub fn get_or_insert(&mut self, name: &str) -> NodeId {
         if let Some(id) = self.names.get(name) {
             return *id;
         }
-        let id = self.free.pop().unwrap_or(self.places.len());
+        let id = self.free.pop().unwrap_or(self.slots.len());
         let name: Arc<str> = name.into();
-        let facts = Arc::new(NodeFacts { name: name.clone(), ..NodeFacts::default() });
-        let node = Some(NodeInfo { id, facts, ..NodeInfo::default() });
-        match self.places.get_mut(id) {
-            Some(place) => *place = node,
-            None => self.places.push(node),
+        let attributes = Arc::new(NodeAttributes { name: name.clone(), ..NodeAttributes::default() });
+        let node = Some(NodeInfo { id, attributes, ..NodeInfo::default() });
+        match self.slots.get_mut(id) {
+            Some(slot) => *slot = node,
+            None => self.slots.push(node),
         }
         self.names.insert(name, id);
         id
     }
 
-    /// A node as it is now; gives what it was.
-    pub fn put(&mut self, facts: NodeFacts) -> Option<Arc<NodeFacts>> {
-        let id = self.place(&facts.name);
-        facts.images.keys().for_each(|image| *self.images.entry(image.clone()).or_default() += 1);
-        let node = self.places.get_mut(id)?.as_mut()?;
+    /// Adds or updates a node; returns its previous attributes.
+    pub fn put(&mut self, attributes: NodeAttributes) -> Option<Arc<NodeAttributes>> {
+        let id = self.get_or_insert(&attributes.name);
+        attributes.images.keys().for_each(|image| *self.images.entry(image.clone()).or_default() += 1);
+        let node = self.slots.get_mut(id)?.as_mut()?;
         let existed = std::mem::replace(&mut node.exists, true);
-        let before = std::mem::replace(&mut node.facts, Arc::new(facts));
-        self.arranged &= existed && before.zone() == node.facts.zone();
+        let before = std::mem::replace(&mut node.attributes, Arc::new(attributes));
+        self.is_sorted &= existed && before.zone() == node.attributes.zone();
         self.forget_images(&before);
         existed.then_some(before)
     }
 
-    /// It is gone; its pods may not be yet.
-    pub fn remove(&mut self, name: &str) -> Option<Arc<NodeFacts>> {
+    /// Removes a node. Its slot remains while it has pods.
+    pub fn remove(&mut self, name: &str) -> Option<Arc<NodeAttributes>> {
         let id = *self.names.get(name)?;
-        let node = self.places.get_mut(id)?.as_mut()?;
+        let node = self.slots.get_mut(id)?.as_mut()?;
         let existed = std::mem::replace(&mut node.exists, false);
-        let nothing = Arc::new(NodeFacts { name: node.facts.name.clone(), ..NodeFacts::default() });
-        let before = std::mem::replace(&mut node.facts, nothing);
-        self.arranged &= !existed;
+        let empty = Arc::new(NodeAttributes { name: node.attributes.name.clone(), ..NodeAttributes::default() });
+        let before = std::mem::replace(&mut node.attributes, empty);
+        self.is_sorted &= !existed;
         self.forget_images(&before);
         self.drop_unused(id);
         existed.then_some(before)
     }
 
-    fn forget_images(&mut self, before: &NodeFacts) {
+    fn forget_images(&mut self, before: &NodeAttributes) {
         for image in before.images.keys() {
             match self.images.get_mut(image) {
                 Some(count) if *count > 1 => *count -= 1,
@@ -246,45 +236,43 @@ impl Nodes {
         }
     }
 
-    /// A pod is there.
-    pub fn take(&mut self, id: NodeId, pod: PodId, demand: &Demand) {
-        if let Some(Some(node)) = self.places.get_mut(id) {
-            node.take(demand);
+    pub fn add_pod(&mut self, id: NodeId, pod: PodId, info: &PodInfo) {
+        if let Some(Some(node)) = self.slots.get_mut(id) {
+            node.add_pod(info);
             node.pods.push(pod);
         }
     }
 
-    /// It is gone.
-    pub fn free(&mut self, id: NodeId, pod: PodId, demand: &Demand) {
-        if let Some(Some(node)) = self.places.get_mut(id) {
-            node.free(demand);
-            node.pods.retain(|held| *held != pod);
+    pub fn remove_pod(&mut self, id: NodeId, pod: PodId, info: &PodInfo) {
+        if let Some(Some(node)) = self.slots.get_mut(id) {
+            node.remove_pod(info);
+            node.pods.retain(|existing| *existing != pod);
         }
         self.drop_unused(id);
     }
 
-    /// Nothing is kept of nodes that come and go.
+    /// Frees the slot of a deleted node that has no pods.
     fn drop_unused(&mut self, id: NodeId) {
-        let Some(place) = self.places.get_mut(id) else { return };
-        if let Some(node) = place.take_if(|node| !node.exists && node.pods.is_empty()) {
-            self.names.remove(&node.facts.name);
+        let Some(slot) = self.slots.get_mut(id) else { return };
+        if let Some(node) = slot.take_if(|node| !node.exists && node.pods.is_empty()) {
+            self.names.remove(&node.attributes.name);
             self.free.push(id);
         }
     }
 
-    /// Puts those that exist in order again, if nodes or their zones have changed.
-    pub fn arrange(&mut self) {
-        if std::mem::replace(&mut self.arranged, true) {
+    /// Rebuilds the search order if nodes or their zones have changed.
+    pub fn sort_by_zone(&mut self) {
+        if std::mem::replace(&mut self.is_sorted, true) {
             return;
         }
         let mut zones: BTreeMap<(&str, &str), Vec<(&str, NodeId)>> = BTreeMap::new();
-        for node in self.places.iter().flatten().filter(|node| node.exists) {
-            zones.entry(node.facts.zone()).or_default().push((&node.facts.name, node.id));
+        for node in self.slots.iter().flatten().filter(|node| node.exists) {
+            zones.entry(node.attributes.zone()).or_default().push((&node.attributes.name, node.id));
         }
         let mut order = Vec::new();
-        for (at, (_, nodes)) in zones.iter_mut().enumerate() {
+        for (position, (_, nodes)) in zones.iter_mut().enumerate() {
             nodes.sort_unstable();
-            order.extend(nodes.iter().enumerate().map(|(turn, (_, id))| (turn, at, *id)));
+            order.extend(nodes.iter().enumerate().map(|(round, (_, id))| (round, position, *id)));
         }
         order.sort_unstable();
         self.order = order.into_iter().map(|(.., id)| id).collect();

@@ -1,41 +1,39 @@
-//! Terms of pods that have a node: what they want of the pods that come after them.
+//! Affinity terms of existing pods, which also constrain incoming pods.
 
 use super::nodes::NodeId;
-use crate::Demand;
+use crate::PodInfo;
 use crate::term::Term;
 use raftsman_api::selector::{Operator, Selector};
 use raftsman_controllers::objects::hash;
 use raftsman_state::View;
 use std::collections::HashMap;
 
-/// What a term is to those that it selects.
+/// A term's effect on the pods that it selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wish {
-    /// They cannot be near.
-    Never,
-    /// They had to be there for the pod that has it: others of their kind are welcome.
-    Near,
-    /// They are welcome, or below zero are not.
-    Weight(i64),
+pub enum TermKind {
+    /// Selected pods are excluded from the domain.
+    RequiredAntiAffinity,
+    /// Selected pods get a score bonus in the domain.
+    RequiredAffinity,
+    /// A score weight; negative for anti-affinity.
+    Preferred(i64),
 }
 
-/// A term, and the nodes with pods that have it. Pods of one workload have the same.
+/// A term and the nodes whose pods have it. Pods of one workload share an entry.
 #[derive(Debug)]
-pub struct Held {
-    /// The term.
+pub struct ExistingTerm {
     pub term: Term,
-    /// What it asks.
-    pub wish: Wish,
-    /// How many pods have it on each node.
+    pub kind: TermKind,
+    /// The number of pods with this term on each node.
     pub nodes: HashMap<NodeId, i64>,
 }
 
-/// All of them, found by the labels of the pods that they may select.
+/// Terms, indexed by the labels of the pods that they may select.
 #[derive(Default)]
-pub struct HeldTerms(HashMap<u64, Vec<Held>>);
+pub struct ExistingTerms(HashMap<u64, Vec<ExistingTerm>>);
 
-/// The mark under which something with this selector is found: one label that it asks for, or none.
-pub(super) fn mark(namespace: &str, selector: Option<&Selector>) -> u64 {
+/// The bucket of a selector: a hash of the namespace and one required label, if it has one.
+pub(super) fn selector_bucket(namespace: &str, selector: Option<&Selector>) -> u64 {
     let requirements = selector.map(Selector::requirements).unwrap_or_default();
     let exact = requirements.iter().find_map(|requirement| match (requirement.operator, &requirement.values[..]) {
         (Operator::In, [value]) => Some((requirement.key.as_str(), value.as_str())),
@@ -47,56 +45,61 @@ pub(super) fn mark(namespace: &str, selector: Option<&Selector>) -> u64 {
     }
 }
 
-/// All marks under which something may be found that selects this pod.
-pub(super) fn marks<'a>(pod: &'a Demand, namespace: &'a str) -> impl Iterator<Item = u64> + 'a {
+/// All buckets that may hold a selector matching this pod.
+pub(super) fn pod_buckets<'a>(pod: &'a PodInfo, namespace: &'a str) -> impl Iterator<Item = u64> + 'a {
     let labels = pod.meta.labels.iter().map(move |(key, value)| hash(&[namespace, key, value]));
     labels.chain([hash(&[namespace])])
 }
 
-/// The mark of a term.
-pub(super) fn mark_of(term: &Term) -> u64 {
+pub(super) fn term_bucket(term: &Term) -> u64 {
     let only = match (&term.namespaces[..], &term.namespace_selector) {
         ([only], None) => only,
         _ => "",
     };
-    mark(only, term.selector.as_ref())
+    selector_bucket(only, term.selector.as_ref())
 }
 
-impl HeldTerms {
-    /// Counts a pod's terms on its node, once more or once less.
-    pub fn count(&mut self, demand: &Demand, node: NodeId, by: i64) {
-        let terms = &demand.terms;
-        let never = terms.apart.iter().map(|term| (Wish::Never, term));
-        let near = terms.near.iter().map(|term| (Wish::Near, term));
-        let preferred = terms.preferred.iter().map(|(weight, term)| (Wish::Weight(*weight), term));
-        for (wish, term) in never.chain(near).chain(preferred) {
-            let mark = mark_of(term);
-            let alike = self.0.entry(mark).or_default();
-            let at = alike.iter().position(|held| held.wish == wish && held.term == *term).unwrap_or_else(|| {
-                alike.push(Held { term: term.clone(), wish, nodes: HashMap::new() });
-                alike.len() - 1
-            });
-            if let Some(held) = alike.get_mut(at) {
-                let count = held.nodes.entry(node).or_default();
-                *count += by;
+impl ExistingTerms {
+    /// Adds (1) or removes (-1) a pod's terms on its node.
+    pub fn update(&mut self, info: &PodInfo, node: NodeId, delta: i64) {
+        let terms = &info.terms;
+        let anti_affinity = terms.anti_affinity.iter().map(|term| (TermKind::RequiredAntiAffinity, term));
+        let affinity = terms.affinity.iter().map(|term| (TermKind::RequiredAffinity, term));
+        let preferred = terms.preferred.iter().map(|(weight, term)| (TermKind::Preferred(*weight), term));
+        for (kind, term) in anti_affinity.chain(affinity).chain(preferred) {
+            let bucket = term_bucket(term);
+            let entries = self.0.entry(bucket).or_default();
+            let position = entries
+                .iter()
+                .position(|existing| existing.kind == kind && existing.term == *term)
+                .unwrap_or_else(|| {
+                    entries.push(ExistingTerm { term: term.clone(), kind, nodes: HashMap::new() });
+                    entries.len() - 1
+                });
+            if let Some(existing) = entries.get_mut(position) {
+                let count = existing.nodes.entry(node).or_default();
+                *count += delta;
                 if *count == 0 {
-                    held.nodes.remove(&node);
+                    existing.nodes.remove(&node);
                 }
-                if held.nodes.is_empty() {
-                    alike.swap_remove(at);
+                if existing.nodes.is_empty() {
+                    entries.swap_remove(position);
                 }
             }
-            if alike.is_empty() {
-                self.0.remove(&mark);
+            if entries.is_empty() {
+                self.0.remove(&bucket);
             }
         }
     }
 
     /// The terms that select a pod.
-    pub fn selecting<'a>(&'a self, pod: &'a Demand, view: &'a View) -> impl Iterator<Item = &'a Held> {
-        let spaces = [pod.key.namespace(), ""];
-        let marks = spaces.into_iter().flat_map(move |namespace| marks(pod, namespace));
-        let found = (!self.0.is_empty()).then_some(marks).into_iter().flatten();
-        found.filter_map(|mark| self.0.get(&mark)).flatten().filter(move |held| held.term.selects(pod, view))
+    pub fn selecting<'a>(&'a self, pod: &'a PodInfo, view: &'a View) -> impl Iterator<Item = &'a ExistingTerm> {
+        let namespaces = [pod.key.namespace(), ""];
+        let buckets = namespaces.into_iter().flat_map(move |namespace| pod_buckets(pod, namespace));
+        let found = (!self.0.is_empty()).then_some(buckets).into_iter().flatten();
+        found
+            .filter_map(|bucket| self.0.get(&bucket))
+            .flatten()
+            .filter(move |existing| existing.term.selects(pod, view))
     }
 }

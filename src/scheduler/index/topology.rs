@@ -1,41 +1,41 @@
-//! The nodes' values of one label, as numbers: rules ask thousands of nodes for them.
+//! Topology domains: the values of one node label, interned as integers because plugins look them up for thousands of
+//! nodes.
 
 use super::nodes::{NodeId, Nodes};
 use std::collections::HashMap;
 
-/// A value of the label, in the order in which nodes had them first.
+/// A label value, numbered in order of first appearance.
 pub type DomainId = u32;
 
-/// Where each node stands by one label.
+/// Each node's domain for one topology key.
 #[derive(Debug, Default)]
 pub struct Topology {
-    /// By [`NodeId`].
+    /// Indexed by [`NodeId`].
     nodes: Vec<Option<DomainId>>,
-    /// Different values.
+    /// The number of domains.
     pub count: usize,
 }
 
 impl Topology {
-    /// By the label `key`.
-    pub fn by(nodes: &Nodes, key: &str) -> Self {
+    pub fn new(nodes: &Nodes, key: &str) -> Self {
         let mut values: HashMap<&str, DomainId> = HashMap::new();
-        let mut places = Vec::new();
+        let mut domains = Vec::new();
         for node in nodes.iter() {
             let Some(value) = node.label(key) else { continue };
             let next = values.len() as DomainId;
             let domain = *values.entry(value).or_insert(next);
-            if places.len() <= node.id {
-                places.resize(node.id + 1, None);
+            if domains.len() <= node.id {
+                domains.resize(node.id + 1, None);
             }
-            if let Some(place) = places.get_mut(node.id) {
-                *place = Some(domain);
+            if let Some(slot) = domains.get_mut(node.id) {
+                *slot = Some(domain);
             }
         }
-        Self { nodes: places, count: values.len() }
+        Self { nodes: domains, count: values.len() }
     }
 
     /// The domain of a node; nodes without the label are in none.
-    pub fn of(&self, node: NodeId) -> Option<DomainId> {
+    pub fn domain_of(&self, node: NodeId) -> Option<DomainId> {
         self.nodes.get(node).copied().flatten()
     }
 }

@@ -1,11 +1,11 @@
-//! What is done to a member's data directory while no member runs on it: restoring a backup into a new one, and making a
-//! cluster of its own out of one that has lost its quorum.
+//! Offline operations on a data directory: restoring a backup, and forced recovery from quorum loss (like etcd's
+//! `--force-new-cluster`).
 
-mod beginning;
+mod epoch;
 mod offline;
 mod recover;
 mod restore;
 
-pub use recover::{RecoverPlan, Recovery};
+pub use recover::{Recovery, RecoveryPlan};
 pub(crate) use restore::check_complete;
-pub use restore::{Restored, restore};
+pub use restore::{RestoreSummary, restore};

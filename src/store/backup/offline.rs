@@ -1,18 +1,18 @@
-//! A data directory without a member that runs on it.
+//! Opens a data directory without running a member.
 
 use crate::alarm::Alarm;
-use crate::border::StoreError;
 use crate::config::StoreConfig;
 use crate::disk::{Disk, Loaded};
 use crate::environment::Environment;
 use crate::files::{DirectoryLock, Tree};
+use crate::interface::StoreError;
 use crate::log::LogStorage;
 use crate::peers::Transport;
 use crate::rt::{self, Runner, Worker};
-use crate::store::Opened;
+use crate::store::OpenedStorage;
 use std::sync::Arc;
 
-/// Log and state of a member, opened for one who is alone with them.
+/// Exclusive access to a member's log and state.
 pub(super) struct Offline {
     pub(super) tree: Arc<dyn Tree>,
     pub(super) transport: Arc<dyn Transport>,
@@ -24,13 +24,13 @@ pub(super) struct Offline {
 }
 
 impl Offline {
-    /// Opens and loads; refuses a directory that is in use.
+    /// Opens and loads the data directory. Fails if it is in use.
     pub(super) async fn open(config: &StoreConfig) -> Result<(Self, Loaded), StoreError> {
-        let lock = DirectoryLock::take(&config.data_dir).map_err(storage)?;
+        let lock = DirectoryLock::acquire(&config.data_dir).map_err(storage_error)?;
         Self::open_in(config, Environment::real(config)?, Some(lock)).await
     }
 
-    /// The same in its environment.
+    /// Like [`Self::open`], in the given environment.
     pub(super) async fn open_in(
         config: &StoreConfig,
         environment: Environment,
@@ -40,23 +40,24 @@ impl Offline {
         let runner = Arc::new(runner);
         let (settings, threads, root) = (config.clone(), runner.clone(), tree.clone());
         let opened =
-            rt::blocking(move || Opened::open(&settings, root, engines, &threads, segment_bytes, &Alarm::new())).await;
-        let Opened { log, log_thread, disk, loaded, disk_thread, .. } = opened.map_err(storage)??;
+            rt::blocking(move || OpenedStorage::open(&settings, root, engines, &threads, segment_bytes, &Alarm::new()))
+                .await;
+        let OpenedStorage { log, log_thread, disk, loaded, disk_thread, .. } = opened.map_err(storage_error)??;
         let workers = vec![log_thread, disk_thread];
         Ok((Self { tree, transport, log, disk, runner, workers, _lock: lock }, loaded))
     }
 
-    /// Everything that was written is on disk and the directory is free when this returns.
+    /// Flushes all writes and releases the directory.
     pub(super) async fn close(self) -> Result<(), StoreError> {
         let Self { log, disk, runner, workers, .. } = self;
         drop((log, disk));
         for worker in workers {
-            worker.ended().await;
+            worker.wait().await;
         }
-        rt::blocking(runner.stop()).await.map_err(storage)
+        rt::blocking(runner.stop()).await.map_err(storage_error)
     }
 }
 
-pub(super) fn storage(error: std::io::Error) -> StoreError {
+pub(super) fn storage_error(error: std::io::Error) -> StoreError {
     StoreError::Storage(error.to_string())
 }

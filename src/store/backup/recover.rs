@@ -1,19 +1,20 @@
-//! A cluster out of one surviving member, for when its quorum is lost for good.
+//! Forced recovery: rebuilds a cluster from one surviving member after permanent quorum loss.
 //!
-//! Everything in the member's log counts as done, committed or not: what the lost members had acknowledged with its help is in
-//! there. The member becomes the only voter; the others learn, and vote again when they are back with empty disks and have
-//! caught up. A new epoch begins, and a new lineage, so that nothing that the lost members still hold can mix with what comes now.
+//! Every entry in the member's log is applied, committed or not, because it includes the writes that the lost members
+//! acknowledged with its help. The member becomes the only voter; the others become learners, and are promoted again
+//! once they return with empty disks and catch up. A new epoch and lineage keep the lost members' data from mixing with
+//! the new history.
 
-use super::beginning::Beginning;
-use super::offline::{Offline, storage};
-use crate::border::StoreError;
+use super::epoch::EpochStart;
+use super::offline::{Offline, storage_error};
 use crate::config::StoreConfig;
 use crate::disk::{AppliedEntry, Progress};
 use crate::environment::Environment;
 use crate::files::DirectoryLock;
+use crate::interface::StoreError;
 use crate::lineage;
-use crate::member::to_vote;
-use crate::peers::Identity;
+use crate::member::voter_record_ops;
+use crate::peers::PeerIdentity;
 use crate::raft::types::{LogId, Member, Membership, term_of};
 use crate::raft::{Published, StateMachine};
 use futures::FutureExt;
@@ -24,79 +25,79 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long other members are waited for when they are asked whether they live.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout for probing whether another member is alive.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a recovery would do.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RecoverPlan {
-    /// The member that survives.
+pub struct RecoveryPlan {
+    /// The surviving member.
     pub member: u64,
-    /// Its host's name.
+    /// Its host name.
     pub name: String,
-    /// The newest entry in its log.
+    /// The last index in its log.
     pub last_log: u64,
     /// That entry's term.
     pub last_term: u64,
-    /// The newest entry that it knows to be committed; later ones may never have been acknowledged, and are kept.
+    /// The last index that it knows to be committed. Later entries may never have been acknowledged, but are kept.
     pub committed: u64,
-    /// The revision that its log ends at.
+    /// The revision at the end of its log.
     pub revision: u64,
-    /// The revision that it would go on from.
+    /// The first revision of the new epoch.
     pub next_revision: u64,
-    /// The number of the epoch that would begin.
+    /// The number of the new epoch.
     pub next_epoch: u64,
-    /// The voters that are given up: id, name and address.
-    pub given_up: Vec<(u64, String, String)>,
-    /// Of those, the ones that answer now.
-    pub answering: Vec<String>,
+    /// The other voters, which lose their vote: ID, name and address.
+    pub lost_voters: Vec<(u64, String, String)>,
+    /// The names of those that are reachable now.
+    pub reachable: Vec<String>,
 }
 
-/// A recovery that was planned and not carried out.
+/// A planned recovery that has not been executed yet.
 pub struct Recovery {
     offline: Offline,
-    plan: RecoverPlan,
+    plan: RecoveryPlan,
     machine: StateMachine,
-    /// What the log has and the state on disk has not.
+    /// Log entries that the state on disk does not include yet.
     entries: Vec<AppliedEntry>,
     last: LogId,
     nodes: BTreeMap<u64, Member>,
 }
 
 impl Recovery {
-    /// Opens the data directory, whose member must not run, and finds out what there is. Changes nothing of it.
+    /// Opens the data directory of a stopped member and plans the recovery without changing anything.
     ///
     /// # Errors
-    /// The directory is in use, empty or damaged; or so many of the other voters answer that the cluster needs no
-    /// recovery.
+    ///
+    /// The directory is in use, empty or corrupt, or enough voters are reachable that no recovery is needed.
     pub async fn plan(config: &StoreConfig) -> Result<Self, StoreError> {
         if !config.data_dir.exists() {
-            return Err(empty(config));
+            return Err(empty_directory_error(config));
         }
-        let lock = DirectoryLock::take(&config.data_dir).map_err(storage)?;
+        let lock = DirectoryLock::acquire(&config.data_dir).map_err(storage_error)?;
         Self::plan_in(config, Environment::real(config)?, Some(lock)).await
     }
 
-    /// The same in its environment.
+    /// Like [`Self::plan`], in the given environment.
     pub(crate) fn plan_in(
         config: &StoreConfig,
         environment: Environment,
         lock: Option<DirectoryLock>,
     ) -> BoxFuture<'_, Result<Self, StoreError>> {
-        Self::planned_in(config, environment, lock).boxed()
+        Self::plan_inner(config, environment, lock).boxed()
     }
 
-    async fn planned_in(
+    async fn plan_inner(
         config: &StoreConfig,
         environment: Environment,
         lock: Option<DirectoryLock>,
     ) -> Result<Self, StoreError> {
         let (mut offline, loaded) = Offline::open_in(config, environment, lock).await?;
         let applied = loaded.progress.applied.map_or(0, |id| id.index());
-        let found = Self::read(&mut offline, loaded).await;
+        let found = Self::replay_log(&mut offline, loaded).await;
         let opened = match found {
             Ok(Some((machine, entries, last))) => Ok((machine, entries, last)),
-            Ok(None) => Err(empty(config)),
+            Ok(None) => Err(empty_directory_error(config)),
             Err(error) => Err(error),
         };
         let (machine, entries, last) = match opened {
@@ -107,22 +108,22 @@ impl Recovery {
             }
         };
         let nodes = machine.membership().nodes().map(|(id, member)| (*id, member.clone())).collect();
-        let committed = offline.log.read_committed().await.map_err(storage)?;
+        let committed = offline.log.read_committed().await.map_err(storage_error)?;
         let revision = machine.state().revision();
-        let begins = Beginning::now(revision, machine.state().epoch());
-        let plan = RecoverPlan {
+        let start = EpochStart::now(revision, machine.state().epoch());
+        let plan = RecoveryPlan {
             member: config.member,
             name: config.members.iter().find(|m| m.id == config.member).map(|m| m.name.clone()).unwrap_or_default(),
             last_log: last.index(),
             last_term: term_of(&last),
             committed: committed.map_or(0, |id| id.index()).max(applied),
             revision,
-            next_revision: begins.revision,
-            next_epoch: begins.epoch,
-            ..RecoverPlan::default()
+            next_revision: start.revision,
+            next_epoch: start.epoch,
+            ..RecoveryPlan::default()
         };
         let mut this = Self { offline, plan, machine, entries, last, nodes };
-        match this.ask_others(config).await {
+        match this.probe_peers(config).await {
             Ok(()) => Ok(this),
             Err(error) => {
                 this.close().await?;
@@ -131,7 +132,7 @@ impl Recovery {
         }
     }
 
-    async fn read(
+    async fn replay_log(
         offline: &mut Offline,
         loaded: crate::disk::Loaded,
     ) -> Result<Option<(StateMachine, Vec<AppliedEntry>, LogId)>, StoreError> {
@@ -143,61 +144,61 @@ impl Recovery {
         let mut reader = offline.log.get_log_reader().await;
         let end = offline.log.last_index().map_or(0, |index| index + 1);
         while next < end {
-            let read = reader.limited_get_log_entries(next, end).await.map_err(storage)?;
+            let read = reader.limited_get_log_entries(next, end).await.map_err(storage_error)?;
             if read.is_empty() {
                 return Err(StoreError::Storage(format!(
-                    "the log does not hold entry {next}, which the state needs: this member cannot be recovered from"
+                    "the log does not hold entry {next}, which the state needs: cannot recover from this member"
                 )));
             }
             for entry in read {
                 last = Some(entry.log_id);
                 next = entry.log_id.index() + 1;
-                entries.push(machine.execute(entry).map_err(storage)?);
+                entries.push(machine.execute(entry).map_err(storage_error)?);
             }
         }
         Ok(last.map(|last| (machine, entries, last)))
     }
 
-    /// Refuses when the others could go on by themselves, or with this member.
-    async fn ask_others(&mut self, config: &StoreConfig) -> Result<(), StoreError> {
+    /// Fails if the reachable voters form a quorum, alone or with this member.
+    async fn probe_peers(&mut self, config: &StoreConfig) -> Result<(), StoreError> {
         let voters: Vec<u64> = self.machine.membership().voter_ids().collect();
-        let lineage = lineage::read(&*self.offline.tree).map_err(storage)?;
+        let lineage = lineage::read(&*self.offline.tree).map_err(storage_error)?;
         let transport = &*self.offline.transport;
         let others = voters.iter().filter(|id| **id != config.member);
-        let asked = others.filter_map(|id| self.nodes.get(id).map(|node| (*id, node))).map(|(id, node)| async move {
-            let asked = async { transport.peer(id, node)?.identity(config.member, PATIENCE).await };
-            let answers =
-                matches!(asked.await, Ok(Identity { last_log: Some(_), lineage: theirs, .. }) if theirs == lineage);
-            (id, node.clone(), answers)
+        let probes = others.filter_map(|id| self.nodes.get(id).map(|node| (*id, node))).map(|(id, node)| async move {
+            let probes = async { transport.peer(id, node)?.identity(config.member, PROBE_TIMEOUT).await };
+            let is_reachable =
+                matches!(probes.await, Ok(PeerIdentity { last_log: Some(_), lineage: peer_lineage, .. }) if peer_lineage == lineage);
+            (id, node.clone(), is_reachable)
         });
-        let asked = futures::future::join_all(asked).await;
-        self.plan.given_up = asked.iter().map(|(id, node, _)| (*id, node.name.clone(), node.address.clone())).collect();
-        self.plan.answering =
-            asked.into_iter().filter(|(.., answers)| *answers).map(|(_, node, _)| node.name).collect();
-        let (answering, needed) = (self.plan.answering.len(), voters.len() / 2 + 1);
+        let probes = futures::future::join_all(probes).await;
+        self.plan.lost_voters =
+            probes.iter().map(|(id, node, _)| (*id, node.name.clone(), node.address.clone())).collect();
+        self.plan.reachable =
+            probes.into_iter().filter(|(.., is_reachable)| *is_reachable).map(|(_, node, _)| node.name).collect();
+        let (reachable, needed) = (self.plan.reachable.len(), voters.len() / 2 + 1);
         // A learner adds nothing to a quorum, and must not split off from a single voter that still runs.
         let own_vote = usize::from(voters.contains(&config.member));
-        if answering > 0 && answering + own_vote >= needed {
+        if reachable > 0 && reachable + own_vote >= needed {
             let with = if own_vote > 0 { " with this one" } else { "" };
             return Err(StoreError::Storage(format!(
-                "{} of {} voters answer ({}), and {needed} are a quorum{with}: nothing is lost; start this master \
-                 instead",
-                answering,
+                "{} of {} voters answer ({}), and {needed} are a quorum{with}: no recovery is needed; start this master instead",
+                reachable,
                 voters.len(),
-                self.plan.answering.join(", ")
+                self.plan.reachable.join(", ")
             )));
         }
         Ok(())
     }
 
-    /// What it would do.
-    pub fn planned(&self) -> &RecoverPlan {
+    pub fn summary(&self) -> &RecoveryPlan {
         &self.plan
     }
 
-    /// Leaves everything as it is.
+    /// Abandons the recovery without changing anything.
     ///
     /// # Errors
+    ///
     /// The disk fails.
     pub async fn close(self) -> Result<(), StoreError> {
         let Self { offline, machine, .. } = self;
@@ -205,48 +206,49 @@ impl Recovery {
         offline.close().await
     }
 
-    /// Does it. When it is broken off, doing it again completes it.
+    /// Executes the recovery. If it is interrupted, running it again completes it.
     ///
     /// # Errors
+    ///
     /// The disk fails.
-    pub fn carry_out(self) -> BoxFuture<'static, Result<RecoverPlan, StoreError>> {
-        self.carried_out().boxed()
+    pub fn execute(self) -> BoxFuture<'static, Result<RecoveryPlan, StoreError>> {
+        self.execute_inner().boxed()
     }
 
-    async fn carried_out(mut self) -> Result<RecoverPlan, StoreError> {
-        let done = self.write().await;
+    async fn execute_inner(mut self) -> Result<RecoveryPlan, StoreError> {
+        let result = self.write().await;
         let plan = self.plan.clone();
         let closed = self.close().await;
-        done?;
+        result?;
         closed.map(|()| plan)
     }
 
     async fn write(&mut self) -> Result<(), StoreError> {
-        // First of all: from here on no member of before talks with this one, whatever else is done.
-        lineage::write(&*self.offline.tree, lineage::draw()).map_err(storage)?;
-        let membership = self.alone()?;
-        let given_up = self.plan.given_up.iter().filter_map(|(id, ..)| Some((*id, self.nodes.get(id)?)));
-        let records =
-            to_vote(given_up).map_err(|error| StoreError::Storage(format!("the members' records: {error}")))?;
+        // Write the new lineage first, so that no old member talks to this one even if a later step fails.
+        lineage::write(&*self.offline.tree, lineage::generate()).map_err(storage_error)?;
+        let membership = self.sole_voter_membership()?;
+        let lost_voters = self.plan.lost_voters.iter().filter_map(|(id, ..)| Some((*id, self.nodes.get(id)?)));
+        let records = voter_record_ops(lost_voters)
+            .map_err(|error| StoreError::Storage(format!("failed to build the member records: {error}")))?;
         let (revision, epoch) = (self.plan.next_revision, self.plan.next_epoch);
-        let begun = self.machine.begin_epoch(revision, epoch, records, membership);
+        let epoch_entry = self.machine.begin_epoch(revision, epoch, records, membership);
         let mut entries = std::mem::take(&mut self.entries);
-        entries.push(begun);
+        entries.push(epoch_entry);
         let progress: Progress = self.machine.progress();
-        self.offline.disk.applied(entries, progress).await.map_err(storage)?;
-        drop(self.offline.disk.snapshot().await.map_err(storage)?);
-        self.offline.log.purge_durably(self.last).await.map_err(storage)
+        self.offline.disk.enqueue(entries, progress).await.map_err(storage_error)?;
+        drop(self.offline.disk.snapshot().await.map_err(storage_error)?);
+        self.offline.log.purge_durably(self.last).await.map_err(storage_error)
     }
 
-    /// This member votes, all others learn.
-    fn alone(&self) -> Result<Membership, StoreError> {
+    /// This member is the only voter; all others are learners.
+    fn sole_voter_membership(&self) -> Result<Membership, StoreError> {
         let voters = vec![[self.plan.member].into()];
         let membership = openraft::Membership::new(voters, self.nodes.clone())
-            .map_err(|error| StoreError::Storage(format!("the membership: {error}")))?;
+            .map_err(|error| StoreError::Storage(format!("invalid membership: {error}")))?;
         Ok(Membership::new(Some(self.last), membership))
     }
 }
 
-fn empty(config: &StoreConfig) -> StoreError {
+fn empty_directory_error(config: &StoreConfig) -> StoreError {
     StoreError::Storage(format!("data directory {} holds nothing to recover", config.data_dir.display()))
 }

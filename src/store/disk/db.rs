@@ -1,17 +1,16 @@
-//! The state's database.
+//! Typed access to the state database.
 
 use crate::codec::decode;
-use crate::disk::engine::{Copier, Engine};
+use crate::disk::encrypted;
+use crate::disk::engine::{Engine, Maintenance};
 use crate::disk::pending::Pending;
 use crate::disk::record::{self, Progress};
-use crate::disk::sealed;
-use crate::sealing::Sealer;
+use crate::encryption::Encryptor;
 use std::io;
 
-/// So many bytes of records are looked at for each that is renewed at once.
-const RENEWED: usize = 8 << 20;
+/// Bytes of records to scan per re-encryption batch.
+const REENCRYPT_BATCH_BYTES: usize = 8 << 20;
 
-/// An open database.
 pub(crate) struct StateDb {
     engine: Box<dyn Engine>,
 }
@@ -26,39 +25,41 @@ impl StateDb {
         stored.map_or_else(|| Ok(Progress::default()), |bytes| decode(&bytes))
     }
 
-    /// Every record of one kind, in order.
-    pub(crate) fn scan(&self, tag: u8, mut each: impl FnMut(&[u8], &[u8]) -> io::Result<()>) -> io::Result<()> {
-        self.engine.scan(&[tag], &[tag], &mut |key, value| each(key, value).map(|()| true))
+    /// Visits every record with the key prefix `tag`, in order.
+    pub(crate) fn scan(&self, tag: u8, mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<()>) -> io::Result<()> {
+        self.engine.scan(&[tag], &[tag], &mut |key, value| visit(key, value).map(|()| true))
     }
 
-    /// Seals records from a revision on that are not as they should be; gives the revision to go on from, if there are more.
-    pub(crate) fn renew(&mut self, sealer: &Sealer, from: u64) -> io::Result<Option<u64>> {
-        let (mut renewed, mut bytes, mut next) = (Vec::new(), 0, None);
+    /// Re-encrypts one batch of outdated records, starting at revision `from`. Returns the revision to continue at, if
+    /// there are more.
+    pub(crate) fn reencrypt(&mut self, encryptor: &Encryptor, from: u64) -> io::Result<Option<u64>> {
+        let (mut rewritten, mut bytes, mut next) = (Vec::new(), 0, None);
         self.engine.scan(&[record::CHANGE], &record::change_key(from), &mut |key, value| {
-            let [revision] = record::numbers(record::CHANGE, key).ok_or_else(|| io::Error::other("key of a change"))?;
-            if bytes >= RENEWED {
+            let [revision] =
+                record::parse_key(record::CHANGE, key).ok_or_else(|| io::Error::other("invalid change key"))?;
+            if bytes >= REENCRYPT_BATCH_BYTES {
                 next = Some(revision);
                 return Ok(false);
             }
             bytes += value.len();
-            if let Some(record) = sealed::renewed(sealer, revision, value)? {
-                renewed.push((key.to_vec(), record));
+            if let Some(record) = encrypted::reencrypt_record(encryptor, revision, value)? {
+                rewritten.push((key.to_vec(), record));
             }
             Ok(true)
         })?;
-        if !renewed.is_empty() {
+        if !rewritten.is_empty() {
             self.engine.write(&mut |batch| {
-                renewed.iter().for_each(|(key, record)| batch.put(key, record));
+                rewritten.iter().for_each(|(key, record)| batch.put(key, record));
                 Ok(())
             })?;
         }
         Ok(next)
     }
 
-    /// Writes what is pending, at once and without a write-ahead log.
+    /// Writes the pending changes in one batch, without a write-ahead log.
     pub(crate) fn write(&mut self, pending: &mut Pending) -> io::Result<()> {
-        self.engine.write(&mut |batch| pending.fill(batch))?;
-        pending.written();
+        self.engine.write(&mut |batch| pending.fill_batch(batch))?;
+        pending.mark_written();
         Ok(())
     }
 
@@ -67,8 +68,8 @@ impl StateDb {
         self.engine.flush()
     }
 
-    /// What copies the database from another thread.
-    pub(crate) fn copier(&self) -> Copier {
-        self.engine.copier()
+    /// A handle for checkpointing and compacting the database from another thread.
+    pub(crate) fn maintenance(&self) -> Maintenance {
+        self.engine.maintenance()
     }
 }

@@ -1,11 +1,11 @@
-//! The state's database against the state it mirrors.
+//! Tests that the state database mirrors the in-memory state.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::alarm::Alarm;
-use crate::disk::{AppliedEntry, Directory, Disk, Engines, Loaded, Progress, Rocks, SnapshotDir, start};
+use crate::disk::{AppliedEntry, DataDir, Disk, EngineFactory, Loaded, Progress, Rocks, SnapshotDir, start};
 use crate::files::{RealTree, Tree};
-use crate::joined::Joined;
+use crate::join_on_drop::JoinOnDrop;
 use crate::member::RaftThread;
 use crate::raft::types::LogId;
 use crate::rt::Runner;
@@ -16,7 +16,7 @@ fn key(name: u64) -> Key {
     Key::new(&Resource::from("pods"), "default", &format!("p{name}"))
 }
 
-/// A mixture of everything that reaches storage.
+/// Produces a mix of all operations that reach storage.
 pub(super) fn txn(n: u64) -> Txn {
     let put =
         Op::Put { key: key(n % 13), meta: Arc::new(Meta::default()), body: Body::plain(format!("{{\"n\":{n}}}")) };
@@ -36,39 +36,39 @@ pub(super) fn txn(n: u64) -> Txn {
     Txn { compares, ops: vec![op], origin }
 }
 
-pub(super) struct Opened {
+pub(super) struct Fixture {
     pub(super) disk: Disk,
     pub(super) state: State,
     pub(super) progress: Progress,
-    pub(super) directory: Arc<Directory>,
-    _thread: Joined,
+    pub(super) directory: Arc<DataDir>,
+    _thread: JoinOnDrop,
 }
 
-impl Opened {
+impl Fixture {
     pub(super) fn at(path: &std::path::Path) -> Self {
         Self::on(Arc::new(RealTree::open(path).unwrap()), Arc::new(Rocks::new(path)))
     }
 
-    pub(super) fn on(tree: Arc<dyn Tree>, engines: Arc<dyn Engines>) -> Self {
-        let directory = Arc::new(Directory::open(tree, engines).unwrap());
+    pub(super) fn on(tree: Arc<dyn Tree>, engines: Arc<dyn EngineFactory>) -> Self {
+        let directory = Arc::new(DataDir::open(tree, engines).unwrap());
         let runner = Runner::Threads(RaftThread::start(|_, _| ()).unwrap());
         let (disk, Loaded { state, progress }, thread) = start(directory.clone(), &runner, &Alarm::new()).unwrap();
-        Self { disk, state, progress, directory, _thread: Joined(Some(thread)) }
+        Self { disk, state, progress, directory, _thread: JoinOnDrop(Some(thread)) }
     }
 
     pub(super) async fn apply(&mut self, range: std::ops::Range<u64>) {
         for n in range {
             let txn = txn(n);
             let applied = AppliedEntry { applied: self.state.apply(2, &txn), origin: txn.origin };
-            self.progress = Progress::of(&self.state, Some(LogId::new(2.into(), n)), &Arc::default());
-            self.disk.applied(vec![applied], self.progress.clone()).await.unwrap();
+            self.progress = Progress::from_state(&self.state, Some(LogId::new(2.into(), n)), &Arc::default());
+            self.disk.enqueue(vec![applied], self.progress.clone()).await.unwrap();
         }
     }
 
     pub(super) fn close(self) {}
 }
 
-pub(super) fn seen(state: &State) -> Vec<String> {
+pub(super) fn observable_state(state: &State) -> Vec<String> {
     let view = state.view();
     let mut out = vec![format!("{} {} {:?}", view.revision(), state.base_floor(), state.sessions())];
     for (resource, table) in view.tables_after(0) {
@@ -80,26 +80,26 @@ pub(super) fn seen(state: &State) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_is_loaded_is_what_was_applied() {
+async fn loaded_state_equals_applied_state() {
     let directory = tempfile::tempdir().unwrap();
-    let mut live = Opened::at(directory.path());
+    let mut live = Fixture::at(directory.path());
     for round in 0..6 {
         live.apply(round * 40..(round + 1) * 40).await;
-        let (state, progress) = (seen(&live.state), live.progress.clone());
+        let (state, progress) = (observable_state(&live.state), live.progress.clone());
         live.close();
-        live = Opened::at(directory.path());
-        assert_eq!(seen(&live.state), state);
+        live = Fixture::at(directory.path());
+        assert_eq!(observable_state(&live.state), state);
         assert_eq!(live.progress, progress);
     }
 }
 
 #[tokio::test]
-async fn a_crash_leaves_an_earlier_moment_whole() {
+async fn crash_leaves_an_earlier_consistent_state() {
     let directory = tempfile::tempdir().unwrap();
-    let mut live = Opened::at(directory.path());
+    let mut live = Fixture::at(directory.path());
     live.apply(0..100).await;
     let flushed = live.disk.snapshot().await.unwrap();
-    let (state, progress) = (seen(&live.state), live.progress.clone());
+    let (state, progress) = (observable_state(&live.state), live.progress.clone());
     live.apply(100..150).await;
     // What is on disk now is what a crash would leave: the rest is in memory only.
     let crashed = tempfile::tempdir().unwrap();
@@ -111,54 +111,54 @@ async fn a_crash_leaves_an_earlier_moment_whole() {
             std::fs::copy(file.path(), target.join(file.file_name())).unwrap();
         }
     }
-    let mut found = Opened::at(crashed.path());
+    let mut found = Fixture::at(crashed.path());
     assert_eq!(found.progress, progress);
-    assert_eq!(seen(&found.state), state);
+    assert_eq!(observable_state(&found.state), state);
     assert_eq!(flushed.meta.last_log_id, progress.applied);
-    // Applied again from the log it is the same as if nothing had happened.
+    // Replaying the log restores the same state.
     found.apply(100..150).await;
-    assert_eq!(seen(&found.state), seen(&live.state));
+    assert_eq!(observable_state(&found.state), observable_state(&live.state));
 }
 
 #[tokio::test]
-#[allow(clippy::await_holding_lock, reason = "nobody waits for it on this thread")]
-async fn what_is_applied_does_not_wait_for_a_snapshot() {
+#[allow(clippy::await_holding_lock, reason = "nothing else locks it on this thread")]
+async fn applying_does_not_block_on_a_snapshot() {
     let directory = tempfile::tempdir().unwrap();
-    let mut live = Opened::at(directory.path());
+    let mut live = Fixture::at(directory.path());
     live.apply(0..20).await;
-    let copies = live.disk.copies.clone();
-    // Copying takes as long as this is held.
-    let slow = copies.copier();
+    let checkpointer = live.disk.checkpointer.clone();
+    // Holding this lock blocks the checkpoint.
+    let slow = checkpointer.maintenance();
     let disk = live.disk.clone();
     let snapshot = tokio::spawn(async move { disk.snapshot().await });
     tokio::task::yield_now().await;
-    // More than may queue.
+    // More than the queue holds.
     let applied = async {
         for _ in 0..40_000 {
-            live.disk.applied(Vec::new(), live.progress.clone()).await.unwrap();
+            live.disk.enqueue(Vec::new(), live.progress.clone()).await.unwrap();
         }
         live.apply(20..60).await;
-        live.disk.written().await.unwrap();
+        live.disk.wait_written().await.unwrap();
     };
-    tokio::time::timeout(std::time::Duration::from_secs(60), applied).await.expect("it waits for the snapshot");
+    tokio::time::timeout(std::time::Duration::from_secs(60), applied).await.expect("applying blocked on the snapshot");
     drop(slow);
     let snapshot = snapshot.await.unwrap().unwrap();
-    assert_eq!(snapshot.meta.last_log_id, live.progress.applied, "it holds more than it says");
-    live.directory.check(&snapshot.directory).unwrap();
+    assert_eq!(snapshot.meta.last_log_id, live.progress.applied, "the snapshot holds more than its metadata says");
+    live.directory.verify(&snapshot.directory).unwrap();
 }
 
 #[tokio::test]
 async fn a_snapshot_replaces_another_state() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut source = Opened::at(one.path());
+    let mut source = Fixture::at(one.path());
     source.apply(0..120).await;
     let snapshot = source.disk.snapshot().await.unwrap();
     source.apply(120..130).await;
-    let mut target = Opened::at(two.path());
+    let mut target = Fixture::at(two.path());
     target.apply(0..7).await;
-    // As it is received: into the target's own directory.
+    // Copy it into the target's directory, as receiving does.
     let tree: Arc<dyn Tree> = Arc::new(RealTree::open(two.path()).unwrap());
-    let received = SnapshotDir::own(tree, "snapshots/received".into());
+    let received = SnapshotDir::new(tree, "snapshots/received".into());
     for (name, size) in snapshot.directory.files().unwrap() {
         let mut bytes = vec![0; size as usize];
         snapshot.directory.open().unwrap().open(&name).unwrap().read_at(&mut bytes, 0).unwrap();
@@ -169,38 +169,38 @@ async fn a_snapshot_replaces_another_state() {
     assert_eq!(current.meta.last_log_id, snapshot.meta.last_log_id);
     target.state = loaded.state;
     target.apply(120..130).await;
-    assert_eq!(seen(&target.state), seen(&source.state));
-    let state = seen(&target.state);
+    assert_eq!(observable_state(&target.state), observable_state(&source.state));
+    let state = observable_state(&target.state);
     drop(current);
     target.close();
-    let target = Opened::at(two.path());
-    assert_eq!(seen(&target.state), state);
+    let target = Fixture::at(two.path());
+    assert_eq!(observable_state(&target.state), state);
     drop(target);
     assert!(two.path().join("state").exists());
 }
 
-/// Whichever byte of a table is turned around: it is found before the snapshot is put anywhere.
+/// A flipped bit in any SST file is detected before the snapshot is installed.
 #[tokio::test]
-async fn a_damaged_snapshot_is_told_from_a_whole_one() {
+async fn detects_a_corrupt_snapshot() {
     let directory = tempfile::tempdir().unwrap();
-    let mut live = Opened::at(directory.path());
+    let mut live = Fixture::at(directory.path());
     live.apply(0..120).await;
     let snapshot = live.disk.snapshot().await.unwrap().directory;
-    live.directory.check(&snapshot).unwrap();
+    live.directory.verify(&snapshot).unwrap();
     let at = directory.path().join(snapshot.name());
     let tables = || std::fs::read_dir(&at).unwrap().map(|file| file.unwrap().path());
     let tables: Vec<_> = tables().filter(|path| path.extension().is_some_and(|end| end == "sst")).collect();
     assert!(!tables.is_empty());
     for table in tables {
-        let whole = std::fs::read(&table).unwrap();
-        // Not linked to the database any more.
+        let original = std::fs::read(&table).unwrap();
+        // Break the hard link to the live database.
         std::fs::remove_file(&table).unwrap();
-        let mut damaged = whole.clone();
-        damaged[whole.len() / 4] ^= 0x10;
-        std::fs::write(&table, damaged).unwrap();
-        live.directory.check(&snapshot).unwrap_err();
-        std::fs::write(&table, whole).unwrap();
-        live.directory.check(&snapshot).unwrap();
+        let mut corrupt = original.clone();
+        corrupt[original.len() / 4] ^= 0x10;
+        std::fs::write(&table, corrupt).unwrap();
+        live.directory.verify(&snapshot).unwrap_err();
+        std::fs::write(&table, original).unwrap();
+        live.directory.verify(&snapshot).unwrap();
     }
 }
 
@@ -210,7 +210,7 @@ fn an_interrupted_swap_is_undone() {
     std::fs::create_dir_all(directory.path().join("state.old/inside")).unwrap();
     std::fs::create_dir_all(directory.path().join("snapshots/7")).unwrap();
     let tree = RealTree::open(directory.path()).unwrap();
-    Directory::open(Arc::new(tree), Arc::new(Rocks::new(directory.path()))).unwrap();
+    DataDir::open(Arc::new(tree), Arc::new(Rocks::new(directory.path()))).unwrap();
     assert!(directory.path().join("state/inside").exists());
     assert!(!directory.path().join("state.old").exists());
     assert!(!directory.path().join("snapshots/7").exists());

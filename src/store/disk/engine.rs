@@ -1,25 +1,25 @@
-//! The key-value engine under the state: narrow, so that a simulation can put its own below the same code.
+//! The key-value engine interface. It is narrow so that the simulation can substitute its own.
 
 use std::io;
 
-/// Works on a database from any thread and beside writes. All of it is an error once the database is closed.
-pub(crate) struct Copier {
-    /// Copies it into a directory below the same root that does not exist yet: at least what was written before, and no part of a
-    /// batch.
-    pub(crate) copy: Box<CopyTo>,
-    /// Writes all of it anew: nothing is left in its files of what was overwritten or removed before.
+/// Operations that can run on any thread, concurrently with writes. They fail once the database is closed.
+pub(crate) struct Maintenance {
+    /// Copies the database into a new directory below the same root. The copy has at least all earlier writes, and no
+    /// partial batch.
+    pub(crate) checkpoint: Box<CheckpointFn>,
+    /// Rewrites the database so that no overwritten or deleted data remains in its files.
     pub(crate) compact: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
     /// Like `compact`, but needs free space for only one copy, and leaves the work to a compaction that is due anyway.
     pub(crate) defragment: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
 }
 
-/// Copies a database into the directory of a name.
-type CopyTo = dyn Fn(&str) -> io::Result<()> + Send + Sync;
+/// Takes the name of the target directory.
+type CheckpointFn = dyn Fn(&str) -> io::Result<()> + Send + Sync;
 
-/// What a scan does with each key and its value; it goes on while this says so.
-pub(crate) type Each<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<bool>;
+/// Called with each key and value; the scan continues while it returns `true`.
+pub(crate) type ScanVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<bool>;
 
-/// Operations that are applied at once or not at all.
+/// Operations that are applied atomically.
 pub(crate) trait Batch {
     fn put(&mut self, key: &[u8], value: &[u8]);
     fn delete(&mut self, key: &[u8]);
@@ -27,12 +27,12 @@ pub(crate) trait Batch {
     fn delete_range(&mut self, from: &[u8], to: &[u8]);
 }
 
-/// An open database. A crash leaves some earlier moment of it, never part of a batch, and at least what was flushed.
+/// An open database. A crash leaves an earlier state that has everything flushed and no partial batch.
 pub(crate) trait Engine: Send {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 
-    /// Every key that begins with `prefix`, in order, not before `from`, which begins with it too.
-    fn scan(&self, prefix: &[u8], from: &[u8], each: Each<'_>) -> io::Result<()>;
+    /// Visits in order every key with `prefix`, starting at `from`, which must have that prefix.
+    fn scan(&self, prefix: &[u8], from: &[u8], visit: ScanVisitor<'_>) -> io::Result<()>;
 
     /// Writes what `fill` puts into a batch.
     fn write(&mut self, fill: &mut dyn FnMut(&mut dyn Batch) -> io::Result<()>) -> io::Result<()>;
@@ -40,15 +40,15 @@ pub(crate) trait Engine: Send {
     /// Everything written so far is on disk when this returns.
     fn flush(&mut self) -> io::Result<()>;
 
-    /// What copies it, and more; all of that flushes it first.
-    fn copier(&self) -> Copier;
+    /// Each maintenance operation flushes the database first.
+    fn maintenance(&self) -> Maintenance;
 }
 
 /// Opens databases below one data directory.
-pub(crate) trait Engines: Send + Sync {
+pub(crate) trait EngineFactory: Send + Sync {
     /// Opens the database in a directory, or creates it.
     fn open(&self, name: &str) -> io::Result<Box<dyn Engine>>;
 
-    /// Opens a copy, and changes nothing in its directory.
-    fn read(&self, name: &str) -> io::Result<Box<dyn Engine>>;
+    /// Opens a checkpoint without modifying its directory.
+    fn open_read_only(&self, name: &str) -> io::Result<Box<dyn Engine>>;
 }

@@ -1,11 +1,11 @@
-//! The state on true files and a true RocksDB in a process that ends at a chosen operation: while it writes and makes a snapshot,
-//! and while it puts a snapshot in the place of its state. Every operation once.
+//! Crash tests on real files and RocksDB. A child process aborts at each I/O operation in turn, while writing and
+//! taking snapshots, and while installing a snapshot.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use crate::disk::disk_tests::{Opened, seen, txn};
-use crate::disk::engine::Each;
-use crate::disk::{Batch, Copier, Engine, Engines, Rocks};
+use crate::disk::disk_tests::{Fixture, observable_state, txn};
+use crate::disk::engine::ScanVisitor;
+use crate::disk::{Batch, Engine, EngineFactory, Maintenance, Rocks};
 use crate::files::{File, Files, Lock, RealTree, Tree};
 use raftsman_state::State;
 use std::io::{self, Write};
@@ -14,19 +14,19 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const DIRECTORY: &str = "RAFTSMAN_TEST_END_DIRECTORY";
-const AT: &str = "RAFTSMAN_TEST_END_AT";
-const INSTALLS: &str = "RAFTSMAN_TEST_END_INSTALLS";
+const DIRECTORY_ENV: &str = "RAFTSMAN_TEST_END_DIRECTORY";
+const CRASH_AT_ENV: &str = "RAFTSMAN_TEST_END_AT";
+const INSTALLS_ENV: &str = "RAFTSMAN_TEST_END_INSTALLS";
 
-/// The last entry of the state that a snapshot replaces, and of the snapshot.
+/// The last log index of the state that is replaced, and of the snapshot that replaces it.
 const OLD: u64 = 39;
 const INSTALLED: u64 = 119;
 
-/// Counts operations; the process ends before the one that makes it 0.
+/// Counts down operations, and aborts the process before the one that reaches 0.
 #[derive(Clone)]
-struct End(Arc<AtomicU64>);
+struct CrashPoint(Arc<AtomicU64>);
 
-impl End {
+impl CrashPoint {
     fn is_now(&self) -> bool {
         self.0.fetch_sub(1, Ordering::SeqCst) == 1
     }
@@ -38,16 +38,16 @@ impl End {
     }
 }
 
-struct EndingTree(RealTree, End);
+struct CrashingTree(RealTree, CrashPoint);
 
-impl Tree for EndingTree {
-    fn place(&self) -> String {
-        self.0.place()
+impl Tree for CrashingTree {
+    fn display_path(&self) -> String {
+        self.0.display_path()
     }
 
     fn directory(&self, name: &str) -> io::Result<Arc<dyn Files>> {
         self.1.step();
-        Ok(Arc::new(EndingFiles(self.0.directory(name)?, self.1.clone())))
+        Ok(Arc::new(CrashingFiles(self.0.directory(name)?, self.1.clone())))
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {
@@ -69,8 +69,8 @@ impl Tree for EndingTree {
         self.0.link(file, from, to)
     }
 
-    fn bytes(&self, name: &str) -> io::Result<u64> {
-        self.0.bytes(name)
+    fn total_bytes(&self, name: &str) -> io::Result<u64> {
+        self.0.total_bytes(name)
     }
 
     fn sync(&self, name: &str) -> io::Result<()> {
@@ -79,11 +79,11 @@ impl Tree for EndingTree {
     }
 }
 
-struct EndingFiles(Arc<dyn Files>, End);
+struct CrashingFiles(Arc<dyn Files>, CrashPoint);
 
-impl Files for EndingFiles {
-    fn place(&self) -> String {
-        self.0.place()
+impl Files for CrashingFiles {
+    fn display_path(&self) -> String {
+        self.0.display_path()
     }
 
     fn lock(&self) -> io::Result<Lock> {
@@ -95,12 +95,12 @@ impl Files for EndingFiles {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(EndingFile(self.0.open(name)?, self.1.clone())))
+        Ok(Arc::new(CrashingFile(self.0.open(name)?, self.1.clone())))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         self.1.step();
-        Ok(Arc::new(EndingFile(self.0.create(name)?, self.1.clone())))
+        Ok(Arc::new(CrashingFile(self.0.create(name)?, self.1.clone())))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -119,9 +119,9 @@ impl Files for EndingFiles {
     }
 }
 
-struct EndingFile(Arc<dyn File>, End);
+struct CrashingFile(Arc<dyn File>, CrashPoint);
 
-impl File for EndingFile {
+impl File for CrashingFile {
     fn size(&self) -> io::Result<u64> {
         self.0.size()
     }
@@ -132,7 +132,7 @@ impl File for EndingFile {
 
     fn write_at(&self, from: &[u8], offset: u64) -> io::Result<()> {
         if self.1.is_now() {
-            // In the middle of it.
+            // Simulate a torn write.
             let _ = self.0.write_at(&from[..from.len() / 2], offset);
             std::process::abort();
         }
@@ -150,27 +150,27 @@ impl File for EndingFile {
     }
 }
 
-struct EndingRocks(Rocks, End);
+struct CrashingRocks(Rocks, CrashPoint);
 
-impl Engines for EndingRocks {
+impl EngineFactory for CrashingRocks {
     fn open(&self, name: &str) -> io::Result<Box<dyn Engine>> {
         self.1.step();
-        Ok(Box::new(EndingEngine(self.0.open(name)?, self.1.clone())))
+        Ok(Box::new(CrashingEngine(self.0.open(name)?, self.1.clone())))
     }
 
-    fn read(&self, name: &str) -> io::Result<Box<dyn Engine>> {
-        self.0.read(name)
+    fn open_read_only(&self, name: &str) -> io::Result<Box<dyn Engine>> {
+        self.0.open_read_only(name)
     }
 }
 
-struct EndingEngine(Box<dyn Engine>, End);
+struct CrashingEngine(Box<dyn Engine>, CrashPoint);
 
-impl Engine for EndingEngine {
+impl Engine for CrashingEngine {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.0.get(key)
     }
 
-    fn scan(&self, prefix: &[u8], from: &[u8], each: Each<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], from: &[u8], each: ScanVisitor<'_>) -> io::Result<()> {
         self.0.scan(prefix, from, each)
     }
 
@@ -184,108 +184,112 @@ impl Engine for EndingEngine {
         self.0.flush()
     }
 
-    fn copier(&self) -> Copier {
-        let (Copier { copy, compact, defragment }, end) = (self.0.copier(), self.1.clone());
-        let copy = move |name: &str| {
-            end.step();
-            copy(name)?;
-            end.step();
+    fn maintenance(&self) -> Maintenance {
+        let (Maintenance { checkpoint, compact, defragment }, crash_point) = (self.0.maintenance(), self.1.clone());
+        let checkpoint = move |name: &str| {
+            crash_point.step();
+            checkpoint(name)?;
+            crash_point.step();
             Ok(())
         };
-        Copier { copy: Box::new(copy), compact, defragment }
+        Maintenance { checkpoint: Box::new(checkpoint), compact, defragment }
     }
 }
 
-/// Says that everything up to an entry must be there from now on.
-fn kept(entry: u64) {
+/// Tells the parent that everything up to `entry` is durable.
+fn report_durable(entry: u64) {
     let mut out = io::stdout().lock();
     writeln!(out, "\nkept {entry}").unwrap();
     out.flush().unwrap();
 }
 
-/// Not a test of its own: the process that ends.
+/// The body of the child process. Does nothing when run as an ordinary test.
 #[tokio::test]
-async fn works_until_it_ends() {
-    let (Ok(directory), Ok(at)) = (std::env::var(DIRECTORY), std::env::var(AT)) else { return };
+async fn crashing_child() {
+    let (Ok(directory), Ok(at)) = (std::env::var(DIRECTORY_ENV), std::env::var(CRASH_AT_ENV)) else { return };
     let directory = Path::new(&directory);
-    let end = End(Arc::new(AtomicU64::new(at.parse().unwrap())));
-    let tree = EndingTree(RealTree::open(directory).unwrap(), end.clone());
-    let mut opened = Opened::on(Arc::new(tree), Arc::new(EndingRocks(Rocks::new(directory), end)));
-    if std::env::var(INSTALLS).is_ok() {
+    let crash_point = CrashPoint(Arc::new(AtomicU64::new(at.parse().unwrap())));
+    let tree = CrashingTree(RealTree::open(directory).unwrap(), crash_point.clone());
+    let mut opened = Fixture::on(Arc::new(tree), Arc::new(CrashingRocks(Rocks::new(directory), crash_point)));
+    if std::env::var(INSTALLS_ENV).is_ok() {
         opened.apply(OLD + 1..OLD + 6).await;
-        let arrived = opened.directory.arrived().unwrap();
-        opened.directory.check(&arrived).unwrap();
+        let arrived = opened.directory.finish_incoming().unwrap();
+        opened.directory.verify(&arrived).unwrap();
         let (loaded, _current) = opened.disk.install(arrived).await.unwrap();
-        kept(INSTALLED);
+        report_durable(INSTALLED);
         (opened.state, opened.progress) = (loaded.state, loaded.progress);
         opened.apply(INSTALLED + 1..INSTALLED + 20).await;
         drop(opened.disk.snapshot().await.unwrap());
-        kept(INSTALLED + 19);
+        report_durable(INSTALLED + 19);
     } else {
         for round in 0..6 {
             opened.apply(round * 20..(round + 1) * 20).await;
-            // The one before goes meanwhile.
+            // The previous snapshot is removed meanwhile.
             drop(opened.disk.snapshot().await.unwrap());
-            kept(round * 20 + 19);
+            report_durable(round * 20 + 19);
         }
     }
     opened.close();
 }
 
-/// What is there after the process has ended, wherever it did.
-fn everywhere(name: &str, installs: bool, prepare: impl Fn(&Path)) {
+/// Crashes the child at each operation in turn and checks the state that it leaves.
+fn crash_at_every_operation(name: &str, installs: bool, prepare: impl Fn(&Path)) {
     let states: Vec<Vec<String>> = (0..INSTALLED + 20)
         .scan(State::default(), |state, n| {
             state.apply(2, &txn(n));
-            Some(seen(state))
+            Some(observable_state(state))
         })
         .collect();
-    let (mut at, mut behind) = (0, 0);
+    let (mut at, mut ahead) = (0, 0);
     loop {
         at += 1;
-        assert!(at < 1_000, "{name}: it never comes to its end");
+        assert!(at < 1_000, "{name}: the child never ran to completion");
         let directory = tempfile::tempdir().unwrap();
         prepare(directory.path());
         let mut child = Command::new(std::env::current_exe().unwrap());
-        child.args(["--exact", "disk::kill_tests::works_until_it_ends", "--nocapture"]);
-        child.env(DIRECTORY, directory.path()).env(AT, at.to_string()).stderr(Stdio::null());
+        child.args(["--exact", "disk::kill_tests::crashing_child", "--nocapture"]);
+        child.env(DIRECTORY_ENV, directory.path()).env(CRASH_AT_ENV, at.to_string()).stderr(Stdio::null());
         if installs {
-            child.env(INSTALLS, "1");
+            child.env(INSTALLS_ENV, "1");
         }
         let output = child.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let least = said.lines().filter_map(|line| line.strip_prefix("kept ")?.parse::<u64>().ok()).max();
-        let least = least.or(installs.then_some(OLD));
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let durable = stdout.lines().filter_map(|line| line.strip_prefix("kept ")?.parse::<u64>().ok()).max();
+        let durable = durable.or(installs.then_some(OLD));
 
-        let found = Opened::at(directory.path());
+        let found = Fixture::at(directory.path());
         let entry = found.progress.applied.map(|id| id.index());
-        assert!(entry >= least, "{name}, operation {at}: {entry:?} where {least:?} was kept\n{said}");
+        assert!(entry >= durable, "{name}, operation {at}: {entry:?} where {durable:?} was kept\n{stdout}");
         if let Some(entry) = entry {
             assert!(!installs || entry <= OLD + 5 || entry >= INSTALLED, "{name}, operation {at}: at {entry}");
-            assert_eq!(seen(&found.state), states[entry as usize], "{name}, operation {at}: at entry {entry}");
+            assert_eq!(
+                observable_state(&found.state),
+                states[entry as usize],
+                "{name}, operation {at}: at entry {entry}"
+            );
         }
-        behind += u64::from(entry > least);
+        ahead += u64::from(entry > durable);
         found.close();
         if output.status.success() {
             break;
         }
     }
-    println!("{name}: ended at each of {} operations, {behind} times with more than it had said", at - 1);
+    println!("{name}: crashed at each of {} operations; {ahead} times more was durable than reported", at - 1);
     assert!(at > 20);
 }
 
 #[test]
-fn a_process_that_ends_at_any_operation_of_a_snapshot_leaves_a_whole_state() {
-    everywhere("snapshots", false, |_| {});
+fn crash_during_snapshot_leaves_a_consistent_state() {
+    crash_at_every_operation("snapshots", false, |_| {});
 }
 
 #[tokio::test]
-async fn a_process_that_ends_at_any_operation_of_an_install_leaves_the_old_state_or_the_new() {
+async fn crash_during_install_leaves_the_old_or_the_new_state() {
     let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut opened = Opened::at(old.path());
+    let mut opened = Fixture::at(old.path());
     opened.apply(0..OLD + 1).await;
     opened.close();
-    let mut opened = Opened::at(new.path());
+    let mut opened = Fixture::at(new.path());
     opened.apply(0..INSTALLED + 1).await;
     let snapshot = opened.disk.snapshot().await.unwrap();
     let sent = new.path().join(snapshot.directory.name());
@@ -296,7 +300,7 @@ async fn a_process_that_ends_at_any_operation_of_an_install_leaves_the_old_state
             std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
         }
     };
-    everywhere("installs", true, |to| {
+    crash_at_every_operation("installs", true, |to| {
         copy(&old.path().join("state"), &to.join("state"));
         copy(&sent, &to.join("incoming"));
     });

@@ -1,27 +1,27 @@
-//! The state on its own database (RocksDB behind [`Engines`]): every change by revision, and how far the log is applied.
+//! The state database (RocksDB behind [`EngineFactory`]): every change by revision, and the applied log index.
 //!
-//! Written for each snapshot, which is a checkpoint of this database, and without a write-ahead log: data and applied index go in
-//! one batch, so what a crash leaves is some earlier moment of the state, from which the Raft log is applied again.
+//! It is written for each snapshot, which is a checkpoint of this database, and has no write-ahead log. Data and
+//! applied index go into one batch, so a crash leaves an earlier consistent state, from which the Raft log is replayed.
 
-mod copies;
+mod checkpoint;
 mod db;
 mod directory;
+mod encrypted;
 mod engine;
 mod load;
 mod pending;
 mod record;
 mod rocks;
-mod sealed;
 mod sessions;
 mod snapshots;
 mod writer;
 
-pub(crate) use directory::Directory;
-pub(crate) use engine::{Batch, Copier, Each, Engine, Engines};
+pub(crate) use directory::DataDir;
+pub(crate) use engine::{Batch, Engine, EngineFactory, Maintenance, ScanVisitor};
 pub(crate) use load::Loaded;
 pub(crate) use record::{AppliedEntry, Progress};
 pub(crate) use rocks::Rocks;
-pub(crate) use snapshots::{SnapshotDir, is_plain};
+pub(crate) use snapshots::{SnapshotDir, is_plain_file_name};
 pub(crate) use writer::{Disk, start};
 
 #[cfg(test)]

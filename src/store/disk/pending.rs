@@ -1,69 +1,70 @@
-//! What was applied and is not in the database yet.
+//! The write buffer: applied changes that are not in the database yet.
 //!
-//! Without a write-ahead log a record in the database is worth nothing before the next flush: until then the Raft log has it. So
-//! records gather here, and most of a busy resource's are dropped again before they were ever written. They share their bytes
-//! with the state.
+//! Without a write-ahead log, a record is not durable before the next flush anyway, and until then the Raft log has it.
+//! Records are therefore buffered here, where most of a busy resource's are compacted away before they are ever
+//! written. They share their bytes with the state.
 
 use crate::codec::encode;
+use crate::disk::encrypted;
 use crate::disk::engine::Batch;
-use crate::disk::record::{self, AppliedEntry, Progress, Record, Waiting};
-use crate::disk::sealed;
+use crate::disk::record::{self, AppliedEntry, PendingChange, Progress, Record};
 use crate::disk::sessions::Sessions;
-use crate::sealing::Sealer;
+use crate::encryption::Encryptor;
 use raftsman_state::{Resource, State, level};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// So many bytes of objects are written without anybody asking: they are copied at once. More than the longest history holds.
-const MOST: usize = 96 << 20;
+/// The buffer is written once its objects reach this size, because a write copies them all at once. Larger than the
+/// longest history.
+const MAX_PENDING_BYTES: usize = 96 << 20;
 
-/// See the module.
 pub(super) struct Pending {
     /// By revision.
-    changes: BTreeMap<u64, Waiting>,
-    /// Of their objects.
+    changes: BTreeMap<u64, PendingChange>,
+    /// The JSON size of `changes`.
     bytes: usize,
-    /// Revisions whose records are in the database, and are to go.
+    /// Revisions whose records must be deleted from the database.
     dropped: Vec<u64>,
     floors: BTreeMap<Resource, u64>,
     sessions: Sessions,
     sessions_ended: bool,
-    /// How far the state is with all of it; `None`: nothing is pending.
+    /// The progress including all pending changes; `None` if nothing is pending.
     progress: Option<Progress>,
-    sealer: Arc<Sealer>,
-    /// The cluster's level with all of it. Below that of sealing, an older program may have to read what is written.
+    sealer: Arc<Encryptor>,
+    /// The cluster level including all pending changes. Below [`level::ENCRYPTION`], an older binary may have to read
+    /// what is written.
     level: u32,
 }
 
 impl Pending {
-    /// Nothing, beside a database that holds this state.
-    pub(super) fn beside(state: &State, sealer: &Arc<Sealer>) -> Self {
+    /// An empty buffer for a database that holds `state`.
+    pub(super) fn new(state: &State, encryptor: &Arc<Encryptor>) -> Self {
         let level = level::cluster_level(&state.view());
-        sealer.follow(level);
+        encryptor.observe_level(level);
         Self {
-            sealer: sealer.clone(),
+            sealer: encryptor.clone(),
             level,
             changes: BTreeMap::new(),
             bytes: 0,
             dropped: Vec::new(),
             floors: BTreeMap::new(),
-            sessions: Sessions::of(state),
+            sessions: Sessions::from_state(state),
             sessions_ended: false,
             progress: None,
         }
     }
 
-    /// Takes in what was applied next.
+    /// Buffers the next applied entries.
     pub(super) fn add(&mut self, entries: &[AppliedEntry], progress: Progress) {
         for entry in entries {
-            self.sessions.follow(entry);
+            self.sessions.record_outcome(entry);
             for change in &entry.applied.changes {
                 self.bytes += change.object.json.len();
                 self.changes.insert(change.revision, change.as_ref().into());
-                if let Some(level) = level::told_by(change.key(), &change.object.json) {
+                if let Some(level) = level::from_object(change.key(), &change.object.json) {
                     self.level = level;
-                    self.sealer.follow(level);
+                    self.sealer.observe_level(level);
                 }
             }
             for revision in &entry.applied.dropped {
@@ -78,34 +79,31 @@ impl Pending {
         self.progress = Some(progress);
     }
 
-    /// All members can read what is sealed.
-    pub(super) fn may_seal(&self) -> bool {
-        self.level >= level::SEALING
+    /// Whether all members can read encrypted records.
+    pub(super) fn can_encrypt(&self) -> bool {
+        self.level >= level::ENCRYPTION
     }
 
-    /// There is something to write.
-    pub(super) fn is_due(&self) -> bool {
+    pub(super) fn is_dirty(&self) -> bool {
         self.progress.is_some()
     }
 
-    /// It has come to be so much that it is to be written at once.
-    pub(super) fn is_much(&self) -> bool {
-        self.bytes >= MOST
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= MAX_PENDING_BYTES
     }
 
-    /// Puts all of it into a batch.
-    pub(super) fn fill(&mut self, batch: &mut dyn Batch) -> io::Result<()> {
+    pub(super) fn fill_batch(&mut self, batch: &mut dyn Batch) -> io::Result<()> {
         let mut encoded = Vec::new();
-        for (revision, waiting) in &self.changes {
+        for (revision, change) in &self.changes {
             encoded.clear();
-            Record::encode(waiting, &mut encoded)?;
+            Record::encode(change, &mut encoded)?;
             let key = record::change_key(*revision);
-            if waiting.deleted || !self.sealer.seals(&waiting.object.key.resource) {
+            if change.deleted || !self.sealer.encrypts(&change.object.key.resource) {
                 batch.put(&key, &encoded);
-            } else if self.may_seal() {
-                batch.put(&key, &sealed::closed(&self.sealer, *revision, waiting.previous, &encoded)?);
+            } else if self.can_encrypt() {
+                batch.put(&key, &encrypted::encrypt_record(&self.sealer, *revision, change.previous, &encoded)?);
             } else {
-                self.sealer.note_plain();
+                self.sealer.mark_plaintext();
                 batch.put(&key, &encoded);
             }
         }
@@ -118,7 +116,7 @@ impl Pending {
         if self.sessions_ended {
             batch.delete_range(&[record::SESSION], &[record::SESSION + 1]);
         }
-        for (member, session) in self.sessions.take() {
+        for (member, session) in self.sessions.take_dirty() {
             batch.put(&record::session_key(member), &encode(session)?);
         }
         if let Some(progress) = &self.progress {
@@ -127,8 +125,8 @@ impl Pending {
         Ok(())
     }
 
-    /// It is in the database.
-    pub(super) fn written(&mut self) {
+    /// Clears the buffer after its batch was written.
+    pub(super) fn mark_written(&mut self) {
         self.changes.clear();
         self.bytes = 0;
         self.dropped = Vec::new();
@@ -164,9 +162,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dropped_before_it_was_written_never_is() {
+    fn changes_compacted_before_a_write_are_never_written() {
         let mut state = State::default();
-        let mut pending = Pending::beside(&state, &Sealer::none());
+        let mut pending = Pending::new(&state, &Encryptor::disabled());
         let mut add = |pending: &mut Pending, range: std::ops::Range<u64>| {
             let (mut changes, mut dropped) = (0, 0);
             for n in range {
@@ -181,17 +179,17 @@ mod tests {
         let (changes, dropped) = add(&mut pending, 0..100);
         assert!(dropped > 20, "{dropped} of {changes}");
         let mut written = Counted::default();
-        pending.fill(&mut written).unwrap();
+        pending.fill_batch(&mut written).unwrap();
         assert_eq!((written.puts, written.deletes), (changes - dropped, 0));
-        pending.written();
-        assert!(!pending.is_due() && pending.bytes == 0);
+        pending.mark_written();
+        assert!(!pending.is_dirty() && pending.bytes == 0);
         // Now some are in the database.
         let (changes, dropped) = add(&mut pending, 100..200);
         let mut written = Counted::default();
-        pending.fill(&mut written).unwrap();
+        pending.fill_batch(&mut written).unwrap();
         assert!(written.deletes > 0 && written.deletes < dropped, "{} of {dropped}", written.deletes);
         assert_eq!(written.puts + dropped, changes + written.deletes);
-        let held: usize = pending.changes.values().map(|waiting| waiting.object.json.len()).sum();
-        assert_eq!(pending.bytes, held);
+        let expected_bytes: usize = pending.changes.values().map(|change| change.object.json.len()).sum();
+        assert_eq!(pending.bytes, expected_bytes);
     }
 }

@@ -1,4 +1,4 @@
-//! What the state's database holds, and under which keys.
+//! Keys and record formats of the state database.
 
 use crate::codec::{encode_into, encode_length};
 use crate::raft::types::{LogId, Membership};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
 
-/// How far the state is, in the same batch as what it holds.
+/// How far the log is applied. Written in the same batch as the data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) applied: Option<LogId>,
@@ -20,7 +20,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// The progress of a state after a log entry.
-    pub(crate) fn of(state: &State, applied: Option<LogId>, membership: &Arc<Membership>) -> Self {
+    pub(crate) fn from_state(state: &State, applied: Option<LogId>, membership: &Arc<Membership>) -> Self {
         Self {
             applied,
             membership: membership.clone(),
@@ -32,15 +32,15 @@ impl Progress {
     }
 }
 
-/// A change without the object before it, which nobody else may need any more.
-pub(super) struct Waiting {
+/// A change without its previous object, so that the previous object can be freed.
+pub(super) struct PendingChange {
     pub(super) object: Arc<Object>,
-    /// The revision of the change before it; 0 for none.
+    /// The revision of the previous change; 0 if there is none.
     pub(super) previous: u64,
     pub(super) deleted: bool,
 }
 
-impl From<&Change> for Waiting {
+impl From<&Change> for PendingChange {
     fn from(change: &Change) -> Self {
         let previous = change.previous.as_ref().map_or(0, |previous| previous.revision);
         Self { object: change.object.clone(), previous, deleted: change.deleted }
@@ -51,21 +51,21 @@ impl From<&Change> for Waiting {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) key: Key,
-    /// The revision of the change before it; 0 for none.
+    /// The revision of the previous change; 0 if there is none.
     pub(crate) previous: u64,
-    /// The object, or nothing for a deletion.
+    /// The object; `None` for a deletion.
     pub(crate) content: Option<(Arc<Meta>, Body)>,
 }
 
 impl Record {
-    /// Appends the encoded record of a change, with one copy of its JSON.
-    pub(super) fn encode(change: &Waiting, out: &mut Vec<u8>) -> io::Result<()> {
+    /// Appends the encoded record of a change, copying its JSON only once.
+    pub(super) fn encode(change: &PendingChange, out: &mut Vec<u8>) -> io::Result<()> {
         let object = &change.object;
         encode_into(&(&object.key, change.previous), out)?;
         if change.deleted {
             return encode_into(&None::<()>, out);
         }
-        // The tag of an option that holds something.
+        // postcard's tag for `Some`.
         out.push(1);
         encode_into(&*object.meta, out)?;
         let (before, after, at) = object.body_parts();
@@ -76,7 +76,7 @@ impl Record {
     }
 }
 
-/// What one applied entry means for the database.
+/// The effects of one applied log entry on the database.
 #[derive(Debug, Default)]
 pub(crate) struct AppliedEntry {
     pub(crate) applied: Applied,
@@ -89,7 +89,7 @@ pub(crate) const FLOOR: u8 = b'f';
 pub(crate) const SESSION: u8 = b's';
 
 pub(crate) fn change_key(revision: u64) -> Vec<u8> {
-    numbered(CHANGE, &[revision])
+    encode_key(CHANGE, &[revision])
 }
 
 pub(crate) fn floor_key(resource: &str) -> Vec<u8> {
@@ -99,11 +99,11 @@ pub(crate) fn floor_key(resource: &str) -> Vec<u8> {
 }
 
 pub(crate) fn session_key(member: u64) -> Vec<u8> {
-    numbered(SESSION, &[member])
+    encode_key(SESSION, &[member])
 }
 
-/// Numbers of a key made by one of the functions above; `None` if it has another form.
-pub(crate) fn numbers<const N: usize>(tag: u8, key: &[u8]) -> Option<[u64; N]> {
+/// Parses the numbers of a key built by the functions above. Returns `None` if it has another form.
+pub(crate) fn parse_key<const N: usize>(tag: u8, key: &[u8]) -> Option<[u64; N]> {
     let rest = key.strip_prefix(&[tag])?;
     if rest.len() != N * 8 {
         return None;
@@ -115,10 +115,10 @@ pub(crate) fn numbers<const N: usize>(tag: u8, key: &[u8]) -> Option<[u64; N]> {
     Some(out)
 }
 
-fn numbered(tag: u8, numbers: &[u64]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(1 + numbers.len() * 8);
+fn encode_key(tag: u8, values: &[u64]) -> Vec<u8> {
+    let mut key = Vec::with_capacity(1 + values.len() * 8);
     key.push(tag);
-    for number in numbers {
+    for number in values {
         key.extend_from_slice(&number.to_be_bytes());
     }
     key

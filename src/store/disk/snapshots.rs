@@ -1,4 +1,4 @@
-//! Snapshots as directories: the files of a checkpoint.
+//! Snapshot directories, which hold the files of a checkpoint.
 
 use crate::files::{Files, Tree};
 use crate::raft::types::SnapshotMeta;
@@ -7,25 +7,25 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-/// A directory with the files of a snapshot; removed when nobody holds it any more.
+/// A snapshot's directory. Removed when the last clone is dropped.
 #[derive(Debug, Clone)]
-pub struct SnapshotDir(Arc<Owned>);
+pub struct SnapshotDir(Arc<RemoveOnDrop>);
 
-struct Owned {
+struct RemoveOnDrop {
     tree: Arc<dyn Tree>,
     name: String,
 }
 
-impl fmt::Debug for Owned {
+impl fmt::Debug for RemoveOnDrop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
 }
 
-impl Drop for Owned {
+impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
         let (tree, name) = (self.tree.clone(), std::mem::take(&mut self.name));
-        // The Raft thread must not wait for it. What a runtime that ends leaves is removed at the next start.
+        // Do not block the Raft thread. If the runtime shuts down first, the next start removes the directory.
         match tokio::runtime::Handle::try_current() {
             Ok(_) => drop(rt::spawn(rt::blocking(move || remove(&*tree, &name)))),
             Err(_) => remove(&*tree, &name),
@@ -35,31 +35,31 @@ impl Drop for Owned {
 
 fn remove(tree: &dyn Tree, name: &str) {
     if let Err(error) = tree.remove(name) {
-        tracing::warn!(%error, "an old snapshot cannot be removed");
+        tracing::warn!(%error, "failed to remove an old snapshot");
     }
 }
 
 impl SnapshotDir {
-    pub(crate) fn own(tree: Arc<dyn Tree>, name: String) -> Self {
-        Self(Arc::new(Owned { tree, name }))
+    pub(crate) fn new(tree: Arc<dyn Tree>, name: String) -> Self {
+        Self(Arc::new(RemoveOnDrop { tree, name }))
     }
 
-    /// Its name in the data directory.
+    /// The path relative to the data directory.
     pub(crate) fn name(&self) -> &str {
         &self.0.name
     }
 
-    /// Later ones have higher numbers.
+    /// Later snapshots have higher numbers.
     pub(crate) fn number(&self) -> Option<u64> {
         self.name().rsplit('/').next()?.parse().ok()
     }
 
-    /// Its directory, created if it does not exist yet.
+    /// Opens the directory, creating it if necessary.
     pub(crate) fn open(&self) -> io::Result<Arc<dyn Files>> {
         self.0.tree.directory(self.name())
     }
 
-    /// Its files by name and size, sorted by name.
+    /// File names and sizes, sorted by name.
     pub(crate) fn files(&self) -> io::Result<Vec<(String, u64)>> {
         let directory = self.open()?;
         let sized = |name: String| directory.open(&name)?.size().map(|size| (name, size));
@@ -67,14 +67,14 @@ impl SnapshotDir {
     }
 }
 
-/// The newest snapshot of this member.
+/// A snapshot on this member's disk.
 #[derive(Debug, Clone)]
-pub(crate) struct Current {
+pub(crate) struct LocalSnapshot {
     pub(crate) meta: SnapshotMeta,
     pub(crate) directory: SnapshotDir,
 }
 
-/// A name within a snapshot is a plain file name.
-pub(crate) fn is_plain(name: &str) -> bool {
+/// Whether `name` is a single path component, as every file name in a snapshot must be.
+pub(crate) fn is_plain_file_name(name: &str) -> bool {
     !name.is_empty() && name != "." && name != ".." && !name.contains(['/', '\\', '\0'])
 }

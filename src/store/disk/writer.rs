@@ -1,229 +1,238 @@
-//! The thread that owns the state's database.
+//! The writer thread that owns the state database.
 
 use crate::alarm::Alarm;
-use crate::disk::copies::Copies;
+use crate::disk::checkpoint::Checkpointer;
 use crate::disk::db::StateDb;
 use crate::disk::load::{self, Loaded};
 use crate::disk::pending::Pending;
 use crate::disk::record::{AppliedEntry, Progress};
-use crate::disk::snapshots::Current;
-use crate::disk::{Directory, SnapshotDir};
+use crate::disk::snapshots::LocalSnapshot;
+use crate::disk::{DataDir, SnapshotDir};
 use crate::rt::{self, Runner, Worker};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// Batches of applied entries that may wait; applying waits when they are more.
-const QUEUE: usize = 16384;
+/// The number of batches that may be queued before applying blocks.
+const QUEUE_CAPACITY: usize = 16384;
 
-/// Bytes of objects in them; a larger batch waits alone.
-const BYTES: u32 = 64 << 20;
+/// The object bytes that may be queued. A larger batch is queued alone.
+const MAX_QUEUED_BYTES: u32 = 64 << 20;
 
-/// Nobody waits for what comes here, so that it gathers for a while.
-const PAUSE: Duration = Duration::from_millis(20);
+/// These writes are not latency-sensitive, so the thread lets them accumulate.
+const BATCH_DELAY: Duration = Duration::from_millis(20);
 
-enum Order {
+enum Command {
     Applied(Batch),
-    /// To be answered when everything before it is written.
-    Written(oneshot::Sender<()>),
+    /// Acknowledged once everything before it is written.
+    Barrier(oneshot::Sender<()>),
     Install {
         snapshot: SnapshotDir,
-        done: oneshot::Sender<io::Result<(Loaded, Current)>>,
+        done: oneshot::Sender<io::Result<(Loaded, LocalSnapshot)>>,
     },
-    /// Seals records from a revision on that are not as they should be.
-    Renew {
+    /// Re-encrypts one batch of outdated records, starting at revision `from`.
+    Reencrypt {
         from: u64,
         done: oneshot::Sender<io::Result<Option<u64>>>,
     },
 }
 
-/// What was applied at once, and how far the state is after it.
+/// Entries that were applied together, and the progress after them.
 struct Batch {
     entries: Vec<AppliedEntry>,
     progress: Progress,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-/// The way to the thread. Orders are carried out one after the other.
+/// A handle to the writer thread. Commands are executed in order.
 #[derive(Clone)]
 pub(crate) struct Disk {
-    orders: mpsc::Sender<Order>,
+    commands: mpsc::Sender<Command>,
     alarm: Alarm,
-    room: Arc<Semaphore>,
-    pub(super) copies: Arc<Copies>,
+    queue_bytes: Arc<Semaphore>,
+    pub(super) checkpointer: Arc<Checkpointer>,
 }
 
-/// Opens and loads the state, and starts the thread; it ends when every [`Disk`] is gone.
-pub(crate) fn start(directory: Arc<Directory>, runner: &Runner, alarm: &Alarm) -> io::Result<(Disk, Loaded, Worker)> {
+/// Opens and loads the state, and starts the writer thread, which exits when every [`Disk`] is dropped.
+pub(crate) fn start(directory: Arc<DataDir>, runner: &Runner, alarm: &Alarm) -> io::Result<(Disk, Loaded, Worker)> {
     let db = directory.open_state()?;
     let loaded = load::load(&db, directory.sealer())?;
-    let (orders, queue) = mpsc::channel(QUEUE);
-    let copies = Arc::new(Copies::new(directory.clone(), db.copier()));
-    let pending = Pending::beside(&loaded.state, directory.sealer());
-    let writer = Writer { directory, db: Some(db), pending, copies: copies.clone(), alarm: alarm.clone() };
-    let thread = runner.thread("raft-state", writer.run(queue))?;
-    let disk = Disk { orders, copies, room: Arc::new(Semaphore::new(BYTES as usize)), alarm: alarm.clone() };
+    let (commands, queue) = mpsc::channel(QUEUE_CAPACITY);
+    let checkpointer = Arc::new(Checkpointer::new(directory.clone(), db.maintenance()));
+    let pending = Pending::new(&loaded.state, directory.sealer());
+    let writer = Writer { directory, db: Some(db), pending, checkpointer: checkpointer.clone(), alarm: alarm.clone() };
+    let thread = runner.spawn_thread("raft-state", writer.run(queue))?;
+    let disk = Disk {
+        commands,
+        checkpointer,
+        queue_bytes: Arc::new(Semaphore::new(MAX_QUEUED_BYTES as usize)),
+        alarm: alarm.clone(),
+    };
     Ok((disk, loaded, thread))
 }
 
 impl Disk {
-    /// Hands over what was applied. Waits while the thread is far behind.
-    pub(crate) async fn applied(&self, entries: Vec<AppliedEntry>, progress: Progress) -> io::Result<()> {
+    /// Queues applied entries for writing. Waits while the queue is full.
+    pub(crate) async fn enqueue(&self, entries: Vec<AppliedEntry>, progress: Progress) -> io::Result<()> {
         let changes = entries.iter().flat_map(|entry| &entry.applied.changes);
         let bytes: usize = changes.map(|change| change.object.json.len()).sum();
-        let bytes = u32::try_from(bytes).unwrap_or(BYTES).min(BYTES);
-        // Never closed.
-        let _room = self.room.clone().acquire_many_owned(bytes).await.map_err(|_| self.stopped())?;
-        self.orders.send(Order::Applied(Batch { entries, progress, _room })).await.map_err(|_| self.stopped())
+        let bytes = u32::try_from(bytes).unwrap_or(MAX_QUEUED_BYTES).min(MAX_QUEUED_BYTES);
+        // The semaphore is never closed.
+        let _permit = self.queue_bytes.clone().acquire_many_owned(bytes).await.map_err(|_| self.stopped_error())?;
+        self.commands
+            .send(Command::Applied(Batch { entries, progress, _permit }))
+            .await
+            .map_err(|_| self.stopped_error())
     }
 
-    /// A snapshot of everything handed over before, and perhaps of more; all of it is on disk too.
-    pub(crate) async fn snapshot(&self) -> io::Result<Current> {
-        self.written().await?;
-        // Beside the thread: however long the disk takes for it, batches do not wait.
-        let copies = self.copies.clone();
-        let made = rt::blocking(move || copies.make()).await?;
-        made.inspect_err(|error| self.alarm.raise("the state cannot be written for a snapshot", error))
+    /// Takes a durable snapshot that includes at least everything queued before.
+    pub(crate) async fn snapshot(&self) -> io::Result<LocalSnapshot> {
+        self.wait_written().await?;
+        // Run off the writer thread, so that a slow checkpoint does not block batches.
+        let checkpointer = self.checkpointer.clone();
+        let result = rt::blocking(move || checkpointer.create_snapshot()).await?;
+        result.inspect_err(|error| self.alarm.raise("failed to write the state for a snapshot", error))
     }
 
-    /// Waits until everything handed over before is in the database.
-    pub(crate) async fn written(&self) -> io::Result<()> {
+    /// Waits until everything queued before is in the database.
+    pub(crate) async fn wait_written(&self) -> io::Result<()> {
         let (done, written) = oneshot::channel();
-        self.orders.send(Order::Written(done)).await.map_err(|_| self.stopped())?;
-        written.await.map_err(|_| self.stopped())
+        self.commands.send(Command::Barrier(done)).await.map_err(|_| self.stopped_error())?;
+        written.await.map_err(|_| self.stopped_error())
     }
 
-    /// Replaces the state by a snapshot.
-    pub(crate) async fn install(&self, snapshot: SnapshotDir) -> io::Result<(Loaded, Current)> {
-        let (done, answer) = oneshot::channel();
-        self.orders.send(Order::Install { snapshot, done }).await.map_err(|_| self.stopped())?;
-        answer.await.map_err(|_| self.stopped())?
+    /// Replaces the state with a snapshot.
+    pub(crate) async fn install(&self, snapshot: SnapshotDir) -> io::Result<(Loaded, LocalSnapshot)> {
+        let (done, response) = oneshot::channel();
+        self.commands.send(Command::Install { snapshot, done }).await.map_err(|_| self.stopped_error())?;
+        response.await.map_err(|_| self.stopped_error())?
     }
 
-    /// Seals records from a revision on that are not as they should be, a part of them; gives the revision to go on from.
-    pub(crate) async fn renew(&self, from: u64) -> io::Result<Option<u64>> {
-        let (done, answer) = oneshot::channel();
-        self.orders.send(Order::Renew { from, done }).await.map_err(|_| self.stopped())?;
-        answer.await.map_err(|_| self.stopped())?
+    /// Re-encrypts one batch of outdated records, starting at revision `from`. Returns the revision to continue at.
+    pub(crate) async fn reencrypt(&self, from: u64) -> io::Result<Option<u64>> {
+        let (done, response) = oneshot::channel();
+        self.commands.send(Command::Reencrypt { from, done }).await.map_err(|_| self.stopped_error())?;
+        response.await.map_err(|_| self.stopped_error())?
     }
 
-    /// See [`Copies::compact`].
+    /// See [`Checkpointer::compact`].
     pub(crate) async fn compact(&self) -> io::Result<u64> {
-        let copies = self.copies.clone();
-        rt::blocking(move || copies.compact()).await?
+        let checkpointer = self.checkpointer.clone();
+        rt::blocking(move || checkpointer.compact()).await?
     }
 
-    /// See [`Copies::defragment`].
+    /// See [`Checkpointer::defragment`].
     pub(crate) async fn defragment(&self) -> io::Result<()> {
-        let copies = self.copies.clone();
-        rt::blocking(move || copies.defragment()).await?
+        let checkpointer = self.checkpointer.clone();
+        rt::blocking(move || checkpointer.defragment()).await?
     }
 
-    /// Snapshots that begin from now on have at least this number.
-    pub(crate) fn next_snapshot(&self) -> u64 {
-        self.copies.next_snapshot()
+    /// Snapshots that start from now on have at least this number.
+    pub(crate) fn next_snapshot_number(&self) -> u64 {
+        self.checkpointer.next_snapshot_number()
     }
 
-    fn stopped(&self) -> io::Error {
-        io::Error::other(self.alarm.reason().unwrap_or_else(|| "the state's writer has stopped".into()))
+    fn stopped_error(&self) -> io::Error {
+        io::Error::other(self.alarm.reason().unwrap_or_else(|| "the state writer has stopped".into()))
     }
 }
 
 struct Writer {
-    directory: Arc<Directory>,
+    directory: Arc<DataDir>,
     /// Closed only while its directory is swapped.
     db: Option<StateDb>,
     pending: Pending,
-    copies: Arc<Copies>,
+    checkpointer: Arc<Checkpointer>,
     alarm: Alarm,
 }
 
 impl Writer {
-    async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
-        let mut taken = Vec::new();
-        while orders.recv_many(&mut taken, QUEUE).await > 0 {
-            for order in taken.drain(..) {
-                match order {
-                    Order::Applied(batch) => {
+    async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
+        let mut received = Vec::new();
+        while commands.recv_many(&mut received, QUEUE_CAPACITY).await > 0 {
+            for command in received.drain(..) {
+                match command {
+                    Command::Applied(batch) => {
                         self.pending.add(&batch.entries, batch.progress);
-                        // After a failed write this thread ends: senders see it at their next order.
-                        if self.pending.is_much() && !self.write().await {
+                        // The thread exits after a failed write; senders notice at their next command.
+                        if self.pending.is_full() && !self.write().await {
                             return;
                         }
                     }
-                    Order::Written(done) => {
+                    Command::Barrier(done) => {
                         if !self.write().await {
                             return;
                         }
                         let _ = done.send(());
                     }
-                    // What is pending belongs to the state that goes; should that stay, the log still has it.
-                    Order::Install { snapshot, done } => {
+                    // Pending changes belong to the state being replaced. If that state survives, the log still has
+                    // them.
+                    Command::Install { snapshot, done } => {
                         let installed = self.install(&snapshot);
                         rt::step().await;
                         if let Err(error) = &installed {
-                            self.alarm.raise("a snapshot cannot be put in the place of the state", error);
+                            self.alarm.raise("failed to install a snapshot", error);
                         }
                         drop(done.send(installed));
                     }
-                    Order::Renew { from, done } => {
-                        // So that the database is at the level at which it may hold what is sealed.
+                    Command::Reencrypt { from, done } => {
+                        // Write first, so that the database has the cluster level that allows encrypted records.
                         if !self.write().await {
                             return;
                         }
-                        let renewed = match &mut self.db {
-                            Some(db) if self.pending.may_seal() => db.renew(self.directory.sealer(), from),
+                        let result = match &mut self.db {
+                            Some(db) if self.pending.can_encrypt() => db.reencrypt(self.directory.sealer(), from),
                             Some(_) => Ok(Some(from)),
-                            None => Err(io::Error::other("the state's database is closed")),
+                            None => Err(io::Error::other("the state database is closed")),
                         };
                         rt::step().await;
-                        if let Err(error) = &renewed {
-                            self.alarm.raise("the state cannot be written again", error);
+                        if let Err(error) = &result {
+                            self.alarm.raise("failed to re-encrypt the state", error);
                         }
-                        drop(done.send(renewed));
+                        drop(done.send(result));
                     }
                 }
             }
-            rt::pause(PAUSE).await;
+            rt::thread_sleep(BATCH_DELAY).await;
         }
         if self.write().await {
             self.close();
         }
     }
 
-    /// Writes what is pending, and says whether that went well.
+    /// Writes the pending changes and returns whether that succeeded.
     async fn write(&mut self) -> bool {
-        if !self.pending.is_due() {
+        if !self.pending.is_dirty() {
             return true;
         }
         let written = match &mut self.db {
             Some(db) => db.write(&mut self.pending),
-            None => Err(io::Error::other("the state's database is closed after a failed installation")),
+            None => Err(io::Error::other("the state database is closed after a failed snapshot installation")),
         };
         rt::step().await;
-        written.inspect_err(|error| self.alarm.raise("the state cannot be written", error)).is_ok()
+        written.inspect_err(|error| self.alarm.raise("failed to write the state", error)).is_ok()
     }
 
     fn close(&mut self) {
-        let _copier = self.copies.copier();
+        let _maintenance = self.checkpointer.maintenance();
         if let Some(mut db) = self.db.take()
             && let Err(error) = db.flush()
         {
-            tracing::error!(%error, "the state was not flushed; it is applied again from the log");
+            tracing::error!(%error, "failed to flush the state; it will be replayed from the log");
         }
     }
 
-    fn install(&mut self, snapshot: &SnapshotDir) -> io::Result<(Loaded, Current)> {
-        let mut copier = self.copies.copier();
+    fn install(&mut self, snapshot: &SnapshotDir) -> io::Result<(Loaded, LocalSnapshot)> {
+        let mut maintenance = self.checkpointer.maintenance();
         self.db = None;
         self.directory.swap_state(snapshot)?;
         let db = self.directory.open_state()?;
         let loaded = load::load(&db, self.directory.sealer())?;
-        self.pending = Pending::beside(&loaded.state, self.directory.sealer());
-        *copier = db.copier();
-        drop(copier);
+        self.pending = Pending::new(&loaded.state, self.directory.sealer());
+        *maintenance = db.maintenance();
+        drop(maintenance);
         self.db = Some(db);
-        Ok((loaded, self.copies.make()?))
+        Ok((loaded, self.checkpointer.create_snapshot()?))
     }
 }

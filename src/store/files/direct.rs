@@ -1,4 +1,5 @@
-//! Durable writes past the page cache: one request to the disk in the place of a copy, a write and a flush.
+//! Direct I/O: a durable write that bypasses the page cache takes one disk request instead of a copy, a write and a
+//! flush.
 
 use rustix::fs::OFlags;
 use std::fs;
@@ -7,18 +8,17 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// A file's second descriptor, with `O_DIRECT` and `O_DSYNC`, open(2). Opened when first needed.
+/// A second descriptor of a file, lazily opened with `O_DIRECT` and `O_DSYNC`.
 #[derive(Debug, Default)]
-pub(super) struct Direct(OnceLock<Option<fs::File>>);
+pub(super) struct DirectWriter(OnceLock<Option<fs::File>>);
 
-impl Direct {
-    /// Writes durably; false if that is not possible here: the file system has no such writes, or the bytes do not lie as it
-    /// wants them in memory or in the file.
+impl DirectWriter {
+    /// Writes durably. Returns `false` if the file system lacks direct I/O, or the buffer or offset is misaligned.
     pub(super) fn write(&self, file: &fs::File, path: &Path, from: &[u8], offset: u64) -> io::Result<bool> {
         let Some(direct) = self.0.get_or_init(|| open(file, path).ok()) else { return Ok(false) };
         match direct.write_all_at(from, offset) {
             Ok(()) => Ok(true),
-            // Nothing was tried.
+            // Nothing was written.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(false),
             Err(error) => Err(error),
         }
@@ -28,7 +28,11 @@ impl Direct {
 fn open(file: &fs::File, path: &Path) -> io::Result<fs::File> {
     let flags = i32::try_from((OFlags::DIRECT | OFlags::DSYNC).bits()).map_err(io::Error::other)?;
     let direct = fs::OpenOptions::new().write(true).custom_flags(flags).open(path)?;
-    let (one, two) = (file.metadata()?, direct.metadata()?);
-    // Its name may be another file's by now.
-    if (one.dev(), one.ino()) == (two.dev(), two.ino()) { Ok(direct) } else { Err(io::ErrorKind::NotFound.into()) }
+    let (original, reopened) = (file.metadata()?, direct.metadata()?);
+    // The path may refer to another file by now.
+    if (original.dev(), original.ino()) == (reopened.dev(), reopened.ino()) {
+        Ok(direct)
+    } else {
+        Err(io::ErrorKind::NotFound.into())
+    }
 }

@@ -1,4 +1,4 @@
-//! One process at a time has a data directory.
+//! An exclusive lock (flock) on the data directory.
 
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
@@ -6,29 +6,30 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
-/// Holds a directory until it is dropped.
+/// Holds the lock until it is dropped.
 #[derive(Debug)]
-pub struct DirectoryLock(#[allow(dead_code, reason = "closing it lets go of the lock")] File);
+pub struct DirectoryLock(#[allow(dead_code, reason = "closing the file releases the lock")] File);
 
 impl DirectoryLock {
-    /// Takes it, creating the directory if it is absent.
+    /// Locks the directory, creating it if it is absent.
     ///
     /// # Errors
-    /// Another process has it, or it cannot be opened.
-    pub fn take(path: &Path) -> io::Result<Self> {
-        let about =
+    ///
+    /// Another process holds the lock, or the directory cannot be opened.
+    pub fn acquire(path: &Path) -> io::Result<Self> {
+        let with_path =
             |error: io::Error| io::Error::new(error.kind(), format!("data directory {}: {error}", path.display()));
-        // Every Secret of the cluster is below.
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(about)?;
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).map_err(about)?;
-        let directory = File::open(path).map_err(about)?;
+        // The directory holds every Secret of the cluster.
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(with_path)?;
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).map_err(with_path)?;
+        let directory = File::open(path).map_err(with_path)?;
         match flock(&directory, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Self(directory)),
             Err(rustix::io::Errno::WOULDBLOCK) => Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
-                format!("data directory {} is in use by a raftsman that runs: stop it first", path.display()),
+                format!("data directory {} is in use by a running raftsman: stop it first", path.display()),
             )),
-            Err(error) => Err(about(error.into())),
+            Err(error) => Err(with_path(error.into())),
         }
     }
 }
@@ -39,12 +40,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_directory_is_its_owners_alone_also_if_it_was_not() {
+    fn acquire_restricts_the_directory_to_its_owner() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("store");
         std::fs::create_dir(&path).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
-        let _lock = DirectoryLock::take(&path).unwrap();
+        let _lock = DirectoryLock::acquire(&path).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
     }
 }

@@ -1,76 +1,76 @@
-//! A data directory of the operating system.
+//! [`Tree`] on the real file system.
 
-use super::real::{about, sync};
+use super::real::{path_error, sync};
 use super::{Files, RealFiles, Tree};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A directory with its subdirectories.
 #[derive(Debug)]
 pub struct RealTree {
     root: PathBuf,
 }
 
 impl RealTree {
-    /// Opens a data directory; creates it, durably, if it is absent.
+    /// Opens a data directory, creating it durably if it is absent.
     ///
     /// # Errors
-    /// It cannot be created or is no directory.
+    ///
+    /// The path cannot be created or is not a directory.
     pub fn open(root: &Path) -> io::Result<Self> {
         RealFiles::open(root)?;
         Ok(Self { root: root.to_owned() })
     }
 
-    fn at(&self, name: &str) -> PathBuf {
+    fn path_of(&self, name: &str) -> PathBuf {
         if name.is_empty() { self.root.clone() } else { self.root.join(name) }
     }
 }
 
 impl Tree for RealTree {
-    fn place(&self) -> String {
+    fn display_path(&self) -> String {
         self.root.display().to_string()
     }
 
     fn directory(&self, name: &str) -> io::Result<Arc<dyn Files>> {
-        Ok(Arc::new(RealFiles::open(&self.at(name))?))
+        Ok(Arc::new(RealFiles::open(&self.path_of(name))?))
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {
-        let path = self.at(name);
-        path.try_exists().map_err(|error| about(&path, "look for", &error))
+        let path = self.path_of(name);
+        path.try_exists().map_err(|error| path_error(&path, "stat", &error))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let path = self.at(from);
-        fs::rename(&path, self.at(to)).map_err(|error| about(&path, "rename", &error))
+        let path = self.path_of(from);
+        fs::rename(&path, self.path_of(to)).map_err(|error| path_error(&path, "rename", &error))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let path = self.at(name);
+        let path = self.path_of(name);
         match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(about(&path, "remove", &error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(path_error(&path, "remove", &error)),
             _ => Ok(()),
         }
     }
 
     fn link(&self, file: &str, from: &str, to: &str) -> io::Result<()> {
-        let path = self.at(from).join(file);
-        fs::hard_link(&path, self.at(to).join(file)).map_err(|error| about(&path, "link", &error))
+        let path = self.path_of(from).join(file);
+        fs::hard_link(&path, self.path_of(to).join(file)).map_err(|error| path_error(&path, "link", &error))
     }
 
-    fn bytes(&self, name: &str) -> io::Result<u64> {
-        bytes_in(&self.at(name))
+    fn total_bytes(&self, name: &str) -> io::Result<u64> {
+        bytes_in(&self.path_of(name))
     }
 
     fn sync(&self, name: &str) -> io::Result<()> {
-        sync(&self.at(name))
+        sync(&self.path_of(name))
     }
 }
 
 fn bytes_in(directory: &Path) -> io::Result<u64> {
-    let failed = |error: io::Error| about(directory, "look through", &error);
+    let failed = |error: io::Error| path_error(directory, "list", &error);
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         entries => entries.map_err(failed)?,
@@ -109,7 +109,7 @@ mod tests {
         assert!(!tree.exists("snapshots").unwrap());
         assert!(!tree.exists("fresh").unwrap());
         tree.directory("snapshots/8").unwrap().create("y").unwrap().write_at(b"abc", 0).unwrap();
-        assert_eq!(["state", "snapshots", "absent"].map(|name| tree.bytes(name).unwrap()), [5, 3, 0]);
+        assert_eq!(["state", "snapshots", "absent"].map(|name| tree.total_bytes(name).unwrap()), [5, 3, 0]);
         let mut found = [0; 5];
         tree.directory("state").unwrap().open("x").unwrap().read_at(&mut found, 0).unwrap();
         assert_eq!(&found, b"hello");

@@ -1,56 +1,64 @@
-//! A member's data directory: directories of files.
+//! The [`Tree`] trait: a member's data directory and its subdirectories.
 
 use super::Files;
 use std::io;
 use std::sync::Arc;
 
-/// The directories below one root, by plain names or relative paths with `/`.
+/// The directories below one root, addressed by relative paths with `/`.
 ///
-/// What it assumes of a disk: creations, removals and renamings of directories are undone by a crash until [`Tree::sync`] of
-/// the parent, the newest first.
+/// Crash model: until [`Tree::sync`] of the parent, a crash may undo creations, removals and renames of directories,
+/// newest first.
 pub trait Tree: Send + Sync + 'static {
-    /// The root, for messages.
-    fn place(&self) -> String;
+    /// The root's path, for messages.
+    fn display_path(&self) -> String;
 
-    /// Opens a directory; creates it and its parents, durably, if absent.
+    /// Opens a directory, creating it and its parents durably if absent.
     ///
     /// # Errors
-    /// It cannot be created, or is no directory.
+    ///
+    /// The path cannot be created or is not a directory.
     fn directory(&self, name: &str) -> io::Result<Arc<dyn Files>>;
 
-    /// Whether there is such a directory.
+    /// Whether the directory exists.
     ///
     /// # Errors
-    /// It cannot be told.
+    ///
+    /// Its existence cannot be determined.
     fn exists(&self, name: &str) -> io::Result<bool>;
 
-    /// Gives a directory another name, which none has.
+    /// Renames a directory.
     ///
     /// # Errors
-    /// It is absent, or the name is in use.
+    ///
+    /// `from` is absent or `to` exists.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a directory with all that it holds; one that is absent is removed already.
+    /// Removes a directory recursively. Succeeds if it is absent.
     ///
     /// # Errors
-    /// Something in it cannot be removed.
+    ///
+    /// An entry cannot be removed.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Gives a file, which will never be written again, a second name in another directory.
+    /// Hard-links an immutable file into another directory.
     ///
     /// # Errors
-    /// It is absent, or the name is in use.
+    ///
+    /// The file is absent or the target exists.
     fn link(&self, file: &str, from: &str, to: &str) -> io::Result<()>;
 
-    /// Bytes of the files in a directory and in those below it; none if it is absent. What comes or goes meanwhile may count.
+    /// The total size of the files in and below a directory; 0 if it is absent. Files that change concurrently may or
+    /// may not be counted.
     ///
     /// # Errors
-    /// Something there cannot be looked at.
-    fn bytes(&self, name: &str) -> io::Result<u64>;
+    ///
+    /// An entry cannot be read.
+    fn total_bytes(&self, name: &str) -> io::Result<u64>;
 
-    /// Makes durable which directories there are below this one; `""` is the root.
+    /// Makes the entries of a directory durable; `""` is the root.
     ///
     /// # Errors
-    /// It is absent, or the disk fails.
+    ///
+    /// The directory is absent, or the disk fails.
     fn sync(&self, name: &str) -> io::Result<()>;
 }

@@ -1,14 +1,14 @@
-//! Backups restored into new clusters, and a cluster made of one survivor.
+//! Integration tests of backup restore and forced recovery.
 
 use crate::harness::{Cluster, committed, content, create, key, put};
 use raftsman_backup::{Manifest, Reader, write_view};
 use raftsman_state::Op;
 use raftsman_state::{Outcome, Resource, Txn, View};
-use raftsman_store::border::{Store, StoreError};
+use raftsman_store::interface::{Store, StoreError};
 use raftsman_store::{RaftStore, Recovery, restore};
 use std::time::Duration;
 
-/// What clients see.
+/// The objects that clients can see.
 fn objects(view: &View) -> Vec<String> {
     view.tables()
         .filter(|(resource, _)| resource.group() != "raftsman.io")
@@ -17,7 +17,7 @@ fn objects(view: &View) -> Vec<String> {
         .collect()
 }
 
-fn saved(view: &View) -> Vec<u8> {
+fn backup_bytes(view: &View) -> Vec<u8> {
     write_view(Vec::new(), Manifest::default(), view, &[], None).unwrap().0
 }
 
@@ -32,7 +32,7 @@ fn wipe(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_cluster_holds_everything_far_ahead_and_forgets_how_it_came() {
+async fn restored_cluster_has_all_objects_a_higher_revision_and_no_history() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     for n in 0..300 {
         cluster.store(1 + n % 3).propose(put(&format!("k{}", n % 40), &n.to_string())).await.unwrap();
@@ -40,21 +40,21 @@ async fn a_restored_cluster_holds_everything_far_ahead_and_forgets_how_it_came()
     let delete = Txn { ops: vec![Op::Delete { key: key("k7") }], ..Txn::default() };
     cluster.store(1).propose(delete).await.unwrap();
     let before = cluster.store(2).read().await.unwrap();
-    let file = saved(&before);
-    // What comes after the backup is lost with the cluster, and clients have seen it.
+    let file = backup_bytes(&before);
+    // Clients have seen this write, but it is lost with the cluster.
     cluster.store(1).propose(create("later", "x")).await.unwrap();
     crash_all(&mut cluster).await;
 
-    let refused = restore(&cluster.config(1), &mut Reader::open(&file[..], None).unwrap()).await;
-    assert!(refused.unwrap_err().to_string().contains("holds data already"));
+    let error = restore(&cluster.config(1), &mut Reader::open(&file[..], None).unwrap()).await;
+    assert!(error.unwrap_err().to_string().contains("holds data already"));
     for id in 1..=3 {
         wipe(&cluster, id);
     }
     let mut broken = file.clone();
     let at = broken.len() - 60;
     broken[at] ^= 1;
-    let refused = restore(&cluster.config(1), &mut Reader::open(&broken[..], None).unwrap()).await;
-    assert!(refused.unwrap_err().to_string().contains("damaged"));
+    let error = restore(&cluster.config(1), &mut Reader::open(&broken[..], None).unwrap()).await;
+    assert!(error.unwrap_err().to_string().contains("damaged"));
     assert!(!cluster.directory(1).exists());
     assert_eq!(std::fs::read_dir(cluster.directory(1).parent().unwrap()).unwrap().count(), 0);
 
@@ -78,8 +78,8 @@ async fn a_restored_cluster_holds_everything_far_ahead_and_forgets_how_it_came()
         panic!("not committed");
     };
     assert_eq!(revisions, [restored.revision + 1]);
-    // It goes on like any cluster: after the loss of any member, and after a restart of all. One that came late to its forming
-    // has caught up first.
+    // The cluster survives the loss of any member and a full restart. First wait for any member that joined late to
+    // catch up.
     for id in 1..=3 {
         cluster.ready(id).await;
     }
@@ -98,12 +98,12 @@ async fn a_restored_cluster_holds_everything_far_ahead_and_forgets_how_it_came()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_that_is_restored_again_goes_on_after_all_that_the_first_one_wrote() {
+async fn repeated_restores_use_ever_higher_revisions() {
     let mut cluster = Cluster::start(1, |_| {}).await;
     for n in 0..20 {
         cluster.store(1).propose(put(&format!("k{n}"), "x")).await.unwrap();
     }
-    let file = saved(&cluster.store(1).read().await.unwrap());
+    let file = backup_bytes(&cluster.store(1).read().await.unwrap());
     let mut newest = cluster.store(1).read().await.unwrap();
     for round in 0..3 {
         cluster.crash(1).await;
@@ -121,21 +121,22 @@ async fn a_backup_that_is_restored_again_goes_on_after_all_that_the_first_one_wr
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_is_recovered_only_when_its_single_voter_is_gone() {
     let mut cluster = Cluster::start(1, |_| {}).await;
-    let host = cluster.host(2);
+    let host = cluster.add_host(2);
     let (name, address) = (host.name, host.address.to_string());
-    let add = raftsman_store::border::Change::Add { name, address, voter: false, replaces: None, key: "k".into() };
+    let add =
+        raftsman_store::interface::MemberChange::Add { name, address, voter: false, replaces: None, key: "k".into() };
     cluster.change(add).await;
     cluster.run(2).await;
     cluster.ready(2).await;
     cluster.crash(2).await;
-    let refused = Recovery::plan(&cluster.config(2)).await.err().expect("it would form a second cluster");
-    assert!(refused.to_string().contains("start this master instead"), "{refused}");
+    let error = Recovery::plan(&cluster.config(2)).await.err().expect("it would form a second cluster");
+    assert!(error.to_string().contains("start this master instead"), "{error}");
     cluster.crash(1).await;
     Recovery::plan(&cluster.config(2)).await.unwrap().close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_becomes_a_cluster_and_takes_the_others_in_again() {
+async fn survivor_recovers_and_other_members_rejoin() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     for n in 0..200 {
         cluster.store(1 + n % 3).propose(put(&format!("k{}", n % 40), &n.to_string())).await.unwrap();
@@ -144,27 +145,27 @@ async fn a_survivor_becomes_a_cluster_and_takes_the_others_in_again() {
     let in_use = Recovery::plan(&cluster.config(1)).await.err().unwrap();
     assert!(in_use.to_string().contains("in use"), "{in_use}");
     cluster.crash(1).await;
-    let needless = Recovery::plan(&cluster.config(1)).await.err().unwrap();
-    assert!(needless.to_string().contains("start this master instead"), "{needless}");
+    let unnecessary = Recovery::plan(&cluster.config(1)).await.err().unwrap();
+    assert!(unnecessary.to_string().contains("start this master instead"), "{unnecessary}");
     crash_all(&mut cluster).await;
     wipe(&cluster, 2);
     let old = cluster.directory(3).with_file_name("old");
     std::fs::rename(cluster.directory(3), &old).unwrap();
 
     let recovery = Recovery::plan(&cluster.config(1)).await.unwrap();
-    let plan = recovery.planned().clone();
-    let given_up: Vec<u64> = plan.given_up.iter().map(|(id, ..)| *id).collect();
-    assert_eq!((plan.member, given_up, plan.answering.len()), (1, vec![2, 3], 0));
+    let plan = recovery.summary().clone();
+    let lost_voters: Vec<u64> = plan.lost_voters.iter().map(|(id, ..)| *id).collect();
+    assert_eq!((plan.member, lost_voters, plan.reachable.len()), (1, vec![2, 3], 0));
     assert_eq!(plan.revision, before.revision());
     assert!(plan.next_revision > before.revision() + 1_000_000_000_000 && plan.next_epoch > before.epoch());
     recovery.close().await.unwrap();
-    // A plan changes nothing: it is still one of three.
+    // Planning changes nothing: the member is still one of three voters.
     cluster.run(1).await;
     let alone = cluster.store(1).read().await.err().unwrap();
     assert!(matches!(alone, StoreError::NoLeader(_)), "{alone}");
     cluster.crash(1).await;
 
-    let done = Recovery::plan(&cluster.config(1)).await.unwrap().carry_out().await.unwrap();
+    let done = Recovery::plan(&cluster.config(1)).await.unwrap().execute().await.unwrap();
     assert!(done.next_revision > plan.next_revision && done.next_epoch > plan.next_epoch);
     cluster.run(1).await;
     let view = cluster.store(1).read().await.unwrap();
@@ -173,17 +174,17 @@ async fn a_survivor_becomes_a_cluster_and_takes_the_others_in_again() {
     assert!(view.changes_after(&key("x").resource, before.revision()).is_err());
     assert!(committed(&cluster.store(1).propose(create("after", "x")).await.unwrap()));
 
-    // One that still holds what was before is refused, and disturbs nobody.
+    // A member with the old data is rejected and does not disrupt the cluster.
     std::fs::rename(&old, cluster.directory(3)).unwrap();
     cluster.run(3).await;
-    let refused = cluster.store(3).read().await.err().unwrap();
-    assert!(matches!(refused, StoreError::NoLeader(_)), "{refused}");
+    let error = cluster.store(3).read().await.err().unwrap();
+    assert!(matches!(error, StoreError::NoLeader(_)), "{error}");
     let term = cluster.store(1).status().term;
     assert!(committed(&cluster.store(1).propose(create("undisturbed", "x")).await.unwrap()));
     assert_eq!(cluster.store(1).status().term, term);
     cluster.crash(3).await;
 
-    // With empty disks they are taken in again.
+    // With empty disks the other members rejoin.
     wipe(&cluster, 3);
     let expected = content(&cluster.store(1).read().await.unwrap());
     for id in [2, 3] {
@@ -197,7 +198,7 @@ async fn a_survivor_becomes_a_cluster_and_takes_the_others_in_again() {
         });
         assert_eq!(content(&read.await.unwrap()), expected, "member {id}");
     }
-    // And vote: the survivor is not needed any more.
+    // They become voters, so the survivor is no longer needed.
     let voting = async {
         while !cluster.store(1).status().members.iter().all(|member| member.voter) {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -213,7 +214,7 @@ async fn a_survivor_becomes_a_cluster_and_takes_the_others_in_again() {
 async fn a_backup_is_restored_into_a_directory_that_cannot_be_replaced() {
     let mut cluster = Cluster::start(1, |_| {}).await;
     cluster.store(1).propose(put("kept", "x")).await.unwrap();
-    let file = saved(&cluster.store(1).read().await.unwrap());
+    let file = backup_bytes(&cluster.store(1).read().await.unwrap());
     crash_all(&mut cluster).await;
     wipe(&cluster, 1);
     let disk = tempfile::tempdir().unwrap();
@@ -221,8 +222,8 @@ async fn a_backup_is_restored_into_a_directory_that_cannot_be_replaced() {
     for left in ["lost+found", "restoring"] {
         std::fs::create_dir(disk.path().join(left)).unwrap();
     }
-    let refused = RaftStore::open(cluster.config(1)).await.map(drop).unwrap_err();
-    assert!(refused.to_string().contains("was interrupted"), "{refused}");
+    let error = RaftStore::open(cluster.config(1)).await.map(drop).unwrap_err();
+    assert!(error.to_string().contains("was interrupted"), "{error}");
 
     restore(&cluster.config(1), &mut Reader::open(&file[..], None).unwrap()).await.unwrap();
     cluster.run(1).await;

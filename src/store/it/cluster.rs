@@ -1,8 +1,8 @@
-//! Three members over loopback and mutual TLS.
+//! Tests of a three-member cluster over loopback with mutual TLS.
 
-use crate::harness::{Cluster, committed, content, create, key, put, until};
+use crate::harness::{Cluster, committed, content, create, key, put, wait_until};
 use raftsman_state::Outcome;
-use raftsman_store::border::{Store, StoreError};
+use raftsman_store::interface::{Store, StoreError};
 use raftsman_store::{MASTERS, Profile, StoreConfig};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ async fn writes_through_any_member_are_read_on_all() {
         let name = format!("through-{id}");
         let outcome = cluster.store(id).propose(create(&name, "x")).await.unwrap();
         assert!(committed(&outcome), "{outcome:?}");
-        // Its own view holds it at once, everybody else's linearizable read does too.
+        // The write is visible at once in the proposer's view, and to a linearizable read on every member.
         assert!(cluster.store(id).view().get(&key(&name)).is_some());
         for other in cluster.ids() {
             assert!(cluster.store(other).read().await.unwrap().get(&key(&name)).is_some());
@@ -43,7 +43,7 @@ async fn a_single_member_serves_and_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_member_shows_nothing_older_than_its_start() {
+async fn restarted_member_serves_no_stale_reads() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     let restarted = cluster.follower().await;
     cluster.crash(restarted).await;
@@ -55,7 +55,7 @@ async fn a_restarted_member_shows_nothing_older_than_its_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_with_the_leader() {
+async fn acknowledged_writes_survive_leader_crash() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     for round in 0..3 {
         for n in 0..20 {
@@ -68,7 +68,7 @@ async fn nothing_acknowledged_is_lost_with_the_leader() {
         cluster.crash(leader).await;
         let crashed = Instant::now();
         assert!(committed(&store.propose(create(&format!("after-{round}"), "x")).await.unwrap()));
-        println!("from the leader's end to the next acknowledged write: {:?}", crashed.elapsed());
+        println!("from leader crash to the next acknowledged write: {:?}", crashed.elapsed());
         let view = store.read().await.unwrap();
         for n in 0..20 {
             assert!(view.get(&key(&format!("r{round}-{n}"))).is_some());
@@ -80,7 +80,7 @@ async fn nothing_acknowledged_is_lost_with_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forwarded_write_takes_effect_once_whatever_becomes_of_the_leader() {
+async fn forwarded_write_applies_once_despite_leader_crash() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     let stop = Arc::new(AtomicBool::new(false));
     let leader = cluster.leader().await;
@@ -93,7 +93,7 @@ async fn a_forwarded_write_takes_effect_once_whatever_becomes_of_the_leader() {
             let mut names = Vec::new();
             for n in 0.. {
                 let name = format!("w{writer}-{n}");
-                // Nobody else creates this name: a second copy that took effect would fail the compare.
+                // The name is unique, so applying a duplicate would fail the compare.
                 let outcome = store.propose(create(&name, "x")).await.unwrap();
                 assert!(committed(&outcome), "{name}: {outcome:?}");
                 names.push(name);
@@ -121,11 +121,11 @@ async fn a_forwarded_write_takes_effect_once_whatever_becomes_of_the_leader() {
     }
     // One revision each: nothing was applied twice.
     assert_eq!(view.revision(), total);
-    println!("{total} writes around the leader's end");
+    println!("{total} writes around the leader crash");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_member_comes_back_by_a_snapshot() {
+async fn wiped_member_recovers_from_snapshot() {
     let mut cluster = Cluster::start(3, |config| config.snapshot_every = 64).await;
     for n in 0..400 {
         cluster.store(1).propose(put(&format!("k{}", n % 50), &n.to_string())).await.unwrap();
@@ -141,13 +141,13 @@ async fn a_wiped_member_comes_back_by_a_snapshot() {
     let leader = cluster.leader().await;
     let expected = content(&cluster.store(leader).read().await.unwrap());
     assert_eq!(content(&cluster.store(wiped).read().await.unwrap()), expected);
-    // It counts again: with one of the others gone, it and the third go on.
+    // The wiped member votes again: it and the third member form a quorum without the old leader.
     cluster.ready(wiped).await;
     let started = Instant::now();
     cluster.crash(leader).await;
     let outcome = cluster.store(wiped).propose(create("after", "x")).await.unwrap();
     assert!(committed(&outcome));
-    println!("with the wiped member's vote after {:?}", started.elapsed());
+    println!("committed with the wiped member's vote after {:?}", started.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -170,25 +170,25 @@ async fn all_members_restart_with_state_and_history() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shutdown_hands_leadership_over() {
-    // Its elections take longer than a shutdown.
+async fn shutdown_transfers_leadership() {
+    // With the WAN profile, an election takes longer than a shutdown.
     let cluster = Cluster::start(3, |config| config.profile = Profile::Wan).await;
     let leader = cluster.leader().await;
     let survivor = cluster.follower().await;
     let store = cluster.store(leader);
     let started = Instant::now();
     store.shutdown().await;
-    let named = || -> Vec<_> {
+    let known_leaders = || -> Vec<_> {
         let others = cluster.ids().into_iter().filter(|id| *id != leader);
         others.map(|id| cluster.store(id).leadership().borrow().leader).collect()
     };
-    let handed_over = || named().iter().flatten().any(|next| *next != leader);
-    // The others may hear of it a moment later; an election of their own would begin after twice this time.
+    let transferred = || known_leaders().iter().flatten().any(|next| *next != leader);
+    // The followers may learn of the transfer slightly later. An election would start only after twice this time.
     let stopped = Instant::now();
-    while !handed_over() && stopped.elapsed() < Duration::from_millis(300) {
+    while !transferred() && stopped.elapsed() < Duration::from_millis(300) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(handed_over(), "{:?} lead after {leader}", named());
+    assert!(transferred(), "{:?} lead after {leader}", known_leaders());
     assert!(committed(&cluster.store(survivor).propose(create("after", "x")).await.unwrap()));
     println!("shut down and written elsewhere after {:?}", started.elapsed());
     assert!(matches!(store.propose(create("late", "x")).await, Err(StoreError::Closed)));
@@ -196,8 +196,8 @@ async fn shutdown_hands_leadership_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_quorum_nothing_is_promised() {
-    // While a lease lasts, reads are right.
+async fn reads_and_writes_fail_without_quorum() {
+    // Lease reads would still succeed, correctly, until the lease expires.
     let mut cluster = Cluster::start(3, |config| config.lease_reads = false).await;
     let ids = cluster.ids();
     cluster.crash(ids[1]).await;
@@ -212,54 +212,54 @@ async fn without_a_quorum_nothing_is_promised() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_learn_nothing_and_change_nothing() {
+async fn rejects_peers_of_another_cluster_or_role() {
     let cluster = Cluster::start(3, |_| {}).await;
     let term = cluster.store(1).status().term;
     for (id, organisation) in [("other", MASTERS), ("test", "raftsman:nodes")] {
-        let stranger = cluster.stranger(id, organisation).await;
-        // Refused when it asks what there is, it neither joins nor forms a cluster.
+        let outsider = cluster.open_outsider(id, organisation).await;
+        // Its discovery request is rejected, so it neither joins nor forms a cluster.
         tokio::time::sleep(Duration::from_millis(500)).await;
-        let status = stranger.status();
+        let status = outsider.status();
         assert_eq!((status.term, status.leader, status.last_log), (0, None, 0), "{id} {organisation}");
-        tokio::task::spawn_blocking(move || stranger.crash()).await.unwrap();
+        tokio::task::spawn_blocking(move || outsider.crash()).await.unwrap();
         std::fs::remove_dir_all(cluster.directory(1).with_file_name("stranger")).unwrap();
     }
     assert_eq!(cluster.store(1).status().term, term);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_storm_of_large_writes_is_refused_early_and_changes_no_leader() {
+async fn burst_of_large_writes_is_shed_without_leader_change() {
     let cluster = Cluster::start(3, |config| {
         config.max_proposal_bytes = 8 << 20;
-        // Three members share two threads here: a busy machine would hold elections without any storm.
+        // Three members share two threads, so a busy machine would cause elections even without the burst.
         config.profile = Profile::Wan;
     })
     .await;
     let leader = cluster.leader().await;
     let term = cluster.store(leader).status().term;
     let text = "x".repeat(3 << 19);
-    let (mut written, mut refused) = (0, 0);
+    let (mut written, mut rejected) = (0, 0);
     for _ in 0..4 {
-        let mut storm = tokio::task::JoinSet::new();
+        let mut burst = tokio::task::JoinSet::new();
         for writer in 0..24 {
             let (store, txn) = (cluster.store(1 + writer % 3), put(&format!("k{writer}"), &text));
-            storm.spawn(async move { store.propose(txn).await });
+            burst.spawn(async move { store.propose(txn).await });
         }
-        while let Some(outcome) = storm.join_next().await {
+        while let Some(outcome) = burst.join_next().await {
             match outcome.unwrap() {
                 Ok(outcome) => {
                     assert!(committed(&outcome), "{outcome:?}");
                     written += 1;
                 }
-                Err(StoreError::Overloaded(_)) => refused += 1,
+                Err(StoreError::Overloaded(_)) => rejected += 1,
                 Err(error) => panic!("{error}"),
             }
         }
     }
-    // Each member admits five of them at once, and was sent eight; the leader takes five of the others' ten.
-    assert!(written >= 20 && refused > 0, "{written} written, {refused} refused");
+    // Each member admits five of its eight writes at once; the leader admits five of the ten forwarded ones.
+    assert!(written >= 20 && rejected > 0, "{written} written, {rejected} refused");
     assert_eq!(cluster.store(leader).status().term, term, "the leader changed");
-    // Nothing is left behind in any queue, and what happened was counted.
+    // All queues drain, and the metrics count the rejections.
     let mut counted = 0;
     for id in 1..=3 {
         let value = |name: &str| {
@@ -270,7 +270,7 @@ async fn a_storm_of_large_writes_is_refused_early_and_changes_no_leader() {
         for queue in ["proposals", "forwarded"] {
             let bytes = format!("raftsman_store_queue_bytes{{queue=\"{queue}\"}}");
             // The member may be compacting history: that is a proposal, too.
-            until(&format!("{queue} of {id} are left"), || value(&bytes) == 0).await;
+            wait_until(&format!("queue {queue} of member {id} is not empty"), || value(&bytes) == 0).await;
         }
         for queue in ["proposals", "forwarded"] {
             counted += value(&format!("raftsman_store_requests_refused_total{{queue=\"{queue}\"}}"));
@@ -278,13 +278,13 @@ async fn a_storm_of_large_writes_is_refused_early_and_changes_no_leader() {
         assert!(value("raftsman_store_proposal_duration_seconds_count") > 0);
         assert!(value("raftsman_raft_entries_applied_total") >= 20);
     }
-    assert!(counted >= refused, "{counted} counted, {refused} seen");
+    assert!(counted >= rejected, "{counted} counted, {rejected} seen");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_hold_what_was_acknowledged_with_leases_and_without() {
+async fn reads_are_linearizable_with_and_without_leases() {
     for leases in [true, false] {
-        // A busy machine does not let leases of this length run out.
+        // WAN leases are long enough not to expire on a busy machine.
         let settings: fn(&mut StoreConfig) =
             if leases { |config| config.profile = Profile::Wan } else { |config| config.lease_reads = false };
         let cluster = Cluster::start(3, settings).await;
@@ -296,7 +296,7 @@ async fn reads_hold_what_was_acknowledged_with_leases_and_without() {
             let view = cluster.store(reader).read().await.unwrap();
             assert!(view.get(&key(&name)).is_some(), "{name} by {writer} is not seen by {reader}, leases: {leases}");
         }
-        // A leader that asks nobody counts no rounds but those of its first moments.
+        // With lease reads, the leader runs read rounds only right after its election.
         let metrics = cluster.store(leader).metrics();
         let rounds = metrics.lines().find_map(|line| line.strip_prefix("raftsman_store_read_rounds_total "));
         let rounds: u64 = rounds.unwrap().parse().unwrap();

@@ -1,9 +1,9 @@
-//! A member killed by SIGKILL at any moment loses nothing that it acknowledged.
+//! Crash tests: a member killed by SIGKILL at any moment loses no acknowledged write.
 //!
-//! `RAFTSMAN_TEST_KILL_SECONDS` sets for how long this is tried (20 seconds if absent).
+//! `RAFTSMAN_TEST_KILL_SECONDS` sets the test's duration (default 20).
 
-use crate::harness::{authority, certificate, committed, create, key};
-use raftsman_store::border::Store;
+use crate::harness::{certificate, committed, create, key, test_ca};
+use raftsman_store::interface::Store;
 use raftsman_store::{MemberAddress, RaftStore, StoreConfig};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -11,22 +11,22 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const DIRECTORY: &str = "RAFTSMAN_TEST_CRASH_DIRECTORY";
-const SECONDS: &str = "RAFTSMAN_TEST_KILL_SECONDS";
-const ROUND: &str = "RAFTSMAN_TEST_CRASH_ROUND";
+const DIRECTORY_ENV: &str = "RAFTSMAN_TEST_CRASH_DIRECTORY";
+const SECONDS_ENV: &str = "RAFTSMAN_TEST_KILL_SECONDS";
+const ROUND_ENV: &str = "RAFTSMAN_TEST_CRASH_ROUND";
 
 async fn open(directory: &Path) -> Arc<RaftStore> {
-    let tls = certificate(&authority(), "m1");
-    let alone = MemberAddress { id: 1, name: "m1".into(), address: "127.0.0.1:1".parse().unwrap() };
-    let mut config = StoreConfig::new("crash", 1, vec![alone], directory, tls);
+    let tls = certificate(&test_ca(), "m1");
+    let member = MemberAddress { id: 1, name: "m1".into(), address: "127.0.0.1:1".parse().unwrap() };
+    let mut config = StoreConfig::new("crash", 1, vec![member], directory, tls);
     config.snapshot_every = 64;
     RaftStore::open(config).await.unwrap()
 }
 
-/// Not a test of its own: the process that is killed. It prints each name once it is acknowledged.
+/// Not a real test: the child process that gets killed. Prints each name once its write is acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_until_killed() {
-    let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY), std::env::var(ROUND)) else {
+    let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
         return;
     };
     let store = open(Path::new(&directory)).await;
@@ -48,35 +48,35 @@ async fn writes_until_killed() {
     }
 }
 
-/// Random numbers from a seed (splitmix64).
-fn roll(state: &mut u64, sides: u64) -> u64 {
+/// Returns a pseudo-random number below `bound` (splitmix64).
+fn random_below(state: &mut u64, bound: u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = *state;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    (z ^ (z >> 31)) % sides
+    (z ^ (z >> 31)) % bound
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_member_keeps_what_it_acknowledged() {
-    let seconds = std::env::var(SECONDS).map_or(20, |seconds| seconds.parse().unwrap());
-    let until = Instant::now() + Duration::from_secs(seconds);
+async fn killed_member_keeps_acknowledged_writes() {
+    let seconds = std::env::var(SECONDS_ENV).map_or(20, |seconds| seconds.parse().unwrap());
+    let deadline = Instant::now() + Duration::from_secs(seconds);
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged: Vec<String> = Vec::new();
-    let mut dice = seconds;
+    let mut rng = seconds;
     let mut kills = 0u64;
-    while Instant::now() < until {
+    while Instant::now() < deadline {
         kills += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "crash::writes_until_killed", "--nocapture"])
-            .env(DIRECTORY, directory.path())
-            .env(ROUND, kills.to_string())
+            .env(DIRECTORY_ENV, directory.path())
+            .env(ROUND_ENV, kills.to_string())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .spawn()
             .unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
-        let (first, began) = std::sync::mpsc::channel();
+        let (first_ack_tx, first_ack_rx) = std::sync::mpsc::channel();
         let reader = std::thread::spawn(move || {
             let mut names = Vec::new();
             for line in out.lines() {
@@ -84,16 +84,16 @@ async fn a_killed_member_keeps_what_it_acknowledged() {
                 // The test harness prints before the first line too.
                 if let Some((_, name)) = line.split_once("ack ") {
                     names.push(name.to_owned());
-                    let _ = first.send(());
+                    let _ = first_ack_tx.send(());
                 }
             }
             names
         });
-        // One in four while it opens, the others while it writes.
+        // Every fourth kill hits the store while it opens, the others while it writes.
         if !kills.is_multiple_of(4) {
-            began.recv_timeout(Duration::from_secs(30)).expect("nothing was acknowledged");
+            first_ack_rx.recv_timeout(Duration::from_secs(30)).expect("nothing was acknowledged");
         }
-        std::thread::sleep(Duration::from_micros(roll(&mut dice, 150_000)));
+        std::thread::sleep(Duration::from_micros(random_below(&mut rng, 150_000)));
         child.kill().unwrap();
         child.wait().unwrap();
         acknowledged.extend(reader.join().unwrap());
@@ -105,9 +105,9 @@ async fn a_killed_member_keeps_what_it_acknowledged() {
         for name in &acknowledged {
             assert!(view.get(&key(name)).is_some(), "{name} was acknowledged and is gone");
         }
-        // Nothing twice, and no hole: as many objects as revisions.
-        let held = view.list(&key("x").resource, None).count() as u64;
-        assert_eq!(held, view.revision());
+        // No duplicates and no gaps: there are as many objects as revisions.
+        let objects = view.list(&key("x").resource, None).count() as u64;
+        assert_eq!(objects, view.revision());
         store.shutdown().await;
     }
     println!("{} acknowledged writes, {kills} kills", acknowledged.len());

@@ -1,51 +1,52 @@
-//! Members whose files are damaged: they refuse to serve and say which file it is; wiped, they come back.
+//! Corruption tests: a member with damaged files refuses to start and names the file; it recovers once wiped.
 
 use crate::harness::{Cluster, content, put};
 use raftsman_store::RaftStore;
-use raftsman_store::border::{Store, StoreError};
+use raftsman_store::interface::{Store, StoreError};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The files of a directory whose names begin so, the largest name last.
-fn files(directory: &Path, begin: &str, end: &str) -> Vec<PathBuf> {
+/// Lists the files in `directory` with this prefix and suffix, sorted by name.
+fn files(directory: &Path, prefix: &str, suffix: &str) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| {
             let name = path.file_name().unwrap().to_string_lossy();
-            name.starts_with(begin) && name.ends_with(end)
+            name.starts_with(prefix) && name.ends_with(suffix)
         })
         .collect();
     found.sort();
     found
 }
 
-fn flip(path: &Path, at: usize) {
+fn flip_bit(path: &Path, offset: usize) {
     let mut bytes = fs::read(path).unwrap();
-    bytes[at] ^= 4;
+    bytes[offset] ^= 4;
     fs::write(path, bytes).unwrap();
 }
 
-fn cut(path: &Path, size: u64) {
+fn set_len(path: &Path, size: u64) {
     fs::OpenOptions::new().write(true).open(path).unwrap().set_len(size).unwrap();
 }
 
-fn truncate(path: &Path) {
-    cut(path, fs::metadata(path).unwrap().len() / 2);
+fn truncate_half(path: &Path) {
+    set_len(path, fs::metadata(path).unwrap().len() / 2);
 }
 
-/// Where the groups of a segment begin; its header is before.
-const GROUPS: usize = 4096;
+/// Offset of the first group in a segment, after the header.
+const GROUPS_OFFSET: usize = 4096;
 
-type Harm = (&'static str, fn(&Path));
+/// The expected error text, and a function that corrupts the data directory.
+type Corruption = (&'static str, fn(&Path));
 
-const HARM: [Harm; 10] = [
-    ("log/segment-", |root| flip(files(&root.join("log"), "segment-", "").first().unwrap(), GROUPS + 100)),
-    ("log/segment-", |root| flip(files(&root.join("log"), "segment-", "").first().unwrap(), 7)),
-    ("log/segment-", |root| truncate(files(&root.join("log"), "segment-", "").first().unwrap())),
+const CORRUPTIONS: [Corruption; 10] = [
+    ("log/segment-", |root| flip_bit(files(&root.join("log"), "segment-", "").first().unwrap(), GROUPS_OFFSET + 100)),
+    ("log/segment-", |root| flip_bit(files(&root.join("log"), "segment-", "").first().unwrap(), 7)),
+    ("log/segment-", |root| truncate_half(files(&root.join("log"), "segment-", "").first().unwrap())),
     ("log/manifest", |root| fs::remove_file(files(&root.join("log"), "segment-", "").first().unwrap()).unwrap()),
     ("log/manifest", |root| fs::remove_file(root.join("log/manifest")).unwrap()),
-    ("log/manifest", |root| flip(&root.join("log/manifest"), 20)),
+    ("log/manifest", |root| flip_bit(&root.join("log/manifest"), 20)),
     ("the log is gone", |root| fs::remove_dir_all(root.join("log")).unwrap()),
     ("the state is gone", |root| fs::remove_dir_all(root.join("state")).unwrap()),
     ("no file CURRENT", |root| fs::remove_file(root.join("state/CURRENT")).unwrap()),
@@ -53,36 +54,36 @@ const HARM: [Harm; 10] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_member_refuses_to_serve_and_comes_back_wiped() {
+async fn corrupt_member_fails_to_open_and_recovers_when_wiped() {
     let mut cluster = Cluster::start(3, |config| config.snapshot_every = 64).await;
     let mut written = 0;
-    let more: [Harm; 2] = [
+    let more: [Corruption; 2] = [
         ("the state is damaged", |root| {
             let table = files(&root.join("state"), "", ".sst").pop().unwrap();
-            flip(&table, 50);
+            flip_bit(&table, 50);
         }),
-        ("the state is damaged", |root| cut(&files(&root.join("state"), "MANIFEST-", "").pop().unwrap(), 20)),
+        ("the state is damaged", |root| set_len(&files(&root.join("state"), "MANIFEST-", "").pop().unwrap(), 20)),
     ];
-    for (text, harm) in HARM.iter().chain(&more) {
+    for (text, corrupt) in CORRUPTIONS.iter().chain(&more) {
         for n in 0..150 {
             written += 1;
             cluster.store(cluster.ids()[0]).propose(put(&format!("k{}", n % 50), &written.to_string())).await.unwrap();
         }
         let victim = cluster.follower().await;
-        // So that its state is on disk and its log is purged.
+        // A clean shutdown flushes the state and purges the log.
         let store = cluster.store(victim);
         store.shutdown().await;
         drop(store);
         cluster.crash(victim).await;
         let root = cluster.directory(victim);
-        harm(&root);
+        corrupt(&root);
         let refused = RaftStore::open(cluster.config(victim)).await.err();
-        let Some(StoreError::Storage(said)) = refused else {
+        let Some(StoreError::Storage(message)) = refused else {
             panic!("{text}: {refused:?}");
         };
-        println!("{said}\n");
-        assert!(said.contains(text) && said.contains(&*root.to_string_lossy()), "{text}: {said}");
-        assert!(said.contains("damaged") && said.contains("To mend it"), "{text}: {said}");
+        println!("{message}\n");
+        assert!(message.contains(text) && message.contains(&*root.to_string_lossy()), "{text}: {message}");
+        assert!(message.contains("damaged") && message.contains("To repair it"), "{text}: {message}");
 
         fs::remove_dir_all(&root).unwrap();
         cluster.run(victim).await;
@@ -92,9 +93,9 @@ async fn a_damaged_member_refuses_to_serve_and_comes_back_wiped() {
     }
 }
 
-/// Without the end of its list of tables a state is an older one, which no checksum tells.
+/// A truncated RocksDB MANIFEST looks like an older state; no checksum detects that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_that_lost_its_newest_tables_is_refused_or_catches_up() {
+async fn truncated_manifest_is_rejected_or_member_catches_up() {
     let mut cluster = Cluster::start(3, |config| config.snapshot_every = 64).await;
     for n in 0..150 {
         let first = cluster.ids()[0];
@@ -111,7 +112,7 @@ async fn a_state_that_lost_its_newest_tables_is_refused_or_catches_up() {
         fs::write(&manifest, &whole[..size]).unwrap();
         match RaftStore::open(cluster.config(victim)).await {
             Err(error) => {
-                assert!(error.to_string().contains("To mend it"), "{size} bytes: {error}");
+                assert!(error.to_string().contains("To repair it"), "{size} bytes: {error}");
                 continue;
             }
             Ok(opened) => {

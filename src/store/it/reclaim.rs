@@ -1,8 +1,8 @@
-//! Disk space comes back on request.
+//! Tests of reclaiming disk space on request.
 
-use crate::harness::{Cluster, key, put, until};
+use crate::harness::{Cluster, key, put, wait_until};
 use raftsman_state::{Op, Txn};
-use raftsman_store::border::Store;
+use raftsman_store::interface::Store;
 use std::path::Path;
 
 const MIB: u64 = 1 << 20;
@@ -17,7 +17,7 @@ fn bytes_in(directory: &Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deleted_objects_give_their_space_back_also_after_the_segment_size_changed() {
+async fn reclaims_space_of_deleted_objects_after_segment_size_change() {
     let mut cluster = Cluster::start(1, |config| config.segment_bytes = 4 * MIB).await;
     cluster.store(1).propose(put("kept", "x")).await.unwrap();
     cluster.crash(1).await;
@@ -31,7 +31,7 @@ async fn deleted_objects_give_their_space_back_also_after_the_segment_size_chang
     assert!(bytes_in(&directory.join("log")) > 20 * MIB);
 
     store.keep_log_short(true);
-    until("the state is written", || store.state_file_bytes() > 15 * MIB).await;
+    wait_until("the state is written", || store.state_file_bytes() > 15 * MIB).await;
     let mut ops: Vec<Op> = (0..60).map(|n| Op::Delete { key: key(&n.to_string()) }).collect();
     ops.push(Op::Compact { resource: key("kept").resource, floor: u64::MAX });
     store.propose(Txn { ops, ..Txn::default() }).await.unwrap();

@@ -1,13 +1,13 @@
-//! The writing end of the log: stages what was asked for, and writes it as groups.
+//! The write side of the log: stages changes and writes them as groups.
 
 use crate::files::Lock;
+use crate::log::encryption;
 use crate::log::frame::{self, BLOCK, Stamp};
-use crate::log::group::{self, Head, Memory};
-use crate::log::index::Place;
+use crate::log::group::{self, HardState, Head};
+use crate::log::index::GroupLocation;
 use crate::log::pool::Pool;
 use crate::log::recover::Recovered;
-use crate::log::sealed;
-use crate::log::segment::{BEGIN, Segment};
+use crate::log::segment::{DATA_OFFSET, Segment};
 use crate::log::segment_log::{LogOptions, SegmentLog};
 use crate::metrics::Metrics;
 use crate::raft::types::{Entry, LogId, Vote};
@@ -19,40 +19,39 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 
-/// Buffers that have grown beyond this are given back.
-const BUFFER: usize = 8 << 20;
+/// Buffers that have grown beyond this are freed.
+const MAX_BUFFER_BYTES: usize = 8 << 20;
 
-/// After any error it must not be used again: what is on disk is unknown then.
+/// Must not be used after any error, because the state on disk is then unknown.
 pub(crate) struct Appender {
-    /// Released when this is dropped, when nothing writes to the directory any more.
+    /// Directory lock, released on drop, when nothing writes to the directory any more.
     _lock: Lock,
     log: Arc<SegmentLog>,
     pool: Arc<Pool>,
     options: LogOptions,
     /// In use, oldest first; groups go to the last one.
     segments: VecDeque<Arc<Segment>>,
-    /// Where the next group goes in it.
+    /// Offset of the next group in the last segment.
     end: u64,
-    /// To be used next.
-    ahead: VecDeque<Arc<Segment>>,
-    /// Being prepared, to come after `ahead`.
+    /// Segments ready to be used next.
+    prepared: VecDeque<Arc<Segment>>,
+    /// A segment being prepared, to follow `prepared`.
     pending: Option<mpsc::Receiver<io::Result<Segment>>>,
     /// The newest segment that is prepared or being prepared.
     newest: u64,
-    /// Of the next group.
-    number: u64,
+    next_group: u64,
     incarnation: u32,
     /// The newest entry, staged ones included.
     last: Option<u64>,
-    memory: Memory,
-    /// What of it the newest group carries.
-    written: Memory,
+    hard_state: HardState,
+    /// The hard state in the newest written group.
+    written: HardState,
     truncate: Option<Option<u64>>,
     first: u64,
     count: u64,
     records: Vec<u8>,
-    /// Something staged was promised to be durable.
-    due: bool,
+    /// Whether anything staged must be made durable.
+    needs_sync: bool,
     frame: Vec<u8>,
     metrics: Arc<Metrics>,
 }
@@ -63,11 +62,11 @@ impl Appender {
         log: Arc<SegmentLog>,
         pool: Pool,
         options: LogOptions,
-        found: Recovered,
+        recovered: Recovered,
         newest: u64,
         incarnation: u32,
     ) -> io::Result<Self> {
-        let Recovered { memory, last, number, segments, end, ahead, .. } = found;
+        let Recovered { hard_state, last, next_group, segments, end, prepared, .. } = recovered;
         let mut this = Self {
             _lock: lock,
             log,
@@ -75,19 +74,19 @@ impl Appender {
             options,
             segments,
             end,
-            ahead,
+            prepared,
             pending: None,
             newest,
-            number,
+            next_group,
             incarnation,
             last: last.map(|last| last.index()),
-            written: memory.clone(),
-            memory,
+            written: hard_state.clone(),
+            hard_state,
             truncate: None,
             first: 0,
             count: 0,
             records: Vec::new(),
-            due: false,
+            needs_sync: false,
             frame: Vec::new(),
             metrics: Arc::default(),
         };
@@ -98,7 +97,6 @@ impl Appender {
         Ok(this)
     }
 
-    /// Where it counts and times what it writes.
     pub(crate) fn metrics(&self) -> Arc<Metrics> {
         self.metrics.clone()
     }
@@ -106,8 +104,8 @@ impl Appender {
     pub(crate) fn append(&mut self, entry: &Entry) -> io::Result<()> {
         let (index, next) = (entry.index(), self.last.map_or(0, |last| last + 1));
         if index != next {
-            let what = format!("log entry {index} came to be written where {next} is due");
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
+            let message = format!("log entry {index} appended out of order, expected {next}");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
         if self.records.len() > self.options.group_bytes {
             self.commit()?;
@@ -115,22 +113,22 @@ impl Appender {
         if self.count == 0 {
             self.first = index;
         }
-        let sealed = sealed::closed(&self.options.sealer, entry)?;
-        group::push_entry(sealed.as_ref().unwrap_or(entry), &mut self.records)?;
+        let encrypted = encryption::encrypt(&self.options.sealer, entry)?;
+        group::push_entry(encrypted.as_ref().unwrap_or(entry), &mut self.records)?;
         self.count += 1;
         self.last = Some(index);
-        self.due = true;
+        self.needs_sync = true;
         Ok(())
     }
 
     pub(crate) fn set_vote(&mut self, vote: Vote) {
-        self.memory.vote = Some(vote);
-        self.due = true;
+        self.hard_state.vote = Some(vote);
+        self.needs_sync = true;
     }
 
-    /// Goes with the next group: it need not be durable.
+    /// Written with the next group; the commit index need not be durable.
     pub(crate) fn set_committed(&mut self, committed: Option<LogId>) {
-        self.memory.committed = committed;
+        self.hard_state.committed = committed;
     }
 
     /// Removes all entries after an index.
@@ -140,157 +138,157 @@ impl Appender {
         }
         self.truncate = Some(after);
         self.last = after;
-        self.due = true;
+        self.needs_sync = true;
         Ok(())
     }
 
-    /// Removes all entries up to and with this one, which may be beyond the last.
+    /// Removes all entries up to and including `upto`, which may be beyond the last entry.
     pub(crate) fn purge(&mut self, upto: LogId) -> io::Result<()> {
         if self.last.is_none_or(|last| last < upto.index()) {
-            // Entries staged before are gone, and later ones begin after it.
+            // All staged entries are purged, and later ones start after `upto`.
             self.flush()?;
             self.last = Some(upto.index());
         }
-        self.memory.purged = Some(upto);
-        self.due = true;
+        self.hard_state.purged = Some(upto);
+        self.needs_sync = true;
         Ok(())
     }
 
-    /// Writes all that must be durable now.
+    /// Writes the staged changes if any of them must be durable.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
-        if self.due { self.commit() } else { Ok(()) }
+        if self.needs_sync { self.commit() } else { Ok(()) }
     }
 
-    /// Goes on in a file that never held anything. Those of before are removed once nothing in them is needed, not used again.
+    /// Switches to a brand-new file. Older files are deleted rather than recycled once they are no longer needed.
     pub(crate) fn renew(&mut self) -> io::Result<()> {
-        if self.count > 0 || self.due {
+        if self.count > 0 || self.needs_sync {
             self.commit()?;
         }
         self.pool.renew()?;
-        // Segments have numbers without a gap: those that were made ahead stay where they are, empty.
-        while !self.ahead.is_empty() || self.pending.is_some() {
+        // Segment numbers have no gaps, so already prepared segments stay in place, empty.
+        while !self.prepared.is_empty() || self.pending.is_some() {
             self.next_segment(0)?;
         }
         self.next_segment(0)?;
         self.commit()?;
-        self.tidy()
+        self.remove_old_files()
     }
 
-    /// Removes files of before that are needed no more, and counts the others.
-    pub(crate) fn tidy(&mut self) -> io::Result<()> {
+    /// Deletes files from before the last renewal that are no longer needed, and counts the remaining ones.
+    pub(crate) fn remove_old_files(&mut self) -> io::Result<()> {
         self.retire()?;
         self.pool.retire(std::iter::empty())?;
         let used = self.segments.iter().filter(|segment| self.pool.is_old(&segment.name)).count();
-        // Or a power cut would bring removed ones back.
+        // Without a sync, a power loss could bring deleted files back.
         self.pool.sync()?;
         self.log.set_old_files(used + self.pool.old_files());
         Ok(())
     }
 
-    /// Writes all that is staged, and says in the manifest that it is there.
+    /// Writes everything staged and records in the manifest that it is durable.
     pub(crate) fn close(mut self) -> io::Result<()> {
-        if self.due || self.memory != self.written {
+        if self.needs_sync || self.hard_state != self.written {
             self.commit()?;
         }
         if let Some(pending) = self.pending.take() {
-            // Its files are this log's: nothing may go on with them.
+            // Wait for the background job: it must not touch the log's files after close.
             let _ = pending.recv();
         }
-        self.log.set_durable(self.number - 1)
+        self.log.set_durable(self.next_group - 1)
     }
 
     fn commit(&mut self) -> io::Result<()> {
         let mut head =
-            Head { memory: self.memory.clone(), truncate: self.truncate, first: self.first, count: self.count };
-        // Which segment is the oldest needed is known when there is room; its number takes at most this much.
+            Head { memory: self.hard_state.clone(), truncate: self.truncate, first: self.first, count: self.count };
+        // The oldest needed segment is known only after a segment is chosen; assume the longest encoding.
         head.memory.first_segment = u64::MAX;
-        let length = frame::framed(group::encode_head(&head)?.len() + self.records.len()) as u64;
+        let length = frame::framed_len(group::encode_head(&head)?.len() + self.records.len()) as u64;
         if self.segments.back().is_none_or(|segment| self.end + length > segment.size) {
             self.next_segment(length)?;
         }
         let Some(segment) = self.segments.back().cloned() else {
             return Err(io::Error::other("the log has no segment to write to"));
         };
-        let purged = self.memory.purged.map(|id| id.index());
-        let oldest = self.log.index.lock().oldest_above(purged).map(|held| held.place.segment.number);
-        self.memory.first_segment = oldest.unwrap_or(segment.number);
-        head.memory.first_segment = self.memory.first_segment;
-        let stamp = Stamp { number: self.number, incarnation: self.incarnation };
-        // On a block of memory too, as writing past the page cache wants it.
+        let purged = self.hard_state.purged.map(|id| id.index());
+        let oldest = self.log.index.lock().oldest_above(purged).map(|group| group.location.segment.number);
+        self.hard_state.first_segment = oldest.unwrap_or(segment.number);
+        head.memory.first_segment = self.hard_state.first_segment;
+        let stamp = Stamp { number: self.next_group, incarnation: self.incarnation };
+        // Align the buffer to a block, as direct I/O requires.
         self.frame.clear();
         let head_bytes = group::encode_head(&head)?;
-        self.frame.reserve(BLOCK + frame::framed(head_bytes.len() + self.records.len()));
+        self.frame.reserve(BLOCK + frame::framed_len(head_bytes.len() + self.records.len()));
         let begin = self.frame.as_ptr().align_offset(BLOCK).min(BLOCK);
         self.frame.resize(begin, 0);
-        frame::frame(stamp, &[&head_bytes, &self.records], &mut self.frame);
+        frame::encode(stamp, &[&head_bytes, &self.records], &mut self.frame);
         let started = Instant::now();
         segment.file.write_durably(&self.frame[begin..], self.end)?;
         self.metrics.fsync.observe(started.elapsed());
         self.metrics.appended.fetch_add(self.count, Ordering::Relaxed);
 
         let length = self.frame.len() - begin;
-        self.log.index.lock().add(&head, Place { segment, offset: self.end, length, stamp });
+        self.log.index.lock().add(&head, GroupLocation { segment, offset: self.end, length, stamp });
         self.end += length as u64;
-        self.number += 1;
-        self.written = self.memory.clone();
+        self.next_group += 1;
+        self.written = self.hard_state.clone();
         self.truncate = None;
         self.count = 0;
         self.records.clear();
-        self.due = false;
-        if self.frame.capacity() > BUFFER {
+        self.needs_sync = false;
+        if self.frame.capacity() > MAX_BUFFER_BYTES {
             self.frame = Vec::new();
             self.records = Vec::new();
         }
         self.retire()?;
-        self.look_ahead();
+        self.prepare_next();
         Ok(())
     }
 
-    /// Gives back segments before the oldest needed one, as the newest group says.
+    /// Returns to the pool the segments before the oldest one that the newest group needs.
     fn retire(&mut self) -> io::Result<()> {
-        let needed = self.written.first_segment;
-        let before = self.segments.iter().take_while(|segment| segment.number < needed).count();
-        // Also without new ones: the pool removes only a few files at a time.
+        let first_needed = self.written.first_segment;
+        let before = self.segments.iter().take_while(|segment| segment.number < first_needed).count();
+        // Also call the pool when no segment is retired: it deletes only a few files at a time.
         if before == 0 && !self.pool.has_surplus() { Ok(()) } else { self.pool.retire(self.segments.drain(..before)) }
     }
 
-    /// Goes on in a segment with so much room.
-    fn next_segment(&mut self, room: u64) -> io::Result<()> {
+    /// Advances to a segment with at least `min_space` bytes free.
+    fn next_segment(&mut self, min_space: u64) -> io::Result<()> {
         loop {
-            let segment = match (self.ahead.pop_front(), self.pending.take()) {
+            let segment = match (self.prepared.pop_front(), self.pending.take()) {
                 (Some(segment), pending) => {
                     self.pending = pending;
                     segment
                 }
                 (None, Some(pending)) => match pending.recv() {
                     Ok(prepared) => Arc::new(prepared?),
-                    // Nobody did it.
-                    Err(_) => Arc::new(self.pool.prepare(self.newest, self.number, room)?),
+                    // The background job did not run.
+                    Err(_) => Arc::new(self.pool.prepare(self.newest, self.next_group, min_space)?),
                 },
                 (None, None) => {
                     self.newest += 1;
-                    Arc::new(self.pool.prepare(self.newest, self.number, room)?)
+                    Arc::new(self.pool.prepare(self.newest, self.next_group, min_space)?)
                 }
             };
-            let fits = BEGIN + room <= segment.size;
-            // One that is too small stays in its place, empty, until it is retired.
+            let fits = DATA_OFFSET + min_space <= segment.size;
+            // A segment that is too small stays in place, empty, until it is retired.
             self.segments.push_back(segment);
-            self.end = BEGIN;
+            self.end = DATA_OFFSET;
             if fits {
                 return Ok(());
             }
         }
     }
 
-    /// Has the next segment prepared when half of this one is used.
-    fn look_ahead(&mut self) {
+    /// Prepares the next segment in the background once the current one is half full.
+    fn prepare_next(&mut self) {
         let half = self.segments.back().is_some_and(|segment| self.end > segment.size / 2);
-        if !half || !self.ahead.is_empty() || self.pending.is_some() {
+        if !half || !self.prepared.is_empty() || self.pending.is_some() {
             return;
         }
         self.newest += 1;
         let (done, pending) = mpsc::channel();
-        let (pool, number, floor) = (self.pool.clone(), self.newest, self.number);
+        let (pool, number, floor) = (self.pool.clone(), self.newest, self.next_group);
         (self.options.background)(Box::new(move || {
             let _ = done.send(pool.prepare(number, floor, 0));
         }));

@@ -1,4 +1,4 @@
-//! The newest entries in memory, bounded by bytes; what is not yet on disk is never dropped.
+//! In-memory cache of the newest log entries, bounded by size. Entries not yet on disk are never evicted.
 
 use crate::raft::types::Entry;
 use openraft::entry::RaftEntry;
@@ -19,7 +19,7 @@ impl Cache {
         Self { limit, ..Self::default() }
     }
 
-    /// Index of the oldest entry held.
+    /// Index of the oldest cached entry.
     pub(crate) fn first(&self) -> Option<u64> {
         self.entries.front().map(|(entry, _)| entry.index())
     }
@@ -53,7 +53,7 @@ impl Cache {
         }
     }
 
-    /// Entries of `start..end` that are held; they begin at `start` or at [`Cache::first`], whichever is later.
+    /// Returns the cached entries in `start..end`. They begin at `start` or at [`Cache::first`], whichever is later.
     pub(crate) fn range(&self, start: u64, end: u64) -> Vec<Entry> {
         let Some(first) = self.first() else {
             return Vec::new();

@@ -1,29 +1,29 @@
-//! The log on a disk that crashes at every single operation, and on a damaged one.
+//! Crash tests of the log: a crash or I/O error at every disk operation, and corrupted files.
 //!
-//! What is found afterwards must be what was acknowledged, or that and a beginning of what was being written.
+//! After recovery the log must hold what was acknowledged, plus at most a prefix of what was being written.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+use crate::encryption::Encryptor;
 use crate::files::Files;
-use crate::files::faulty::{Dice, Fault, FaultyFiles, Loss};
+use crate::files::faulty::{Fault, FaultyFiles, Loss, Rng};
 use crate::log::appender::Appender;
 use crate::log::{LogOptions, OpenLog};
 use crate::raft::types::{Command, Entry, LogId, Vote};
-use crate::sealing::Sealer;
 use openraft::EntryPayload::Normal;
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
 use std::io;
 use std::sync::Arc;
 
-/// As a transaction names the resource of what is sealed; then what nobody may read.
+/// The resource name as a transaction encodes it, which triggers encryption, followed by the secret text.
 const SECRET: &[u8] = b"\x07secrets: nobody may read this";
 
 fn id(term: u64, index: u64) -> LogId {
     LogId::new(term.into(), index)
 }
 
-/// What a log holds.
+/// The expected contents of a log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Model {
     vote: Option<Vote>,
@@ -39,89 +39,89 @@ pub(crate) enum Step {
     Committed(LogId),
     Truncate(Option<LogId>),
     Purge(LogId),
-    /// On in new files.
+    /// Switches to new files.
     Renew,
 }
 
 impl Model {
-    fn next(&self) -> u64 {
+    fn next_index(&self) -> u64 {
         self.last.map_or(0, |last| last.index() + 1)
     }
 
-    /// All states on the way through a step, the last one being that after it.
-    pub(crate) fn through(&self, step: &Step) -> Vec<Self> {
-        let mut now = self.clone();
-        let mut all = Vec::new();
+    /// Returns the intermediate states of a step, ending with the final one.
+    pub(crate) fn states_during(&self, step: &Step) -> Vec<Self> {
+        let mut state = self.clone();
+        let mut states = Vec::new();
         match step {
             Step::Append(entries) => {
                 for entry in entries {
-                    now.entries.push(entry.clone());
-                    now.last = Some(entry.log_id());
-                    all.push(now.clone());
+                    state.entries.push(entry.clone());
+                    state.last = Some(entry.log_id());
+                    states.push(state.clone());
                 }
-                return all;
+                return states;
             }
-            Step::Vote(vote) => now.vote = Some(*vote),
+            Step::Vote(vote) => state.vote = Some(*vote),
             Step::Committed(_) | Step::Renew => {}
             Step::Truncate(after) => {
-                now.entries.retain(|entry| after.is_some_and(|after| entry.index() <= after.index()));
-                now.last = *after;
+                state.entries.retain(|entry| after.is_some_and(|after| entry.index() <= after.index()));
+                state.last = *after;
             }
             Step::Purge(upto) => {
-                now.entries.retain(|entry| entry.index() > upto.index());
-                now.purged = Some(*upto);
-                now.last = now.last.filter(|last| last.index() > upto.index()).or(Some(*upto));
+                state.entries.retain(|entry| entry.index() > upto.index());
+                state.purged = Some(*upto);
+                state.last = state.last.filter(|last| last.index() > upto.index()).or(Some(*upto));
             }
         }
-        all.push(now);
-        all
+        states.push(state);
+        states
     }
 }
 
-/// Batches of steps as Raft might ask for them; everything that a log does happens.
+/// Generates batches of steps as Raft might issue them, covering every log operation.
 pub(crate) fn workload(seed: u64, from: &Model, batches: usize) -> Vec<Vec<Step>> {
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let mut model = from.clone();
     let mut term = from.vote.map_or(1, |vote| vote.leader_id.term() + 100);
     (0..batches)
         .map(|_| {
-            (0..1 + dice.roll(4))
+            (0..1 + rng.below(4))
                 .map(|_| {
-                    let step = match dice.roll(12) {
+                    let step = match rng.below(12) {
                         0 => {
                             term += 1;
-                            Step::Vote(Vote::new(term, 1 + dice.roll(3)))
+                            Step::Vote(Vote::new(term, 1 + rng.below(3)))
                         }
                         1 => Step::Committed(model.last.unwrap_or(id(0, 0))),
                         2 if !model.entries.is_empty() => {
                             term += 1;
-                            let keep = dice.roll(model.entries.len() as u64) as usize;
+                            let keep = rng.below(model.entries.len() as u64) as usize;
                             Step::Truncate(model.entries[..keep].last().map(Entry::log_id).or(model.purged))
                         }
                         3 | 4 if !model.entries.is_empty() => {
-                            Step::Purge(model.entries[dice.roll(model.entries.len() as u64) as usize].log_id())
+                            Step::Purge(model.entries[rng.below(model.entries.len() as u64) as usize].log_id())
                         }
-                        6 if dice.roll(3) == 0 => Step::Renew,
+                        6 if rng.below(3) == 0 => Step::Renew,
                         // A snapshot was installed.
-                        5 if dice.roll(3) == 0 => Step::Purge(id(term, model.next() + dice.roll(20))),
+                        5 if rng.below(3) == 0 => Step::Purge(id(term, model.next_index() + rng.below(20))),
                         _ => {
-                            let count = 1 + dice.roll(4);
-                            let size = [10, 700, 3000, 20_000][dice.roll(4) as usize];
+                            let count = 1 + rng.below(4);
+                            let size = [10, 700, 3000, 20_000][rng.below(4) as usize];
                             Step::Append(
                                 (0..count)
                                     .map(|n| {
-                                        let fill = dice.roll(256) as u8;
-                                        let mut bytes = vec![fill; dice.roll(size) as usize];
-                                        if dice.roll(4) == 0 {
+                                        let fill = rng.below(256) as u8;
+                                        let mut bytes = vec![fill; rng.below(size) as usize];
+                                        if rng.below(4) == 0 {
                                             bytes.extend_from_slice(SECRET);
                                         }
-                                        Entry::new_normal(id(term, model.next() + n), Command(bytes.into()))
+                                        Entry::new_normal(id(term, model.next_index() + n), Command(bytes.into()))
                                     })
                                     .collect(),
                             )
                         }
                     };
-                    model = model.through(&step).pop().unwrap();
+                    model = model.states_during(&step).pop().unwrap();
                     step
                 })
                 .collect()
@@ -130,7 +130,7 @@ pub(crate) fn workload(seed: u64, from: &Model, batches: usize) -> Vec<Vec<Step>
 }
 
 pub(crate) fn options() -> LogOptions {
-    let sealer = Sealer::tested(&["secrets"]);
+    let sealer = Encryptor::for_test(&["secrets"]);
     LogOptions { segment_bytes: 48 << 10, group_bytes: 5000, background: Arc::new(|job| job()), sealer }
 }
 
@@ -155,76 +155,79 @@ pub(crate) fn stage(log: &mut Appender, step: &Step) -> io::Result<()> {
     }
 }
 
-/// What the log holds, read from disk.
-pub(crate) fn held(opened: &OpenLog) -> Model {
+/// Reads the log's contents from disk.
+pub(crate) fn read_model(opened: &OpenLog) -> Model {
     let entries = opened.log.range(0, u64::MAX, usize::MAX).unwrap();
     Model { vote: opened.vote, purged: opened.purged, last: opened.last, entries }
 }
 
-/// Runs batches from a state on; the last state acknowledged, and all that may be found instead of it.
+/// Applies batches, starting from the state `from`. Returns the last acknowledged state and all states that recovery
+/// may find.
 fn run(files: &FaultyFiles, from: &Model, batches: &[Vec<Step>]) -> (Model, Vec<Model>) {
     let mut acknowledged = from.clone();
     let Ok(mut opened) = open(files) else {
         return (acknowledged.clone(), vec![acknowledged]);
     };
     for batch in batches {
-        let mut perhaps = vec![acknowledged.clone()];
+        let mut candidates = vec![acknowledged.clone()];
         for step in batch {
-            let now = perhaps[perhaps.len() - 1].clone();
-            perhaps.extend(now.through(step));
+            let now = candidates[candidates.len() - 1].clone();
+            candidates.extend(now.states_during(step));
         }
         let appender = &mut opened.appender;
         let written = batch.iter().try_for_each(|step| stage(appender, step)).and_then(|()| appender.flush());
         if written.is_err() {
-            return (acknowledged, perhaps);
+            return (acknowledged, candidates);
         }
-        acknowledged = perhaps.pop().unwrap();
+        acknowledged = candidates.pop().unwrap();
     }
     let OpenLog { appender, .. } = opened;
     let _ = appender.close();
     (acknowledged.clone(), vec![acknowledged])
 }
 
-/// What must hold after a crash, whatever happens next.
-fn check(files: &FaultyFiles, perhaps: &[Model], dice: &mut Dice, context: &str) {
-    // Recovery may crash too, and may do so again.
+/// Checks the invariants that must hold after a crash.
+fn check(files: &FaultyFiles, candidates: &[Model], rng: &mut Rng, context: &str) {
+    // Recovery itself may crash, repeatedly.
     let mut files = files.clone();
-    for _ in 0..dice.roll(3) {
-        files.fail(1 + dice.roll(8), Fault::Crash);
+    for _ in 0..rng.below(3) {
+        files.fail(1 + rng.below(8), Fault::Crash);
         drop(open(&files));
-        let loss = [Loss::All, Loss::Nothing, Loss::Torn][dice.roll(3) as usize];
-        files = files.after_crash(loss, dice);
+        let loss = [Loss::All, Loss::Nothing, Loss::Torn][rng.below(3) as usize];
+        files = files.after_crash(loss, rng);
     }
     let opened = open(&files).unwrap_or_else(|error| panic!("{context}: {error}"));
-    let found = held(&opened);
-    assert!(perhaps.contains(&found), "{context}: found {found:?}\nmay be {perhaps:?}");
+    let found = read_model(&opened);
+    assert!(candidates.contains(&found), "{context}: found {found:?}\nmay be {candidates:?}");
     drop(opened);
-    // What was found is promised from now on, also by a crash that loses all it can.
-    let files = files.after_crash(Loss::All, dice);
+    // Recovered data must be durable, even if the next crash loses all unsynced data.
+    let files = files.after_crash(Loss::All, rng);
     let again = open(&files).unwrap_or_else(|error| panic!("{context}: again: {error}"));
-    assert_eq!(held(&again), found, "{context}: again");
+    assert_eq!(read_model(&again), found, "{context}: again");
     drop(again);
-    // The log goes on.
+    // The log accepts further appends.
     let more: Vec<Vec<Step>> = vec![vec![Step::Append(
-        (0..3).map(|n| Entry::new_normal(id(1 << 20, found.next() + n), Command(vec![n as u8; 3000].into()))).collect(),
+        (0..3)
+            .map(|n| Entry::new_normal(id(1 << 20, found.next_index() + n), Command(vec![n as u8; 3000].into())))
+            .collect(),
     )]];
     let (after, _) = run(&files, &found, &more);
-    assert_eq!(after.entries.len(), found.entries.len() + 3, "{context}: going on");
-    assert_eq!(held(&open(&files).unwrap()), after, "{context}: after going on");
+    assert_eq!(after.entries.len(), found.entries.len() + 3, "{context}: appending");
+    assert_eq!(read_model(&open(&files).unwrap()), after, "{context}: after appending");
 }
 
-fn crash_everywhere(seed: u64, batches: usize, samples: u64, fault: Fault) {
+fn fail_at_each_operation(seed: u64, batches: usize, samples: u64, fault: Fault) {
     let work = workload(seed, &Model::default(), batches);
-    let whole = FaultyFiles::default();
-    run(&whole, &Model::default(), &work);
-    let operations = whole.operations();
+    let baseline = FaultyFiles::default();
+    run(&baseline, &Model::default(), &work);
+    let operations = baseline.operations();
     assert!(operations > batches as u64);
     for at in 1..=operations {
         let files = FaultyFiles::default();
         files.fail(at, fault);
-        let (_, perhaps) = run(&files, &Model::default(), &work);
+        let (_, candidates) = run(&files, &Model::default(), &work);
         for sample in 0..samples {
-            let mut dice = Dice(seed ^ at << 20 ^ sample << 40);
+            let mut rng = Rng(seed ^ at << 20 ^ sample << 40);
             let loss = if sample == 0 {
                 Loss::All
             } else if sample == 1 {
@@ -232,8 +235,8 @@ fn crash_everywhere(seed: u64, batches: usize, samples: u64, fault: Fault) {
             } else {
                 Loss::Torn
             };
-            let found = files.after_crash(loss, &mut dice);
-            check(&found, &perhaps, &mut dice, &format!("seed {seed}, operation {at}, sample {sample}, {loss:?}"));
+            let found = files.after_crash(loss, &mut rng);
+            check(&found, &candidates, &mut rng, &format!("seed {seed}, operation {at}, sample {sample}, {loss:?}"));
         }
     }
     println!("seed {seed}: {operations} operations, {} recoveries", operations * samples);
@@ -242,61 +245,61 @@ fn crash_everywhere(seed: u64, batches: usize, samples: u64, fault: Fault) {
 #[test]
 fn a_crash_at_any_operation_loses_nothing_acknowledged() {
     for seed in 0..6 {
-        crash_everywhere(seed, 40, 6, Fault::Crash);
+        fail_at_each_operation(seed, 40, 6, Fault::Crash);
     }
 }
 
 #[test]
 fn an_error_at_any_operation_loses_nothing_acknowledged() {
     for seed in 10..14 {
-        crash_everywhere(seed, 40, 4, Fault::Error);
+        fail_at_each_operation(seed, 40, 4, Fault::Error);
     }
 }
 
-/// A log with some of everything, closed, and what it holds.
-fn closed(seed: u64) -> (FaultyFiles, Model) {
+/// Returns a cleanly closed log with a mixed workload, and its contents.
+fn closed_log(seed: u64) -> (FaultyFiles, Model) {
     let files = FaultyFiles::default();
     let (model, _) = run(&files, &Model::default(), &workload(seed, &Model::default(), 60));
     (files, model)
 }
 
-/// A damaged log is refused, or the damage touched nothing that counts.
-fn refused_or_right(files: &FaultyFiles, model: &Model, context: &str) -> bool {
+/// Asserts that a corrupted log is either rejected (`true`) or has its contents intact (`false`).
+fn rejected_or_intact(files: &FaultyFiles, model: &Model, context: &str) -> bool {
     match open(files) {
         Ok(opened) => {
-            assert_eq!(held(&opened), *model, "{context}");
+            assert_eq!(read_model(&opened), *model, "{context}");
             false
         }
         Err(error) => {
             let text = error.to_string();
-            assert!(text.contains("is damaged at byte") && text.contains("To mend it"), "{context}: {text}");
+            assert!(text.contains("is damaged at byte") && text.contains("To repair it"), "{context}: {text}");
             true
         }
     }
 }
 
 #[test]
-fn what_is_sealed_is_in_no_file() {
-    let mut sealed = 0;
+fn encrypted_entries_appear_in_no_file() {
+    let mut encrypted = 0;
     for seed in 0..6 {
-        let (files, model) = closed(seed);
-        let holds = |bytes: &[u8]| bytes.windows(SECRET.len()).any(|part| part == SECRET);
-        let held = |entry: &&Entry| matches!(&entry.payload, Normal(command) if holds(&command.0));
-        sealed += model.entries.iter().filter(held).count();
+        let (files, model) = closed_log(seed);
+        let has_secret = |bytes: &[u8]| bytes.windows(SECRET.len()).any(|part| part == SECRET);
+        let is_secret = |entry: &&Entry| matches!(&entry.payload, Normal(command) if has_secret(&command.0));
+        encrypted += model.entries.iter().filter(is_secret).count();
         for name in files.list().unwrap() {
             let file = files.open(&name).unwrap();
             let mut bytes = vec![0; file.size().unwrap() as usize];
             file.read_at(&mut bytes, 0).unwrap();
-            // Nor across the stamps between sectors.
+            // Also search with the sector trailers removed.
             let parts: Vec<u8> = bytes.chunks(512).flat_map(|sector| &sector[..492]).copied().collect();
-            assert!(!holds(&bytes) && !holds(&parts), "seed {seed}: {name}");
+            assert!(!has_secret(&bytes) && !has_secret(&parts), "seed {seed}: {name}");
         }
     }
-    assert!(sealed > 0);
+    assert!(encrypted > 0);
 }
 
 #[test]
-fn a_renewed_log_leaves_no_file_of_before_once_nothing_in_it_is_needed() {
+fn renewed_log_deletes_old_files_once_purged() {
     let files = FaultyFiles::default();
     let mut opened = open(&files).unwrap();
     let log = &mut opened.appender;
@@ -311,16 +314,16 @@ fn a_renewed_log_leaves_no_file_of_before_once_nothing_in_it_is_needed() {
     append(log, 20);
     let before = files.list().unwrap();
     log.renew().unwrap();
-    let held = opened.log.old_files();
-    assert!(held >= 4, "{held} of {before:?}");
+    let old_files = opened.log.old_files();
+    assert!(old_files >= 4, "{old_files} of {before:?}");
     append(log, 5);
     log.purge(id(1, 18)).unwrap();
     log.flush().unwrap();
-    log.tidy().unwrap();
-    assert!((1..=2).contains(&opened.log.old_files()), "entry 19 is there, and perhaps one that was made ahead");
+    log.remove_old_files().unwrap();
+    assert!((1..=2).contains(&opened.log.old_files()), "expected the file of entry 19, and at most one prepared file");
     log.purge(id(1, 19)).unwrap();
     log.flush().unwrap();
-    log.tidy().unwrap();
+    log.remove_old_files().unwrap();
     let now = files.list().unwrap();
     assert_eq!(opened.log.old_files(), 0, "{before:?}, then {now:?}");
     assert!(before.iter().all(|name| name == "manifest" || !now.contains(name)), "{before:?}, then {now:?}");
@@ -329,91 +332,92 @@ fn a_renewed_log_leaves_no_file_of_before_once_nothing_in_it_is_needed() {
 }
 
 #[test]
-fn flipped_bits_are_found_wherever_they_matter() {
-    let mut refused = 0;
+fn detects_bit_flips_in_live_data() {
+    let mut rejected = 0;
     for seed in 0..4 {
-        let (files, model) = closed(seed);
-        let mut dice = Dice(seed);
+        let (files, model) = closed_log(seed);
+        let mut rng = Rng(seed);
         for name in files.list().unwrap() {
             let size = files.open(&name).unwrap().size().unwrap();
             for _ in 0..300 {
-                let copy = files.after_crash(Loss::Nothing, &mut dice);
-                let (at, bit) = (dice.roll(size) as usize, dice.roll(8));
-                copy.damage(&name, |bytes| bytes[at] ^= 1u8 << bit);
-                refused +=
-                    u32::from(refused_or_right(&copy, &model, &format!("seed {seed}: {name} byte {at} bit {bit}")));
+                let copy = files.after_crash(Loss::Nothing, &mut rng);
+                let (at, bit) = (rng.below(size) as usize, rng.below(8));
+                copy.corrupt(&name, |bytes| bytes[at] ^= 1u8 << bit);
+                rejected +=
+                    u32::from(rejected_or_intact(&copy, &model, &format!("seed {seed}: {name} byte {at} bit {bit}")));
             }
         }
     }
-    println!("{refused} refusals");
-    assert!(refused > 100, "{refused}");
+    println!("{rejected} rejections");
+    assert!(rejected > 100, "{rejected}");
 }
 
 #[test]
-fn truncated_zeroed_and_missing_files_are_found() {
+fn detects_truncated_zeroed_and_missing_files() {
     for seed in 0..8 {
-        let (files, model) = closed(seed);
-        let mut dice = Dice(seed);
-        let mut refused = 0;
+        let (files, model) = closed_log(seed);
+        let mut rng = Rng(seed);
+        let mut rejected = 0;
         for name in files.list().unwrap() {
             let size = files.open(&name).unwrap().size().unwrap();
             for _ in 0..10 {
-                let copy = files.after_crash(Loss::Nothing, &mut dice);
-                let keep = dice.roll(size) as usize;
-                copy.damage(&name, |bytes| bytes.truncate(keep));
-                refused += u32::from(refused_or_right(&copy, &model, &format!("{name} of {keep} bytes")));
+                let copy = files.after_crash(Loss::Nothing, &mut rng);
+                let keep = rng.below(size) as usize;
+                copy.corrupt(&name, |bytes| bytes.truncate(keep));
+                rejected += u32::from(rejected_or_intact(&copy, &model, &format!("{name} of {keep} bytes")));
             }
             for block in 0..size / 4096 {
-                let copy = files.after_crash(Loss::Nothing, &mut dice);
+                let copy = files.after_crash(Loss::Nothing, &mut rng);
                 let at = block as usize * 4096;
-                copy.damage(&name, |bytes| bytes[at..at + 4096].fill(0));
-                refused += u32::from(refused_or_right(&copy, &model, &format!("seed {seed}: {name} zeroed at {at}")));
+                copy.corrupt(&name, |bytes| bytes[at..at + 4096].fill(0));
+                rejected +=
+                    u32::from(rejected_or_intact(&copy, &model, &format!("seed {seed}: {name} zeroed at {at}")));
             }
-            let copy = files.after_crash(Loss::Nothing, &mut dice);
+            let copy = files.after_crash(Loss::Nothing, &mut rng);
             copy.remove(&name).unwrap();
-            let missing = refused_or_right(&copy, &model, &format!("seed {seed}: no {name}"));
+            let missing = rejected_or_intact(&copy, &model, &format!("seed {seed}: no {name}"));
             assert!(missing || name != "manifest", "{name}");
-            refused += u32::from(missing);
+            rejected += u32::from(missing);
         }
-        assert!(refused > 10, "{refused}");
+        assert!(rejected > 10, "{rejected}");
     }
 }
 
 #[test]
-fn nothing_is_taken_for_whole_that_a_crash_has_never_synced() {
-    // A sync fails, the process ends, and the system shows the next one what it never wrote.
+fn recovery_makes_unsynced_tail_durable() {
+    // A sync fails, the process exits, and the page cache shows the next process data that is not on disk.
     let files = FaultyFiles::default();
     let work = workload(3, &Model::default(), 5);
     let (model, _) = run(&files, &Model::default(), &work);
     let mut opened = open(&files).unwrap();
-    let entry = Entry::new_normal(id(99, model.next()), Command(vec![1; 5000].into()));
-    // The write, then the sync.
+    let entry = Entry::new_normal(id(99, model.next_index()), Command(vec![1; 5000].into()));
+    // Operation 1 is the write, operation 2 the sync.
     files.fail(2, Fault::Error);
     opened.appender.append(&entry).unwrap();
     assert!(opened.appender.flush().is_err());
     drop(opened);
-    let mut dice = Dice(1);
-    let found = files.after_crash(Loss::Nothing, &mut dice);
+    let mut rng = Rng(1);
+    let found = files.after_crash(Loss::Nothing, &mut rng);
     let opened = open(&found).unwrap();
-    let seen = held(&opened);
+    let seen = read_model(&opened);
     assert_eq!(seen.entries.last(), Some(&entry), "the page cache holds it");
     drop(opened);
-    let found = found.after_crash(Loss::All, &mut dice);
-    assert_eq!(held(&open(&found).unwrap()), seen);
+    let found = found.after_crash(Loss::All, &mut rng);
+    assert_eq!(read_model(&open(&found).unwrap()), seen);
 }
 
 #[test]
 fn two_torn_groups_are_never_read_as_one() {
-    // Both of the same length at the same place, each torn: together they have all sectors.
+    // Two torn groups with the same offset and length may together cover all sectors.
     let entry = |fill: u8| Entry::new_normal(id(1, 0), Command(vec![fill; 1200].into()));
     for seed in 0..400 {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut files = FaultyFiles::default();
         let (_, _) = run(&files, &Model::default(), &[]);
         let mut written = Vec::new();
         for fill in 1..=3 {
             let mut opened = open(&files).unwrap();
-            if let Some(found) = held(&opened).entries.first() {
+            if let Some(found) = read_model(&opened).entries.first() {
                 assert!(written.contains(found), "seed {seed}: {:?}", found.payload);
                 break;
             }
@@ -423,9 +427,9 @@ fn two_torn_groups_are_never_read_as_one() {
             files.fail(2, Fault::Crash);
             assert!(opened.appender.flush().is_err());
             drop(opened);
-            files = files.after_crash(Loss::Torn, &mut dice);
+            files = files.after_crash(Loss::Torn, &mut rng);
         }
         let opened = open(&files).unwrap();
-        assert!(held(&opened).entries.iter().all(|found| written.contains(found)), "seed {seed}");
+        assert!(read_model(&opened).entries.iter().all(|found| written.contains(found)), "seed {seed}");
     }
 }

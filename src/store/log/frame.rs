@@ -1,94 +1,95 @@
-//! Bytes in stamped sectors: the form in which everything of the log is on disk.
+//! Framing: the on-disk format of all log data, in stamped and checksummed sectors.
 //!
-//! A frame takes whole blocks of [`BLOCK`] bytes, so that no block is ever written again once it is synced (until its
-//! segment is recycled) and none must be read before it is written. Each of its sectors carries a stamp and a CRC32C of its
-//! own. A disk writes sectors wholly or not at all (see [`crate::files`]), so each sector of a frame whose writing was cut
-//! short is valid: either new, or what was there before. **A sector that is neither zeroes nor valid is damage**, also in
-//! the very last frame: that is how a flipped bit is told from a torn write.
+//! A frame takes whole blocks of [`BLOCK`] bytes, so a synced block is never rewritten (until its segment is recycled)
+//! and no write needs a read first. Each sector carries a stamp and its own CRC32C. A disk writes a sector atomically
+//! (see [`crate::files`]), so every sector of a torn frame is valid: either new or the previous contents. **A sector
+//! that is neither zeroed nor valid is corrupt**, even in the last frame. This distinguishes a flipped bit from a torn
+//! write.
 
 use crate::files::SECTOR;
 
-/// Frames begin and end at multiples of so many bytes: a page of memory, and the physical sector of most disks.
+/// Frame alignment in bytes: a memory page, and the physical sector size of most disks.
 pub(crate) const BLOCK: usize = 4096;
 
-/// At the end of each sector: frame number, incarnation, part, CRC32C of all before it; little endian.
-const STAMP: usize = 8 + 4 + 4 + 4;
+/// Size of the sector trailer: frame number, incarnation, part number, and the CRC32C of all preceding bytes; little
+/// endian.
+const TRAILER_BYTES: usize = 8 + 4 + 4 + 4;
 
-/// What a sector carries of a frame's contents.
-const CONTENT: usize = SECTOR - STAMP;
+/// Bytes of frame contents per sector.
+const PAYLOAD_BYTES: usize = SECTOR - TRAILER_BYTES;
 
-/// Before the contents: their length.
-const LENGTH: usize = 4;
+/// Size of the length prefix before the contents.
+const PREFIX_BYTES: usize = 4;
 
-/// Tells frames apart, and so a recycled segment's old sectors from new ones.
+/// Identifies a frame, and so distinguishes a recycled segment's old sectors from new ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// Rises by one with every frame.
+    /// Incremented for every frame.
     pub(crate) number: u64,
-    /// Rises with every opening: a frame that a crash tore and another one of that number are never mixed up.
+    /// Incremented on every open, so that a torn frame is never mixed up with a later one of the same number.
     pub(crate) incarnation: u32,
 }
 
-/// One sector as it was found.
+/// A decoded sector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sector {
     /// Never written.
     Empty,
-    /// The part of this number, of the frame with this stamp.
+    /// Part of a frame: the frame's stamp and the part number.
     Part(Stamp, u32),
-    Damaged,
+    Corrupt,
 }
 
-/// What was found where a frame may begin.
+/// The result of decoding at a possible frame start.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Found {
-    /// A whole frame: its contents, and the bytes that it takes.
-    Whole { stamp: Stamp, contents: Vec<u8>, length: usize },
-    /// The beginning of a frame that was not written to its end.
+pub(crate) enum Decoded {
+    /// A complete frame, with its length on disk.
+    Complete { stamp: Stamp, contents: Vec<u8>, length: usize },
+    /// The start of an incompletely written frame.
     Torn(Stamp),
-    /// No frame begins here; what is here is of the frame with this number, if of any.
+    /// No frame starts here. Holds the number of the frame that this sector belongs to, if any.
     Absent(Option<u64>),
-    /// Damage, so many bytes further on.
-    Damaged(usize),
+    /// Corruption at this relative offset.
+    Corrupt(usize),
 }
 
-/// Bytes that a frame with so many bytes of contents takes.
-pub(crate) fn framed(contents: usize) -> usize {
+/// Returns the on-disk size of a frame with `contents` bytes of contents.
+pub(crate) fn framed_len(contents: usize) -> usize {
     sectors(contents).div_ceil(BLOCK / SECTOR) * BLOCK
 }
 
 fn sectors(contents: usize) -> usize {
-    (LENGTH + contents).div_ceil(CONTENT)
+    (PREFIX_BYTES + contents).div_ceil(PAYLOAD_BYTES)
 }
 
-/// Appends the frame of these contents, given in pieces. At most 4 GiB.
-pub(crate) fn frame(stamp: Stamp, pieces: &[&[u8]], out: &mut Vec<u8>) {
+/// Appends a frame with the concatenation of `pieces` (at most 4 GiB) to `out`.
+pub(crate) fn encode(stamp: Stamp, pieces: &[&[u8]], out: &mut Vec<u8>) {
     let length: usize = pieces.iter().map(|piece| piece.len()).sum();
     let begin = out.len();
-    out.reserve(framed(length));
+    out.reserve(framed_len(length));
     let prefix = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
     let mut part = 0;
-    let mut room = CONTENT;
+    let mut remaining = PAYLOAD_BYTES;
     for mut piece in std::iter::once(prefix.as_slice()).chain(pieces.iter().copied()) {
         while !piece.is_empty() {
-            if room == 0 {
-                seal(stamp, part, out);
+            if remaining == 0 {
+                finish_sector(stamp, part, out);
                 part += 1;
-                room = CONTENT;
+                remaining = PAYLOAD_BYTES;
             }
-            let (now, rest) = piece.split_at(room.min(piece.len()));
+            let (now, rest) = piece.split_at(remaining.min(piece.len()));
             out.extend_from_slice(now);
-            room -= now.len();
+            remaining -= now.len();
             piece = rest;
         }
     }
-    out.resize(out.len() + room, 0);
-    seal(stamp, part, out);
-    out.resize(begin + framed(length), 0);
+    out.resize(out.len() + remaining, 0);
+    finish_sector(stamp, part, out);
+    out.resize(begin + framed_len(length), 0);
 }
 
-/// Ends the sector whose contents were appended last.
-fn seal(stamp: Stamp, part: u32, out: &mut Vec<u8>) {
+/// Appends the trailer of the current sector.
+fn finish_sector(stamp: Stamp, part: u32, out: &mut Vec<u8>) {
     out.extend_from_slice(&stamp.number.to_le_bytes());
     out.extend_from_slice(&stamp.incarnation.to_le_bytes());
     out.extend_from_slice(&part.to_le_bytes());
@@ -96,55 +97,54 @@ fn seal(stamp: Stamp, part: u32, out: &mut Vec<u8>) {
     out.extend_from_slice(&sum.to_le_bytes());
 }
 
-/// What a sector holds.
-pub(crate) fn sector(bytes: &[u8]) -> Sector {
+pub(crate) fn decode_sector(bytes: &[u8]) -> Sector {
     let (Some((covered, sum)), true) = (bytes.split_last_chunk::<4>(), bytes.len() == SECTOR) else {
-        return Sector::Damaged;
+        return Sector::Corrupt;
     };
     if crc32c::crc32c(covered) != u32::from_le_bytes(*sum) {
         let empty = *sum == [0; 4] && bytes.iter().all(|byte| *byte == 0);
-        return if empty { Sector::Empty } else { Sector::Damaged };
+        return if empty { Sector::Empty } else { Sector::Corrupt };
     }
-    let stamp = Stamp { number: u64_at(covered, CONTENT), incarnation: u32_at(covered, CONTENT + 8) };
-    Sector::Part(stamp, u32_at(covered, CONTENT + 12))
+    let stamp = Stamp { number: u64_at(covered, PAYLOAD_BYTES), incarnation: u32_at(covered, PAYLOAD_BYTES + 8) };
+    Sector::Part(stamp, u32_at(covered, PAYLOAD_BYTES + 12))
 }
 
-/// The frame that begins with these bytes, which go on to the end of the file or at least of the frame.
-pub(crate) fn find(bytes: &[u8]) -> Found {
+/// Decodes the frame at the start of `bytes`, which must extend to the end of the file or at least of the frame.
+pub(crate) fn decode(bytes: &[u8]) -> Decoded {
     let Some(first) = bytes.get(..SECTOR) else {
-        return Found::Absent(None);
+        return Decoded::Absent(None);
     };
-    let stamp = match sector(first) {
-        Sector::Empty => return Found::Absent(None),
-        Sector::Damaged => return Found::Damaged(0),
+    let stamp = match decode_sector(first) {
+        Sector::Empty => return Decoded::Absent(None),
+        Sector::Corrupt => return Decoded::Corrupt(0),
         Sector::Part(stamp, 0) => stamp,
-        Sector::Part(stamp, _) => return Found::Absent(Some(stamp.number)),
+        Sector::Part(stamp, _) => return Decoded::Absent(Some(stamp.number)),
     };
     let length = u32_at(first, 0) as usize;
-    if framed(length) > bytes.len() {
-        return Found::Damaged(0);
+    if framed_len(length) > bytes.len() {
+        return Decoded::Corrupt(0);
     }
-    let mut contents = Vec::with_capacity(length + CONTENT);
+    let mut contents = Vec::with_capacity(length + PAYLOAD_BYTES);
     let mut torn = false;
     for (part, bytes) in bytes.chunks_exact(SECTOR).take(sectors(length)).enumerate() {
-        match sector(bytes) {
-            Sector::Damaged => return Found::Damaged(part * SECTOR),
+        match decode_sector(bytes) {
+            Sector::Corrupt => return Decoded::Corrupt(part * SECTOR),
             found => torn |= found != Sector::Part(stamp, part as u32),
         }
-        contents.extend_from_slice(&bytes[if part == 0 { LENGTH } else { 0 }..CONTENT]);
+        contents.extend_from_slice(&bytes[if part == 0 { PREFIX_BYTES } else { 0 }..PAYLOAD_BYTES]);
     }
     if torn {
-        return Found::Torn(stamp);
+        return Decoded::Torn(stamp);
     }
     contents.truncate(length);
-    Found::Whole { stamp, contents, length: framed(length) }
+    Decoded::Complete { stamp, contents, length: framed_len(length) }
 }
 
-/// The newest frame of which any sector is here.
-pub(crate) fn newest(bytes: &[u8]) -> Option<(u64, usize)> {
-    let parts = bytes.chunks_exact(SECTOR).enumerate().filter_map(|(at, bytes)| match sector(bytes) {
+/// Returns the highest frame number of any sector in `bytes`, and that sector's offset.
+pub(crate) fn newest_number(bytes: &[u8]) -> Option<(u64, usize)> {
+    let parts = bytes.chunks_exact(SECTOR).enumerate().filter_map(|(at, bytes)| match decode_sector(bytes) {
         Sector::Part(stamp, _) => Some((stamp.number, at * SECTOR)),
-        Sector::Empty | Sector::Damaged => None,
+        Sector::Empty | Sector::Corrupt => None,
     });
     parts.max_by_key(|(number, _)| *number)
 }
@@ -165,48 +165,57 @@ mod tests {
 
     const STAMPED: Stamp = Stamp { number: 7, incarnation: 3 };
 
-    fn of(length: usize) -> (Vec<u8>, Vec<u8>) {
+    fn sample_frame(length: usize) -> (Vec<u8>, Vec<u8>) {
         let contents: Vec<u8> = (0..length).map(|n| (n * 31 % 251) as u8).collect();
         let mut out = Vec::new();
-        frame(STAMPED, &[&contents[..length / 3], &contents[length / 3..]], &mut out);
+        encode(STAMPED, &[&contents[..length / 3], &contents[length / 3..]], &mut out);
         (contents, out)
     }
 
     #[test]
     fn a_frame_holds_its_contents() {
-        for length in [0, 1, CONTENT - LENGTH, CONTENT - LENGTH + 1, 2100, 4096, 8 * CONTENT - LENGTH, 100_000] {
-            let (contents, out) = of(length);
-            assert_eq!((out.len(), out.len() % BLOCK), (framed(length), 0));
-            assert_eq!(find(&out), Found::Whole { stamp: STAMPED, contents, length: out.len() });
+        for length in [
+            0,
+            1,
+            PAYLOAD_BYTES - PREFIX_BYTES,
+            PAYLOAD_BYTES - PREFIX_BYTES + 1,
+            2100,
+            4096,
+            8 * PAYLOAD_BYTES - PREFIX_BYTES,
+            100_000,
+        ] {
+            let (contents, out) = sample_frame(length);
+            assert_eq!((out.len(), out.len() % BLOCK), (framed_len(length), 0));
+            assert_eq!(decode(&out), Decoded::Complete { stamp: STAMPED, contents, length: out.len() });
         }
-        assert_eq!(framed(8 * CONTENT - LENGTH), BLOCK);
-        assert_eq!(framed(8 * CONTENT - LENGTH + 1), 2 * BLOCK);
-        assert_eq!(find(&[0; BLOCK]), Found::Absent(None));
+        assert_eq!(framed_len(8 * PAYLOAD_BYTES - PREFIX_BYTES), BLOCK);
+        assert_eq!(framed_len(8 * PAYLOAD_BYTES - PREFIX_BYTES + 1), 2 * BLOCK);
+        assert_eq!(decode(&[0; BLOCK]), Decoded::Absent(None));
     }
 
     proptest! {
-        /// Any flipped bit in a frame's sectors is damage; one in the unused rest of its last block is nothing.
+        /// A flipped bit in a frame's sectors is corruption; one in the padding of its last block is ignored.
         #[test]
         fn a_flipped_bit_is_damage(length in 0..9000usize, at in any::<prop::sample::Index>(), bit in 0..8) {
-            let (contents, mut out) = of(length);
+            let (contents, mut out) = sample_frame(length);
             let at = at.index(out.len());
             out[at] ^= 1u8 << bit;
             let used = sectors(length) * SECTOR;
             if at < used {
-                prop_assert_eq!(find(&out), Found::Damaged(at / SECTOR * SECTOR));
+                prop_assert_eq!(decode(&out), Decoded::Corrupt(at / SECTOR * SECTOR));
             } else {
-                let whole = Found::Whole { stamp: STAMPED, contents, length: out.len() };
-                prop_assert_eq!(find(&out), whole);
+                let whole = Decoded::Complete { stamp: STAMPED, contents, length: out.len() };
+                prop_assert_eq!(decode(&out), whole);
             }
         }
 
-        /// Sectors of which some are new and some old are never damage, and never a frame.
+        /// A mix of old and new sectors is neither corruption nor a complete frame.
         #[test]
         fn a_torn_frame_is_no_damage(length in 0..9000usize, old in any::<bool>(), new in any::<u64>()) {
-            let (contents, out) = of(length);
+            let (contents, out) = sample_frame(length);
             let mut before = Vec::new();
             if old {
-                frame(Stamp { number: 7, incarnation: 2 }, &[&contents], &mut before);
+                encode(Stamp { number: 7, incarnation: 2 }, &[&contents], &mut before);
             }
             before.resize(out.len(), 0);
             let count = sectors(length);
@@ -220,12 +229,12 @@ mod tests {
                 }
             }
             let none = (0..count).all(|part| new >> (part % 64) & 1 == 0);
-            match find(&before) {
-                Found::Whole { stamp, .. } if stamp == STAMPED => prop_assert!(all),
-                Found::Whole { .. } => prop_assert!(none && old),
-                Found::Torn(_) => prop_assert!(!all),
-                Found::Absent(_) => prop_assert!(new & 1 == 0 && !old),
-                Found::Damaged(at) => panic!("damage at {at}"),
+            match decode(&before) {
+                Decoded::Complete { stamp, .. } if stamp == STAMPED => prop_assert!(all),
+                Decoded::Complete { .. } => prop_assert!(none && old),
+                Decoded::Torn(_) => prop_assert!(!all),
+                Decoded::Absent(_) => prop_assert!(new & 1 == 0 && !old),
+                Decoded::Corrupt(at) => panic!("damage at {at}"),
             }
         }
     }

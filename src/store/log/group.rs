@@ -1,36 +1,36 @@
-//! What is written with one write and one sync: entries, and all that a member must remember beside them.
+//! Groups: the entries and hard state written with one write and one sync.
 
 use crate::codec::{decode, encode, encode_into};
 use crate::raft::types::{Entry, LogId, Vote};
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// What a member remembers beside entries. Every group carries all of it, so the newest group alone tells, and no older
-/// one is kept for its sake.
+/// The state that a member persists besides entries. Every group carries all of it, so only the newest group is needed
+/// to restore it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Memory {
+pub(crate) struct HardState {
     pub(crate) vote: Option<Vote>,
-    /// How far the log was known to be committed; may be behind.
+    /// The last known commit index; may be stale.
     pub(crate) committed: Option<LogId>,
-    /// Entries up to here are gone.
+    /// The last purged entry.
     pub(crate) purged: Option<LogId>,
-    /// The oldest segment that holds an entry that is not gone.
+    /// The oldest segment that holds a live entry.
     pub(crate) first_segment: u64,
 }
 
-/// Before a group's entries.
+/// The group header, which precedes the entries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Head {
-    pub(crate) memory: Memory,
-    /// Before its own entries, those of earlier groups after this index (all of them: `Some(None)`) are gone.
+    pub(crate) memory: HardState,
+    /// Before this group's entries are appended, entries after this index are removed (`Some(None)`: all of them).
     pub(crate) truncate: Option<Option<u64>>,
-    /// Index of its first entry.
+    /// Index of the group's first entry.
     pub(crate) first: u64,
-    /// How many entries follow, of consecutive indexes.
+    /// Number of entries, with consecutive indexes.
     pub(crate) count: u64,
 }
 
-/// The beginning of a group.
+/// Encodes the header with a length prefix.
 pub(crate) fn encode_head(head: &Head) -> io::Result<Vec<u8>> {
     let bytes = encode(head)?;
     let mut out = length(bytes.len())?.to_vec();
@@ -38,7 +38,7 @@ pub(crate) fn encode_head(head: &Head) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Appends an entry.
+/// Appends an entry with a length prefix.
 pub(crate) fn push_entry(entry: &Entry, out: &mut Vec<u8>) -> io::Result<()> {
     let begin = out.len();
     out.extend_from_slice(&[0; 4]);
@@ -48,23 +48,23 @@ pub(crate) fn push_entry(entry: &Entry, out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// The head, and the entries still encoded.
+/// Splits a group into its header and its still encoded entries.
 pub(crate) fn split(contents: &[u8]) -> io::Result<(Head, Vec<&[u8]>)> {
-    let (head, mut rest) = piece(contents)?;
+    let (head, mut rest) = split_record(contents)?;
     let head: Head = decode(head)?;
     let mut entries = Vec::new();
     while !rest.is_empty() {
-        let (entry, after) = piece(rest)?;
+        let (entry, after) = split_record(rest)?;
         entries.push(entry);
         rest = after;
     }
     if entries.len() as u64 != head.count {
-        return Err(invalid(&format!("{} entries where {} are announced", entries.len(), head.count)));
+        return Err(invalid(&format!("{} entries, but its header says {}", entries.len(), head.count)));
     }
     Ok((head, entries))
 }
 
-fn piece(bytes: &[u8]) -> io::Result<(&[u8], &[u8])> {
+fn split_record(bytes: &[u8]) -> io::Result<(&[u8], &[u8])> {
     let short = || invalid("a length beyond its end");
     let (length, rest) = bytes.split_first_chunk().ok_or_else(short)?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(short)
@@ -74,6 +74,6 @@ fn length(bytes: usize) -> io::Result<[u8; 4]> {
     u32::try_from(bytes).map(u32::to_le_bytes).map_err(|_| invalid("an entry of more than 4 GiB"))
 }
 
-fn invalid(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("a group with {what}"))
+fn invalid(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid group with {reason}"))
 }

@@ -1,4 +1,4 @@
-//! Where entries are: the groups that hold any, in order.
+//! In-memory index from log entries to the groups that hold them.
 
 use crate::log::frame::Stamp;
 use crate::log::group::Head;
@@ -6,40 +6,40 @@ use crate::log::segment::Segment;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Where a group is on disk.
+/// The location of a group on disk.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct GroupLocation {
     pub(crate) segment: Arc<Segment>,
     pub(crate) offset: u64,
     pub(crate) length: usize,
     pub(crate) stamp: Stamp,
 }
 
-/// A group and the entries of it that are not gone.
+/// A group and the range of its entries that are still live.
 #[derive(Clone)]
-pub(crate) struct Held {
-    pub(crate) place: Place,
-    /// Index of the first entry that was written in it.
+pub(crate) struct IndexedGroup {
+    pub(crate) location: GroupLocation,
+    /// Index of the first entry written in the group, even if since purged.
     pub(crate) base: u64,
     pub(crate) first: u64,
     pub(crate) last: u64,
 }
 
-/// Consecutive entries.
+/// The groups with live entries, which are consecutive.
 #[derive(Default)]
 pub(crate) struct Index {
-    groups: VecDeque<Held>,
+    groups: VecDeque<IndexedGroup>,
 }
 
 impl Index {
-    /// Takes in a group that was written.
-    pub(crate) fn add(&mut self, head: &Head, place: Place) {
+    /// Records a written group.
+    pub(crate) fn add(&mut self, head: &Head, location: GroupLocation) {
         if let Some(after) = head.truncate {
             self.truncate(after);
         }
         if head.count > 0 {
             let last = head.first + head.count - 1;
-            self.groups.push_back(Held { place, base: head.first, first: head.first, last });
+            self.groups.push_back(IndexedGroup { location, base: head.first, first: head.first, last });
         }
         if let Some(purged) = &head.memory.purged {
             self.purge(purged.index());
@@ -65,23 +65,23 @@ impl Index {
     }
 
     /// The oldest group with an entry above this index.
-    pub(crate) fn oldest_above(&self, index: Option<u64>) -> Option<&Held> {
+    pub(crate) fn oldest_above(&self, index: Option<u64>) -> Option<&IndexedGroup> {
         let at = self.groups.partition_point(|group| index.is_some_and(|index| group.last <= index));
         self.groups.get(at)
     }
 
     /// The newest group with entries.
-    pub(crate) fn newest(&self) -> Option<&Held> {
+    pub(crate) fn newest(&self) -> Option<&IndexedGroup> {
         self.groups.back()
     }
 
-    /// The groups with entries of `start..end`, until they take more than `limit` bytes on disk.
-    pub(crate) fn range(&self, start: u64, end: u64, limit: usize) -> Vec<Held> {
+    /// Returns the groups with entries in `start..end`, stopping once they exceed `limit` bytes on disk.
+    pub(crate) fn range(&self, start: u64, end: u64, limit: usize) -> Vec<IndexedGroup> {
         let from = self.groups.partition_point(|group| group.last < start);
         let mut bytes = 0;
         let wanted = self.groups.range(from..).take_while(|group| {
             let wanted = group.first < end && bytes <= limit;
-            bytes = bytes.saturating_add(group.place.length);
+            bytes = bytes.saturating_add(group.location.length);
             wanted
         });
         wanted.cloned().collect()

@@ -1,22 +1,22 @@
-//! The log in a process that is killed by SIGKILL, again and again, at any moment: while opening, writing, recycling.
+//! Kills a log writer with SIGKILL repeatedly at random moments: while opening, writing and recycling.
 //!
-//! `RAFTSMAN_TEST_KILL_SECONDS` sets for how long (10 seconds if absent).
+//! `RAFTSMAN_TEST_KILL_SECONDS` sets the duration (default 10).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::files::RealFiles;
-use crate::files::faulty::Dice;
+use crate::files::faulty::Rng;
 use crate::log::OpenLog;
-use crate::log::crash_tests::{Model, Step, held, options, stage, workload};
+use crate::log::crash_tests::{Model, Step, options, read_model, stage, workload};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const DIRECTORY: &str = "RAFTSMAN_TEST_KILL_DIRECTORY";
-const ROUND: &str = "RAFTSMAN_TEST_KILL_ROUND";
-const SECONDS: &str = "RAFTSMAN_TEST_KILL_SECONDS";
+const DIRECTORY_ENV: &str = "RAFTSMAN_TEST_KILL_DIRECTORY";
+const ROUND_ENV: &str = "RAFTSMAN_TEST_KILL_ROUND";
+const SECONDS_ENV: &str = "RAFTSMAN_TEST_KILL_SECONDS";
 
 /// More than a process writes before it is killed.
 const BATCHES: usize = 400;
@@ -29,14 +29,14 @@ fn work(round: u64, from: &Model) -> Vec<Vec<Step>> {
     workload(round, from, BATCHES)
 }
 
-/// Not a test of its own: the process that is killed. It prints a line for each batch that is synced.
+/// Not a real test: the child process that gets killed. Prints a line for each synced batch.
 #[test]
 fn writes_until_killed() {
-    let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY), std::env::var(ROUND)) else {
+    let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
         return;
     };
     let mut opened = open(Path::new(&directory));
-    let batches = work(round.parse().unwrap(), &held(&opened));
+    let batches = work(round.parse().unwrap(), &read_model(&opened));
     for batch in batches {
         batch.iter().for_each(|step| stage(&mut opened.appender, step).unwrap());
         opened.appender.flush().unwrap();
@@ -48,43 +48,43 @@ fn writes_until_killed() {
 }
 
 #[test]
-fn a_killed_process_leaves_what_it_synced() {
-    let seconds = std::env::var(SECONDS).map_or(10, |seconds| seconds.parse().unwrap());
+fn synced_batches_survive_sigkill() {
+    let seconds = std::env::var(SECONDS_ENV).map_or(10, |seconds| seconds.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
-    let until = Instant::now() + Duration::from_secs(seconds);
-    let mut dice = Dice(seconds);
-    let mut model = held(&open(directory.path()));
+    let deadline = Instant::now() + Duration::from_secs(seconds);
+    let mut rng = Rng(seconds);
+    let mut model = read_model(&open(directory.path()));
     let (mut round, mut synced) = (0, 0);
-    while Instant::now() < until {
+    while Instant::now() < deadline {
         round += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "log::kill_tests::writes_until_killed", "--nocapture"])
-            .env(DIRECTORY, directory.path())
-            .env(ROUND, round.to_string())
+            .env(DIRECTORY_ENV, directory.path())
+            .env(ROUND_ENV, round.to_string())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .spawn()
             .unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
-        std::thread::sleep(Duration::from_micros(dice.roll(60_000)));
+        std::thread::sleep(Duration::from_micros(rng.below(60_000)));
         child.kill().unwrap();
         child.wait().unwrap();
         let lines = out.lines().map_while(Result::ok).filter(|line| line.ends_with("synced")).count();
-        // That many batches, and perhaps a part of the next one.
-        let mut perhaps = vec![model.clone()];
+        // Expect that many batches, and possibly part of the next one.
+        let mut candidates = vec![model.clone()];
         for (n, batch) in work(round, &model).iter().enumerate().take(lines + 1) {
-            let from = perhaps.pop().unwrap();
-            perhaps = vec![from];
+            let from = candidates.pop().unwrap();
+            candidates = vec![from];
             for step in batch {
-                let now = perhaps[perhaps.len() - 1].clone();
-                perhaps.extend(now.through(step));
+                let now = candidates[candidates.len() - 1].clone();
+                candidates.extend(now.states_during(step));
             }
             if n < lines {
-                perhaps.drain(..perhaps.len() - 1);
+                candidates.drain(..candidates.len() - 1);
             }
         }
-        let found = held(&open(directory.path()));
-        assert!(perhaps.contains(&found), "round {round}, {lines} batches: found {found:?}\nmay be {perhaps:?}");
+        let found = read_model(&open(directory.path()));
+        assert!(candidates.contains(&found), "round {round}, {lines} batches: found {found:?}\nmay be {candidates:?}");
         model = found;
         synced += lines;
     }

@@ -1,15 +1,15 @@
-//! The log through openraft's traits, against what was written.
+//! Tests of the log through openraft's storage traits, against a model.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::alarm::Alarm;
+use crate::encryption::Encryptor;
 use crate::files::RealFiles;
-use crate::joined::Joined;
+use crate::join_on_drop::JoinOnDrop;
 use crate::log::{LogOptions, LogStorage, OpenLog};
 use crate::member::RaftThread;
 use crate::raft::types::{Command, Entry, LogId, TypeConfig, Vote};
 use crate::rt::Runner;
-use crate::sealing::Sealer;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{RaftLogReader, RaftTypeConfig};
@@ -25,21 +25,21 @@ fn entry(term: u64, index: u64, size: usize) -> Entry {
     Entry::new_normal(id(term, index), Command(vec![index as u8; size].into()))
 }
 
-/// Small segments and groups: much of what is rare happens all the time.
+/// Small segments and groups make rare cases frequent.
 fn open(path: &Path, cluster: &str, member: u64) -> std::io::Result<OpenLog> {
     let files = Arc::new(RealFiles::open(path)?);
     let options = LogOptions {
         segment_bytes: 64 << 10,
         group_bytes: 2000,
         background: Arc::new(|job| drop(std::thread::spawn(job))),
-        sealer: Sealer::none(),
+        sealer: Encryptor::disabled(),
     };
     OpenLog::open(files, cluster, member, options)
 }
 
 struct Log {
     storage: LogStorage,
-    _thread: Joined,
+    _thread: JoinOnDrop,
 }
 
 impl Log {
@@ -47,7 +47,7 @@ impl Log {
         let runner = Runner::Threads(RaftThread::start(|_, _| ()).unwrap());
         let (storage, thread) =
             LogStorage::start(open(path, "test", 1).unwrap(), cache, &runner, &Alarm::new()).unwrap();
-        Self { storage, _thread: Joined(Some(thread)) }
+        Self { storage, _thread: JoinOnDrop(Some(thread)) }
     }
 
     fn close(self) {}
@@ -65,7 +65,7 @@ impl Log {
         self.storage.get_log_reader().await.try_get_log_entries(start..end).await.unwrap()
     }
 
-    async fn ends(&mut self) -> (Option<LogId>, Option<LogId>) {
+    async fn bounds(&mut self) -> (Option<LogId>, Option<LogId>) {
         let state = self.storage.get_log_state().await.unwrap();
         (state.last_purged_log_id, state.last_log_id)
     }
@@ -75,7 +75,7 @@ impl Log {
 async fn votes_and_the_committed_index_survive() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = Log::open(directory.path(), 1 << 20);
-    assert_eq!(log.ends().await, (None, None));
+    assert_eq!(log.bounds().await, (None, None));
     assert_eq!(log.storage.read_committed().await.unwrap(), None);
     let vote = Vote::new_committed(3, 2);
     log.storage.save_vote(&vote).await.unwrap();
@@ -91,18 +91,18 @@ async fn a_directory_belongs_to_one_member_of_one_cluster() {
     let directory = tempfile::tempdir().unwrap();
     drop(open(directory.path(), "test", 1).unwrap());
     for (cluster, member) in [("test", 2), ("other", 1)] {
-        let refused = open(directory.path(), cluster, member).err().unwrap().to_string();
-        assert!(refused.contains("belongs to member 1 of cluster test"), "{refused}");
+        let error = open(directory.path(), cluster, member).err().unwrap().to_string();
+        assert!(error.contains("belongs to member 1 of cluster test"), "{error}");
     }
     let opened = open(directory.path(), "test", 1).unwrap();
-    let refused = open(directory.path(), "test", 1).err().unwrap().to_string();
-    assert!(refused.contains("in use"), "{refused}");
+    let error = open(directory.path(), "test", 1).err().unwrap().to_string();
+    assert!(error.contains("in use"), "{error}");
     drop(opened);
     open(directory.path(), "test", 1).unwrap();
 }
 
 #[tokio::test]
-async fn a_lagging_reader_gets_bounded_portions_from_disk() {
+async fn lagging_reader_gets_bounded_batches_from_disk() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = Log::open(directory.path(), 1000);
     let entries: Vec<Entry> = (0..20).map(|index| entry(1, index, 300_000)).collect();
@@ -112,14 +112,14 @@ async fn a_lagging_reader_gets_bounded_portions_from_disk() {
     let mut reader = log.storage.get_log_reader().await;
     let mut next = 0;
     while next < 20 {
-        let portion = reader.limited_get_log_entries(next, 20).await.unwrap();
-        assert!((1..=5).contains(&portion.len()), "{}", portion.len());
-        assert_eq!(portion, entries[next as usize..next as usize + portion.len()]);
-        next += portion.len() as u64;
+        let batch = reader.limited_get_log_entries(next, 20).await.unwrap();
+        assert!((1..=5).contains(&batch.len()), "{}", batch.len());
+        assert_eq!(batch, entries[next as usize..next as usize + batch.len()]);
+        next += batch.len() as u64;
     }
 }
 
-/// What can happen to a log.
+/// An operation on the log.
 #[derive(Debug, Clone)]
 enum Step {
     Append { entries: usize, size: usize },
@@ -131,7 +131,7 @@ enum Step {
 #[tokio::test]
 async fn purged_entries_are_never_replaced_by_later_ones() {
     let directory = tempfile::tempdir().unwrap();
-    // A cache of nothing: what is read comes from disk.
+    // With no cache, reads come from disk.
     let mut log = Log::open(directory.path(), 0);
     log.append((0..10).map(|index| entry(1, index, 10)).collect()).await;
     log.storage.purge(id(1, 4)).await.unwrap();
@@ -159,7 +159,7 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let directory = tempfile::tempdir().unwrap();
-            // A cache that holds a few entries: most reads cross its border.
+            // The cache holds only a few entries, so most reads span cache and disk.
             let mut log = Log::open(directory.path(), 4000);
             let mut model: Vec<Entry> = Vec::new();
             let mut purged: Option<LogId> = None;
@@ -191,7 +191,7 @@ proptest! {
                     }
                 }
                 let last = model.last().map(|e| e.log_id()).or(purged);
-                assert_eq!(log.ends().await, (purged, last));
+                assert_eq!(log.bounds().await, (purged, last));
                 assert_eq!(log.read(0, u64::MAX).await, model);
                 if let (Some(first), true) = (model.first(), model.len() > 2) {
                     let start = first.index() + 1;

@@ -1,18 +1,20 @@
-//! The Raft log, on files of its own ([`crate::files`]).
+//! The Raft write-ahead log (WAL), in its own files ([`crate::files`]).
 //!
-//! Appends return at once with the entries readable from the cache; one thread writes what has queued up meanwhile as one
-//! **group**: one write and one sync serve many requests, and never hold up a heartbeat. Groups stand one after the other in
-//! **segments**, files of a fixed size whose space was written before, so that a sync has no metadata to write; the next
-//! one is prepared in advance, and purged ones are used again. A group carries entries and all else that a member must
-//! remember (vote, purge point, truncation), so the newest one tells everything. What changes seldom, and which segments
-//! there are, stands in the **manifest**.
+//! Appends return at once, with the entries readable from the cache. One thread writes everything that has queued up as
+//! one **group** (group commit): one write and one sync serve many requests, and never delay a heartbeat. Groups are
+//! stored consecutively in **segments**: fixed-size, pre-written files, so that a sync has no metadata to write. The
+//! next segment is prepared in advance, and purged ones are recycled. A group carries entries and the member's hard
+//! state (vote, purge point, truncation), so the newest group has the complete state. Rarely changing data and the list
+//! of segments are in the **manifest**.
 //!
-//! Every sector carries a checksum and the number of its group. How the end of the log is found, and how a write cut short
-//! is told from damage: `recover` and `frame`. No error of a write or a sync is ever retried: the member ends.
+//! Every sector carries a checksum and the number of its group. See `recover` and `frame` for how the end of the log is
+//! found, and how a torn write is distinguished from corruption. A failed write or sync is never retried: the member
+//! stops.
 
 mod appender;
 mod cache;
-mod damage;
+mod corruption;
+mod encryption;
 mod frame;
 mod group;
 mod index;
@@ -21,7 +23,6 @@ mod pool;
 mod progress;
 mod reader;
 mod recover;
-mod sealed;
 mod segment;
 mod segment_log;
 mod storage;

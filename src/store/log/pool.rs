@@ -1,4 +1,4 @@
-//! Files for segments: made ahead of their use, used again when what they held is purged.
+//! Pool of segment files: preallocated before use, and recycled once their entries are purged.
 
 use crate::files::Files;
 use crate::log::frame::{BLOCK, Stamp};
@@ -9,28 +9,27 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Files that are kept for later use; more are removed.
-const KEEP: usize = 2;
+/// Maximum number of files kept for reuse.
+const MAX_SPARES: usize = 2;
 
-/// Removing files takes time: so many at once.
-const REMOVE: usize = 4;
+/// Maximum number of files removed at once, because removing is slow.
+const MAX_REMOVALS: usize = 4;
 
-/// See the module.
 pub(crate) struct Pool {
     files: Arc<dyn Files>,
     manifest: Arc<Mutex<Manifest>>,
-    /// Of an ordinary segment, in bytes.
-    size: u64,
+    /// Size of a regular segment, in bytes.
+    segment_size: u64,
     free: Mutex<Free>,
     next_id: AtomicU64,
-    /// Files with lower ids are not used again.
-    renewed: AtomicU64,
+    /// Files with lower IDs are not recycled.
+    first_reusable_id: AtomicU64,
 }
 
 #[derive(Default)]
 struct Free {
     spares: Vec<Spare>,
-    /// Not needed any more, perhaps still being read.
+    /// No longer needed, but possibly still being read.
     retired: Vec<Arc<Segment>>,
 }
 
@@ -38,42 +37,49 @@ impl Pool {
     pub(crate) fn new(
         files: Arc<dyn Files>,
         manifest: Arc<Mutex<Manifest>>,
-        size: u64,
+        segment_size: u64,
         spares: Vec<Spare>,
     ) -> io::Result<Self> {
         let highest = files.list()?.iter().filter_map(|name| segment::id(name)).max().unwrap_or(0);
         let free = Mutex::new(Free { spares, retired: Vec::new() });
-        Ok(Self { files, manifest, size, free, next_id: AtomicU64::new(highest + 1), renewed: AtomicU64::new(0) })
+        Ok(Self {
+            files,
+            manifest,
+            segment_size,
+            free,
+            next_id: AtomicU64::new(highest + 1),
+            first_reusable_id: AtomicU64::new(0),
+        })
     }
 
-    /// From now on no file is used again that is there now.
+    /// Excludes all existing files from recycling.
     pub(crate) fn renew(&self) -> io::Result<()> {
-        self.renewed.store(self.next_id.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.first_reusable_id.store(self.next_id.load(Ordering::Relaxed), Ordering::Relaxed);
         let spares = std::mem::take(&mut self.free.lock().spares);
         spares.iter().try_for_each(|spare| self.files.remove(&spare.name))
     }
 
-    /// What was removed stays so.
+    /// Makes removals durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.files.sync_dir()
     }
 
-    /// It was there at the last [`Pool::renew`].
+    /// Whether the file existed at the last [`Pool::renew`].
     pub(crate) fn is_old(&self, name: &str) -> bool {
-        segment::id(name).is_some_and(|id| id < self.renewed.load(Ordering::Relaxed))
+        segment::id(name).is_some_and(|id| id < self.first_reusable_id.load(Ordering::Relaxed))
     }
 
-    /// How many such files wait to be removed.
+    /// Number of old files (see [`Pool::is_old`]) waiting to be removed.
     pub(crate) fn old_files(&self) -> usize {
         let free = self.free.lock();
         let names = free.spares.iter().map(|spare| &spare.name).chain(free.retired.iter().map(|segment| &segment.name));
         names.filter(|name| self.is_old(name)).count()
     }
 
-    /// Makes a segment with room for so many bytes of groups, of which the first will be `floor` or a later one; the
-    /// manifest names it when this returns. All groups before `floor` are synced.
-    pub(crate) fn prepare(&self, number: u64, floor: u64, room: u64) -> io::Result<Segment> {
-        let size = self.size.max(room + BLOCK as u64);
+    /// Prepares a segment with at least `min_space` bytes for groups numbered `floor` or higher, and records it in the
+    /// manifest. All groups before `floor` must be synced.
+    pub(crate) fn prepare(&self, number: u64, floor: u64, min_space: u64) -> io::Result<Segment> {
+        let size = self.segment_size.max(min_space + BLOCK as u64);
         let spare = {
             let mut free = self.free.lock();
             free.collect();
@@ -96,23 +102,23 @@ impl Pool {
         Ok(segment)
     }
 
-    /// More unused files than are kept.
+    /// Whether there are more unused files than the pool keeps.
     pub(crate) fn has_surplus(&self) -> bool {
         let free = self.free.lock();
-        free.spares.len() + free.retired.len() > KEEP
+        free.spares.len() + free.retired.len() > MAX_SPARES
     }
 
-    /// Takes back segments of which nothing is needed, as the newest synced group says.
+    /// Takes back segments that the newest synced group no longer needs.
     pub(crate) fn retire(&self, segments: impl Iterator<Item = Arc<Segment>>) -> io::Result<()> {
         let surplus: Vec<Spare> = {
             let mut free = self.free.lock();
             free.retired.extend(segments);
             free.collect();
-            // Those that cannot be used again first.
-            let is_odd = |spare: &Spare| spare.size != self.size || self.is_old(&spare.name);
-            free.spares.sort_by_key(is_odd);
-            let odd = free.spares.iter().filter(|spare| is_odd(spare)).count();
-            let surplus = free.spares.len().saturating_sub(KEEP).max(odd).min(REMOVE);
+            // Remove files that cannot be recycled first.
+            let is_unusable = |spare: &Spare| spare.size != self.segment_size || self.is_old(&spare.name);
+            free.spares.sort_by_key(is_unusable);
+            let unusable = free.spares.iter().filter(|spare| is_unusable(spare)).count();
+            let surplus = free.spares.len().saturating_sub(MAX_SPARES).max(unusable).min(MAX_REMOVALS);
             let keep = free.spares.len() - surplus;
             free.spares.split_off(keep)
         };
@@ -124,7 +130,7 @@ impl Pool {
 }
 
 impl Free {
-    /// Makes spares of what nobody reads any more.
+    /// Turns retired segments without readers into spares.
     fn collect(&mut self) {
         let retired = std::mem::take(&mut self.retired);
         for segment in retired {

@@ -1,34 +1,34 @@
-//! Files that count what has been done to them: so that a disk that hangs is told from one that is slow.
+//! Counts completed file operations, to distinguish a hung disk from a slow one.
 
 use crate::files::{File, Files, Lock};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts operations that have ended, whichever thread waited for them. Clones count together.
+/// Counter of completed operations on any thread. Clones share the count.
 #[derive(Clone, Default)]
 pub(crate) struct Progress(Arc<AtomicU64>);
 
 impl Progress {
-    /// These files, counted.
-    pub(crate) fn of(&self, files: Arc<dyn Files>) -> Arc<dyn Files> {
+    /// Wraps `files` so that their operations are counted.
+    pub(crate) fn track(&self, files: Arc<dyn Files>) -> Arc<dyn Files> {
         Arc::new(Counted(files, self.clone()))
     }
 
-    pub(crate) fn made(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
 
-    pub(crate) fn make(&self) {
+    pub(crate) fn increment(&self) {
         self.0.fetch_add(1, Ordering::Release);
     }
 
-    fn after<T>(&self, done: T) -> T {
-        self.make();
-        done
+    fn record<T>(&self, result: T) -> T {
+        self.increment();
+        result
     }
 
-    fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {
+    fn track_file(&self, file: Arc<dyn File>) -> Arc<dyn File> {
         Arc::new(Counted(file, self.clone()))
     }
 }
@@ -36,8 +36,8 @@ impl Progress {
 struct Counted<T: ?Sized>(Arc<T>, Progress);
 
 impl Files for Counted<dyn Files> {
-    fn place(&self) -> String {
-        self.0.place()
+    fn display_path(&self) -> String {
+        self.0.display_path()
     }
 
     fn lock(&self) -> io::Result<Lock> {
@@ -49,23 +49,23 @@ impl Files for Counted<dyn Files> {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        self.0.open(name).map(|file| self.1.file(file))
+        self.0.open(name).map(|file| self.1.track_file(file))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        self.1.after(self.0.create(name)).map(|file| self.1.file(file))
+        self.1.record(self.0.create(name)).map(|file| self.1.track_file(file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.1.after(self.0.rename(from, to))
+        self.1.record(self.0.rename(from, to))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.1.after(self.0.remove(name))
+        self.1.record(self.0.remove(name))
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        self.1.after(self.0.sync_dir())
+        self.1.record(self.0.sync_dir())
     }
 }
 
@@ -79,18 +79,18 @@ impl File for Counted<dyn File> {
     }
 
     fn write_at(&self, from: &[u8], offset: u64) -> io::Result<()> {
-        self.1.after(self.0.write_at(from, offset))
+        self.1.record(self.0.write_at(from, offset))
     }
 
     fn write_durably(&self, from: &[u8], offset: u64) -> io::Result<()> {
-        self.1.after(self.0.write_durably(from, offset))
+        self.1.record(self.0.write_durably(from, offset))
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
-        self.1.after(self.0.allocate(bytes))
+        self.1.record(self.0.allocate(bytes))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.1.after(self.0.sync_data())
+        self.1.record(self.0.sync_data())
     }
 }

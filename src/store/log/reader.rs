@@ -1,4 +1,4 @@
-//! Reading the log: from the cache, and from disk for those who lag behind it.
+//! Reads the log from the cache, or from disk for readers that lag behind it.
 
 use crate::alarm::Alarm;
 use crate::log::SegmentLog;
@@ -12,8 +12,8 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// One read for replication gives about so many bytes at most.
-const SEND_BYTES: usize = 1 << 20;
+/// Approximate size limit of one read for replication.
+const MAX_REPLICATION_BYTES: usize = 1 << 20;
 
 /// Reads entries and the vote.
 #[derive(Clone)]
@@ -29,7 +29,7 @@ impl LogReader {
     }
 
     async fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
-        // What is purged may still be on disk: the writer may not have come to it.
+        // Purged entries may still be on disk if the writer has not processed the purge yet.
         let purged = self.shared.state.lock().purged;
         let start = start.max(purged.map_or(0, |purged| purged.index() + 1));
         if start >= end {
@@ -41,30 +41,30 @@ impl LogReader {
         };
         let disk_end = first.map_or(end, |first| first.min(end));
         if start >= disk_end {
-            return whole(bounded(cached, limit));
+            return ensure_contiguous(truncate_to_bytes(cached, limit));
         }
         let log = self.log.clone();
         let read = rt::blocking(move || log.range(start, disk_end, limit)).await?;
-        let mut entries = read.inspect_err(|error| self.alarm.raise("the Raft log cannot be read", error))?;
+        let mut entries = read.inspect_err(|error| self.alarm.raise("failed to read the Raft log", error))?;
         if entries.last().is_none_or(|last| last.index() + 1 == disk_end) {
             entries.extend(cached);
         }
-        whole(bounded(entries, limit))
+        ensure_contiguous(truncate_to_bytes(entries, limit))
     }
 }
 
-/// The entries if they follow one another; a hole is damage.
-fn whole(entries: Vec<Entry>) -> io::Result<Vec<Entry>> {
+/// Returns the entries if their indexes are consecutive; a gap means corruption.
+fn ensure_contiguous(entries: Vec<Entry>) -> io::Result<Vec<Entry>> {
     match entries.windows(2).find(|pair| pair[0].index() + 1 != pair[1].index()) {
         None => Ok(entries),
         Some(pair) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("log: nothing between entries {} and {}", pair[0].index(), pair[1].index()),
+            format!("log: gap between entries {} and {}", pair[0].index(), pair[1].index()),
         )),
     }
 }
 
-fn bounded(mut entries: Vec<Entry>, limit: usize) -> Vec<Entry> {
+fn truncate_to_bytes(mut entries: Vec<Entry>, limit: usize) -> Vec<Entry> {
     let mut bytes = 0;
     let keep = entries.iter().take_while(|entry| {
         let fits = bytes <= limit;
@@ -76,7 +76,7 @@ fn bounded(mut entries: Vec<Entry>, limit: usize) -> Vec<Entry> {
     entries
 }
 
-/// About what an entry takes, in bytes.
+/// Approximate size of an entry, in bytes.
 pub(crate) fn size(entry: &Entry) -> usize {
     match &entry.payload {
         openraft::EntryPayload::Normal(command) => command.0.len() + 64,
@@ -103,7 +103,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let entries = self.read(start, end, SEND_BYTES).await?;
+        let entries = self.read(start, end, MAX_REPLICATION_BYTES).await?;
         // For replication: later entries must never be sent in the place of purged ones.
         Ok(if entries.first().is_some_and(|first| first.index() != start) { Vec::new() } else { entries })
     }

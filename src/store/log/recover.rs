@@ -1,83 +1,87 @@
-//! Reading the log when it is opened: what is there, where it ends, and whether it is whole.
+//! Log recovery on open: scans the segments, finds the end of the log and verifies its integrity.
 //!
-//! Groups have consecutive numbers, and each is synced before the next is written. So exactly one group, the one after the
-//! last whole one, can have been cut short; it was never acknowledged and is as if it had not been written. Everything
-//! else that is missing or damaged is an error:
+//! Groups have consecutive numbers, and each is synced before the next is written. So only one group, the one after the
+//! last complete one, can be torn; it was never acknowledged and is ignored. Any other missing or corrupt data is an
+//! error:
 //!
-//! - a sector that is neither valid nor empty where groups are due, also in the last group (see [`crate::log::frame`]);
-//! - a group that is missing although any sector of a later one is there;
-//! - a group that is missing although the manifest knows that it was synced (a disk that lost what it had confirmed);
-//! - a segment that is missing although the manifest or the newest group needs it.
+//! - a sector that is neither valid nor empty where a group is expected, even in the last group (see
+//!   [`crate::log::frame`]);
+//! - a missing group, if any sector of a later one exists;
+//! - a missing group that the manifest records as synced (the disk lost an acknowledged write);
+//! - a missing segment that the manifest or the newest group needs.
 
 use crate::codec::decode;
 use crate::files::Files;
-use crate::log::damage::Damage;
-use crate::log::frame::{self, Found, Stamp};
-use crate::log::group::{self, Memory};
-use crate::log::index::{Index, Place};
+use crate::log::corruption::Corruption;
+use crate::log::frame::{self, Decoded, Stamp};
+use crate::log::group::{self, HardState};
+use crate::log::index::{GroupLocation, Index};
 use crate::log::manifest::{self, Contents};
-use crate::log::segment::{self, BEGIN, Opened, Segment, Spare};
+use crate::log::segment::{self, DATA_OFFSET, Opened, Segment, Spare};
 use crate::raft::types::{Entry, LogId};
 use openraft::entry::RaftEntry;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
-/// What was found.
+/// The state of the log after recovery.
 #[derive(Default)]
 pub(crate) struct Recovered {
     pub(crate) index: Index,
-    pub(crate) memory: Memory,
+    pub(crate) hard_state: HardState,
     /// The newest entry.
     pub(crate) last: Option<LogId>,
-    /// The number of the next group.
-    pub(crate) number: u64,
-    /// Oldest first. The last group is in the one before those of `ahead`.
+    pub(crate) next_group: u64,
+    /// Oldest first. The last group is in the segment just before those of `prepared`.
     pub(crate) segments: VecDeque<Arc<Segment>>,
-    /// Where the next group goes in the last of `segments`.
+    /// Offset of the next group in the last of `segments`.
     pub(crate) end: u64,
     /// Segments without groups, to be used next.
-    pub(crate) ahead: VecDeque<Arc<Segment>>,
+    pub(crate) prepared: VecDeque<Arc<Segment>>,
     pub(crate) spares: Vec<Spare>,
 }
 
-/// Reads everything, and makes durable what was found.
+/// Scans the whole log and makes the recovered data durable.
 pub(crate) fn recover(files: &dyn Files, contents: &Contents) -> io::Result<Recovered> {
-    let place = files.place();
-    let (segments, spares) = open_segments(files, &place, contents)?;
-    let mut scan = Scan { place: &place, found: Recovered { spares, ..Recovered::default() }, tail: None };
+    let directory = files.display_path();
+    let (segments, spares) = open_segments(files, &directory, contents)?;
+    let mut scan = Scan { directory: &directory, recovered: Recovered { spares, ..Recovered::default() }, tail: None };
     for segment in &segments {
         scan.read(segment)?;
     }
-    let Scan { mut found, tail, .. } = scan;
-    let last = found.number.saturating_sub(1);
+    let Scan { mut recovered, tail, .. } = scan;
+    let last = recovered.next_group.saturating_sub(1);
     if last < contents.durable {
-        let what = format!("group {} was synced and is not there; the last one is {last}", contents.durable);
+        let reason = format!("synced group {} is missing; the last group is {last}", contents.durable);
         let (name, at) =
-            tail.as_ref().map_or((manifest::NAME, 0), |tail| (tail.place.segment.name.as_str(), tail.after));
-        return Err(Damage::error(&place, name, at, what));
+            tail.as_ref().map_or((manifest::NAME, 0), |tail| (tail.location.segment.name.as_str(), tail.end));
+        return Err(Corruption::error(&directory, name, at, reason));
     }
     let first = segments.first().map_or(0, |segment| segment.number);
     let Some(tail) = tail else {
-        found.number = contents.durable + 1;
-        found.ahead = segments.into();
-        return Ok(found);
+        recovered.next_group = contents.durable + 1;
+        recovered.prepared = segments.into();
+        return Ok(recovered);
     };
-    if found.memory.first_segment < first {
-        return Err(missing(&place, found.memory.first_segment, contents.newest));
+    if recovered.hard_state.first_segment < first {
+        return Err(missing(&directory, recovered.hard_state.first_segment, contents.newest));
     }
     tail.rewrite()?;
-    found.last = last_entry(&place, &found)?;
-    found.end = tail.after;
-    let newest = tail.place.segment.number;
+    recovered.last = last_entry(&directory, &recovered)?;
+    recovered.end = tail.end;
+    let newest = tail.location.segment.number;
     let (used, ahead): (Vec<_>, Vec<_>) = segments.into_iter().partition(|segment| segment.number <= newest);
-    found.ahead = ahead.into();
-    found.segments = used.into();
-    Ok(found)
+    recovered.prepared = ahead.into();
+    recovered.segments = used.into();
+    Ok(recovered)
 }
 
-/// The segments that may hold anything, in order without a gap; files that hold nothing.
-fn open_segments(files: &dyn Files, place: &str, contents: &Contents) -> io::Result<(Vec<Arc<Segment>>, Vec<Spare>)> {
+/// Returns the segments that may hold data, consecutively numbered, and the unused files.
+fn open_segments(
+    files: &dyn Files,
+    directory: &str,
+    contents: &Contents,
+) -> io::Result<(Vec<Arc<Segment>>, Vec<Spare>)> {
     let mut by_number = BTreeMap::new();
     let mut spares = Vec::new();
     let mut damaged = Vec::new();
@@ -87,50 +91,50 @@ fn open_segments(files: &dyn Files, place: &str, contents: &Contents) -> io::Res
         } else if Segment::is_name(&name) {
             match Segment::open(files, &name, &contents.owner)? {
                 Opened::Unused(spare) => spares.push(spare),
-                Opened::Damaged(name, at) => damaged.push((name, at)),
-                // Its use had begun and the manifest was not told: nothing is in it.
+                Opened::Corrupt(name, at) => damaged.push((name, at)),
+                // Prepared but not yet recorded in the manifest, so it is empty.
                 Opened::Segment(segment) if segment.number > contents.newest => spares.push(segment.into_spare()),
                 Opened::Segment(segment) => {
                     if let Some(other) = by_number.insert(segment.number, segment) {
-                        let what = format!("it is segment {}, and so is another file", other.number);
-                        return Err(Damage::error(place, &other.name, 0, what));
+                        let reason = format!("another file also claims to be segment {}", other.number);
+                        return Err(Corruption::error(directory, &other.name, 0, reason));
                     }
                 }
             }
         }
     }
     if let Some((name, at)) = damaged.into_iter().next() {
-        return Err(Damage::error(place, &name, at, "a checksum does not match in its first block"));
+        return Err(Corruption::error(directory, &name, at, "checksum mismatch in the first block"));
     }
     let mut segments = VecDeque::new();
     for number in (1..=contents.newest).rev() {
         match by_number.remove(&number) {
             Some(segment) => segments.push_front(Arc::new(segment)),
-            None if number == contents.newest => return Err(missing(place, number, contents.newest)),
+            None if number == contents.newest => return Err(missing(directory, number, contents.newest)),
             None => break,
         }
     }
-    // Older ones, beyond a gap: if any were needed, the newest group would say so.
+    // Segments before a gap are unused: if any were needed, the newest group would say so.
     spares.extend(by_number.into_values().map(Segment::into_spare));
     Ok((segments.into(), spares))
 }
 
-fn missing(place: &str, number: u64, newest: u64) -> io::Error {
-    let what = format!("segment {number} (the newest is {newest}) is in no file");
-    Damage::error(place, manifest::NAME, 0, what)
+fn missing(directory: &str, number: u64, newest: u64) -> io::Error {
+    let reason = format!("segment {number} is missing (the newest is {newest})");
+    Corruption::error(directory, manifest::NAME, 0, reason)
 }
 
-/// The last whole group.
+/// The last complete group.
 struct Tail {
-    place: Place,
-    after: u64,
+    location: GroupLocation,
+    end: u64,
 }
 
 impl Tail {
-    /// An earlier process may have written it and failed to sync it; then the system may take it for written. Only
-    /// writing it again makes sure.
+    /// Rewrites and syncs the group. If an earlier process failed to sync it, the kernel may consider its pages clean,
+    /// so only writing it again makes it durable.
     fn rewrite(&self) -> io::Result<()> {
-        let Place { segment, offset, length, .. } = &self.place;
+        let GroupLocation { segment, offset, length, .. } = &self.location;
         let mut bytes = vec![0; *length];
         segment.file.read_at(&mut bytes, *offset)?;
         segment.file.write_at(&bytes, *offset)?;
@@ -139,43 +143,43 @@ impl Tail {
 }
 
 struct Scan<'a> {
-    place: &'a str,
-    found: Recovered,
+    directory: &'a str,
+    recovered: Recovered,
     tail: Option<Tail>,
 }
 
 impl Scan<'_> {
     fn read(&mut self, segment: &Arc<Segment>) -> io::Result<()> {
-        let bytes = segment.bytes()?;
-        let mut at = BEGIN as usize;
-        // Before the first group of all it is unknown which number it has.
-        let mut due = self.tail.as_ref().map_or(segment.floor, |_| self.found.number);
+        let bytes = segment.read_all()?;
+        let mut at = DATA_OFFSET as usize;
+        // The number of the very first group is not known in advance.
+        let mut expected = self.tail.as_ref().map_or(segment.floor, |_| self.recovered.next_group);
         while at < bytes.len() {
-            match frame::find(&bytes[at..]) {
-                Found::Damaged(further) => {
-                    let what = "a checksum does not match";
-                    return Err(Damage::error(self.place, &segment.name, (at + further) as u64, what));
+            match frame::decode(&bytes[at..]) {
+                Decoded::Corrupt(relative) => {
+                    let reason = "checksum mismatch";
+                    return Err(Corruption::error(self.directory, &segment.name, (at + relative) as u64, reason));
                 }
-                Found::Whole { stamp, contents, length }
-                    if stamp.number == due || self.tail.is_none() && stamp.number > due =>
+                Decoded::Complete { stamp, contents, length }
+                    if stamp.number == expected || self.tail.is_none() && stamp.number > expected =>
                 {
-                    self.take(segment, at, stamp, &contents, length)?;
-                    due = self.found.number;
+                    self.add_group(segment, at, stamp, &contents, length)?;
+                    expected = self.recovered.next_group;
                     at += length;
                 }
-                Found::Whole { .. } | Found::Torn(_) | Found::Absent(_) => break,
+                Decoded::Complete { .. } | Decoded::Torn(_) | Decoded::Absent(_) => break,
             }
         }
-        match frame::newest(&bytes[at.min(bytes.len())..]) {
-            Some((later, further)) if later > due => {
-                let what = format!("group {due} is not there, and group {later} is, at byte {}", at + further);
-                Err(Damage::error(self.place, &segment.name, at as u64, what))
+        match frame::newest_number(&bytes[at.min(bytes.len())..]) {
+            Some((later, relative)) if later > expected => {
+                let reason = format!("group {expected} is missing, but group {later} exists at byte {}", at + relative);
+                Err(Corruption::error(self.directory, &segment.name, at as u64, reason))
             }
             _ => Ok(()),
         }
     }
 
-    fn take(
+    fn add_group(
         &mut self,
         segment: &Arc<Segment>,
         at: usize,
@@ -185,27 +189,27 @@ impl Scan<'_> {
     ) -> io::Result<()> {
         let offset = at as u64;
         let (head, _) = group::split(contents)
-            .map_err(|error| Damage::error(self.place, &segment.name, offset, error.to_string()))?;
-        let place = Place { segment: segment.clone(), offset, length, stamp };
-        self.found.index.add(&head, place.clone());
-        self.found.memory = head.memory;
-        self.found.number = stamp.number + 1;
-        self.tail = Some(Tail { place, after: offset + length as u64 });
+            .map_err(|error| Corruption::error(self.directory, &segment.name, offset, error.to_string()))?;
+        let location = GroupLocation { segment: segment.clone(), offset, length, stamp };
+        self.recovered.index.add(&head, location.clone());
+        self.recovered.hard_state = head.memory;
+        self.recovered.next_group = stamp.number + 1;
+        self.tail = Some(Tail { location, end: offset + length as u64 });
         Ok(())
     }
 }
 
 /// The id of the newest entry, or of the newest purged one.
-fn last_entry(place: &str, found: &Recovered) -> io::Result<Option<LogId>> {
-    let Some(held) = found.index.newest() else {
-        return Ok(found.memory.purged);
+fn last_entry(directory: &str, recovered: &Recovered) -> io::Result<Option<LogId>> {
+    let Some(newest) = recovered.index.newest() else {
+        return Ok(recovered.hard_state.purged);
     };
-    let Place { segment, offset, length, stamp } = &held.place;
-    let contents = segment.group(place, *offset, *length, *stamp)?;
-    let wrong = |what: String| Damage::error(place, &segment.name, *offset, what);
-    let (_, entries) = group::split(&contents).map_err(|error| wrong(error.to_string()))?;
-    let at = usize::try_from(held.last - held.base).unwrap_or(usize::MAX);
-    let bytes = entries.get(at).ok_or_else(|| wrong(format!("entry {} is not in its group", held.last)))?;
-    let entry: Entry = decode(bytes).map_err(|error| wrong(error.to_string()))?;
+    let GroupLocation { segment, offset, length, stamp } = &newest.location;
+    let contents = segment.read_group(directory, *offset, *length, *stamp)?;
+    let corrupt = |reason: String| Corruption::error(directory, &segment.name, *offset, reason);
+    let (_, entries) = group::split(&contents).map_err(|error| corrupt(error.to_string()))?;
+    let at = usize::try_from(newest.last - newest.base).unwrap_or(usize::MAX);
+    let bytes = entries.get(at).ok_or_else(|| corrupt(format!("entry {} is not in its group", newest.last)))?;
+    let entry: Entry = decode(bytes).map_err(|error| corrupt(error.to_string()))?;
     Ok(Some(entry.log_id()))
 }

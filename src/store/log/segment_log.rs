@@ -1,61 +1,58 @@
-//! The log on its files: opening it, reading it, and what is not written through Raft.
+//! The segmented log: opening, reading, and the metadata that is not written through Raft.
 
 use crate::codec::decode;
+use crate::encryption::Encryptor;
 use crate::files::Files;
 use crate::log::Progress;
 use crate::log::appender::Appender;
-use crate::log::damage::Damage;
+use crate::log::corruption::Corruption;
+use crate::log::encryption;
 use crate::log::group;
-use crate::log::index::{Held, Index};
+use crate::log::index::{Index, IndexedGroup};
 use crate::log::manifest::{self, Manifest};
 use crate::log::pool::Pool;
 use crate::log::recover::recover;
-use crate::log::sealed;
 use crate::log::segment::Segment;
 use crate::raft::types::{Entry, LogId, Vote};
 use crate::rt::Runner;
-use crate::sealing::Sealer;
 use openraft::entry::RaftEntry;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How the log is kept.
 #[derive(Clone)]
 pub(crate) struct LogOptions {
-    /// Of one segment's file.
+    /// Size of a segment file.
     pub(crate) segment_bytes: u64,
-    /// Entries are written as one group until they are more than so many bytes.
+    /// A group is written once its entries exceed this size.
     pub(crate) group_bytes: usize,
-    /// Runs what prepares files beside the writer.
+    /// Runs the jobs that prepare segment files.
     pub(crate) background: Background,
-    /// Seals entries on their way to the disk.
-    pub(crate) sealer: Arc<Sealer>,
+    /// Encrypts entries before they are written.
+    pub(crate) sealer: Arc<Encryptor>,
 }
 
-/// Runs a job beside the caller, or right away.
+/// Runs a job in the background, or inline.
 pub(crate) type Background = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
 
 impl LogOptions {
-    /// The usual ones.
-    pub(crate) fn new(runner: Arc<Runner>, segment_bytes: u64, sealer: Arc<Sealer>) -> Self {
-        let background: Background = Arc::new(move |job| runner.beside("raft-log-files", job));
+    pub(crate) fn new(runner: Arc<Runner>, segment_bytes: u64, sealer: Arc<Encryptor>) -> Self {
+        let background: Background = Arc::new(move |job| runner.spawn_background("raft-log-files", job));
         Self { segment_bytes, group_bytes: 4 << 20, background, sealer }
     }
 }
 
-/// What readers and the writer share.
+/// State shared by the readers and the writer.
 pub(crate) struct SegmentLog {
-    pub(crate) place: String,
+    pub(crate) directory: String,
     pub(crate) index: Mutex<Index>,
     manifest: Arc<Mutex<Manifest>>,
-    sealer: Arc<Sealer>,
-    /// Files that were there before the log went on in new ones ([`Appender::renew`]).
-    old: AtomicU64,
+    sealer: Arc<Encryptor>,
+    /// Number of files that predate the last [`Appender::renew`].
+    old_files: AtomicU64,
 }
 
-/// An opened log.
 pub(crate) struct OpenLog {
     pub(crate) log: Arc<SegmentLog>,
     pub(crate) appender: Appender,
@@ -63,7 +60,7 @@ pub(crate) struct OpenLog {
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
-    /// What has been done to its files.
+    /// Counts operations on the log's files.
     pub(crate) progress: Progress,
 }
 
@@ -74,33 +71,45 @@ impl OpenLog {
     /// The files cannot be read or written, are damaged, or belong to another member or cluster.
     pub(crate) fn open(files: Arc<dyn Files>, cluster: &str, member: u64, options: LogOptions) -> io::Result<Self> {
         let progress = Progress::default();
-        let files = progress.of(files);
+        let files = progress.track(files);
         let lock = files.lock()?;
         let names = files.list()?;
         let mut manifest = if names.iter().any(|name| name == manifest::NAME) {
             Manifest::open(&*files, cluster, member)?
         } else if let Some(segment) = names.iter().find(|name| Segment::is_name(name)) {
-            return Err(Damage::error(&files.place(), manifest::NAME, 0, format!("it is missing beside {segment}")));
+            return Err(Corruption::error(
+                &files.display_path(),
+                manifest::NAME,
+                0,
+                format!("the manifest is missing, but {segment} exists"),
+            ));
         } else {
             Manifest::create(&*files, cluster, member)?
         };
-        let mut found = recover(&*files, manifest.contents())?;
-        // Which names there are may be known to the system alone, if an earlier process was killed.
+        let mut recovered = recover(&*files, manifest.contents())?;
+        // If an earlier process was killed, directory entries may be only in the kernel's cache.
         files.sync_dir()?;
         manifest.update(|contents| {
             contents.incarnation += 1;
-            contents.durable = found.number.saturating_sub(1);
+            contents.durable = recovered.next_group.saturating_sub(1);
         })?;
         let incarnation = manifest.contents().incarnation;
         let newest = manifest.contents().newest;
         let manifest = Arc::new(Mutex::new(manifest));
-        let index = Mutex::new(std::mem::take(&mut found.index));
-        let (sealer, old) = (options.sealer.clone(), AtomicU64::new(0));
-        let log = Arc::new(SegmentLog { place: files.place(), index, manifest: manifest.clone(), sealer, old });
-        let pool = Pool::new(files, manifest, options.segment_bytes, std::mem::take(&mut found.spares))?;
-        let (vote, committed, purged) = (found.memory.vote, found.memory.committed, found.memory.purged);
-        let last = found.last;
-        let appender = Appender::new(lock, log.clone(), pool, options, found, newest, incarnation)?;
+        let index = Mutex::new(std::mem::take(&mut recovered.index));
+        let (sealer, old_files) = (options.sealer.clone(), AtomicU64::new(0));
+        let log = Arc::new(SegmentLog {
+            directory: files.display_path(),
+            index,
+            manifest: manifest.clone(),
+            sealer,
+            old_files,
+        });
+        let pool = Pool::new(files, manifest, options.segment_bytes, std::mem::take(&mut recovered.spares))?;
+        let (vote, committed, purged) =
+            (recovered.hard_state.vote, recovered.hard_state.committed, recovered.hard_state.purged);
+        let last = recovered.last;
+        let appender = Appender::new(lock, log.clone(), pool, options, recovered, newest, incarnation)?;
         Ok(Self { log, appender, vote, committed, purged, last, progress })
     }
 }
@@ -115,42 +124,44 @@ impl SegmentLog {
         self.manifest.lock().update(|contents| contents.rejoining = rejoining)
     }
 
-    /// Files that hold, or held, what was written before everything began to be written again.
+    /// Number of files that hold, or held, data written before re-encryption began.
     pub(crate) fn old_files(&self) -> u64 {
-        self.old.load(Ordering::Acquire)
+        self.old_files.load(Ordering::Acquire)
     }
 
     pub(super) fn set_old_files(&self, files: usize) {
-        self.old.store(files as u64, Ordering::Release);
+        self.old_files.store(files as u64, Ordering::Release);
     }
 
-    /// Groups up to this one are synced, and the log is being closed.
+    /// Records, on close, that groups up to `number` are synced.
     pub(crate) fn set_durable(&self, number: u64) -> io::Result<()> {
         self.manifest.lock().update(|contents| contents.durable = number)
     }
 
-    /// Entries of `start..end` until they take more than `limit` bytes; at least one if there is one.
+    /// Reads the entries in `start..end`, stopping once they exceed `limit` bytes. Returns at least one if any exists.
     pub(crate) fn range(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let groups = self.index.lock().range(start, end, limit);
         let mut out = Vec::new();
         let mut bytes = 0;
-        for held in groups {
-            let Held { place, base, first, last } = held;
-            let contents = place.segment.group(&self.place, place.offset, place.length, place.stamp)?;
-            let wrong = |what: String| Damage::error(&self.place, &place.segment.name, place.offset, what);
-            let (_, entries) = group::split(&contents).map_err(|error| wrong(error.to_string()))?;
+        for indexed in groups {
+            let IndexedGroup { location, base, first, last } = indexed;
+            let contents =
+                location.segment.read_group(&self.directory, location.offset, location.length, location.stamp)?;
+            let corrupt =
+                |reason: String| Corruption::error(&self.directory, &location.segment.name, location.offset, reason);
+            let (_, entries) = group::split(&contents).map_err(|error| corrupt(error.to_string()))?;
             for index in first.max(start)..=last {
                 if index >= end || bytes > limit {
                     return Ok(out);
                 }
                 let at = usize::try_from(index - base).unwrap_or(usize::MAX);
-                let encoded = entries.get(at).ok_or_else(|| wrong(format!("entry {index} is not in its group")))?;
-                let entry: Entry = decode(encoded).map_err(|error| wrong(error.to_string()))?;
+                let encoded = entries.get(at).ok_or_else(|| corrupt(format!("entry {index} is not in its group")))?;
+                let entry: Entry = decode(encoded).map_err(|error| corrupt(error.to_string()))?;
                 if entry.index() != index {
-                    return Err(wrong(format!("entry {} is where {index} was written", entry.index())));
+                    return Err(corrupt(format!("found entry {} in place of entry {index}", entry.index())));
                 }
                 bytes += encoded.len();
-                out.push(sealed::opened(&self.sealer, entry)?);
+                out.push(encryption::decrypt(&self.sealer, entry)?);
             }
         }
         Ok(out)

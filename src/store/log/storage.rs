@@ -1,4 +1,4 @@
-//! The log as openraft writes it.
+//! openraft's `RaftLogStorage` on top of the segmented log.
 
 use crate::alarm::Alarm;
 use crate::log::cache::Cache;
@@ -18,33 +18,33 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::{mpsc, oneshot};
 
-/// While more bytes of entries than this wait for the writer thread, no proposal is taken. Appending itself never waits: it
-/// would hold up heartbeats, and what a leader sends is bounded by what it leaves unanswered.
-const WAITING_BYTES: usize = 64 << 20;
+/// Proposals are rejected while more bytes than this are queued for the writer thread. Appending itself never blocks:
+/// that would delay heartbeats, and a leader already bounds its unacknowledged entries.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// Appends whose commit is timed, at most.
-const TIMED: usize = 4096;
+/// Maximum number of appends tracked for the commit latency metric.
+const MAX_TIMED_APPENDS: usize = 4096;
 
-/// What storage, readers and the writer thread share.
+/// State shared by the storage, the readers and the writer thread.
 pub(crate) struct Shared {
     pub(crate) cache: Mutex<Cache>,
-    pub(crate) state: Mutex<Known>,
-    /// Bytes of entries that wait for the writer thread.
-    pub(crate) waiting: AtomicUsize,
+    pub(crate) state: Mutex<MemoryState>,
+    /// Bytes of entries queued for the writer thread.
+    pub(crate) queued_bytes: AtomicUsize,
     /// The writer thread is writing a group.
     pub(crate) writing: AtomicBool,
     pub(crate) progress: Progress,
     pub(crate) metrics: Arc<Metrics>,
 }
 
-/// The log's ends and the vote, kept in memory.
+/// The log's bounds and the vote, kept in memory.
 #[derive(Default)]
-pub(crate) struct Known {
+pub(crate) struct MemoryState {
     pub(crate) vote: Option<Vote>,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
     pub(crate) committed: Option<LogId>,
-    /// Last indexes of appends that are not known to be committed, and when they came.
+    /// Last index and start time of each append that is not known to be committed.
     appends: VecDeque<(u64, Instant)>,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct LogStorage {
 }
 
 impl LogStorage {
-    /// Starts the writer thread. It ends when every clone of the storage is gone.
+    /// Starts the writer thread, which exits when every clone of the storage is dropped.
     pub(crate) fn start(
         opened: OpenLog,
         cache_bytes: usize,
@@ -68,36 +68,35 @@ impl LogStorage {
         let OpenLog { log, appender, vote, committed, purged, last, progress } = opened;
         let mut cache = Cache::new(cache_bytes);
         cache.set_written(last.map(|last| last.index()));
-        let state = Mutex::new(Known { vote, purged, last, committed, appends: VecDeque::new() });
-        let (waiting, writing, metrics) = (AtomicUsize::new(0), AtomicBool::new(false), appender.metrics());
-        let shared = Arc::new(Shared { cache: Mutex::new(cache), state, waiting, writing, progress, metrics });
+        let state = Mutex::new(MemoryState { vote, purged, last, committed, appends: VecDeque::new() });
+        let (queued_bytes, writing, metrics) = (AtomicUsize::new(0), AtomicBool::new(false), appender.metrics());
+        let shared = Arc::new(Shared { cache: Mutex::new(cache), state, queued_bytes, writing, progress, metrics });
         let (writes, queue) = mpsc::unbounded_channel();
-        let thread = runner.thread("raft-log", writer::run(appender, shared.clone(), queue, alarm.clone()))?;
+        let thread = runner.spawn_thread("raft-log", writer::run(appender, shared.clone(), queue, alarm.clone()))?;
         Ok((Self { log, shared, writes, alarm: alarm.clone() }, thread))
     }
 
-    /// Where this member counts; the log counts its own writes there.
+    /// The member's metrics, in which the log records its writes.
     pub(crate) fn metrics(&self) -> Arc<Metrics> {
         self.shared.metrics.clone()
     }
 
-    /// What is not written through Raft.
+    /// The underlying log, for operations that do not go through Raft.
     pub(crate) fn log(&self) -> &SegmentLog {
         &self.log
     }
 
     /// Whether nothing was ever written.
     pub(crate) fn is_new(&self) -> bool {
-        let known = self.shared.state.lock();
-        known.last.is_none() && known.vote.is_none()
+        let state = self.shared.state.lock();
+        state.last.is_none() && state.vote.is_none()
     }
 
-    /// Entries up to this index are gone.
+    /// Index of the last purged entry.
     pub(crate) fn purged(&self) -> Option<u64> {
         self.shared.state.lock().purged.map(|purged| purged.index())
     }
 
-    /// The vote as it is stored.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.shared.state.lock().vote
     }
@@ -107,67 +106,67 @@ impl LogStorage {
         self.shared.state.lock().last.map(|last| last.index())
     }
 
-    /// The disk is so far behind that no more should be proposed.
+    /// Whether the disk is so far behind that proposals should be rejected.
     pub(crate) fn is_behind(&self) -> bool {
-        self.shared.waiting.load(Ordering::Relaxed) > WAITING_BYTES
+        self.shared.queued_bytes.load(Ordering::Relaxed) > MAX_QUEUED_BYTES
     }
 
-    /// While something is being written: a number that grows with every operation that ends.
-    pub(crate) fn writing(&self) -> Option<u64> {
-        self.shared.writing.load(Ordering::Acquire).then(|| self.shared.progress.made())
+    /// While a write is in progress, returns a counter of completed file operations.
+    pub(crate) fn write_progress(&self) -> Option<u64> {
+        self.shared.writing.load(Ordering::Acquire).then(|| self.shared.progress.count())
     }
 
     /// Stores a vote while Raft does not run yet.
     pub(crate) async fn preset_vote(&self, vote: Vote) -> io::Result<()> {
-        self.ask(|done| Write::Vote { vote, done }).await?;
+        self.request(|done| Write::Vote { vote, done }).await?;
         self.shared.state.lock().vote = Some(vote);
         Ok(())
     }
 
     /// Purges, and waits until that is durable.
     pub(crate) async fn purge_durably(&self, upto: LogId) -> io::Result<()> {
-        self.forget(upto);
-        self.ask(|done| Write::Purge { upto, done: Some(done) }).await
+        self.purge_memory(upto);
+        self.request(|done| Write::Purge { upto, done: Some(done) }).await
     }
 
-    /// Has the log go on in new files (`begin`), or removes those of before of which nothing is needed; see
+    /// With `begin`, switches the log to new files; otherwise deletes old files that are no longer needed. See
     /// [`SegmentLog::old_files`].
     pub(crate) async fn renew(&self, begin: bool) -> io::Result<()> {
-        self.ask(|done| Write::Renew { begin, done }).await
+        self.request(|done| Write::Renew { begin, done }).await
     }
 
-    /// Drops what memory holds up to here.
-    fn forget(&self, upto: LogId) {
+    /// Drops the in-memory state for entries up to `upto`.
+    fn purge_memory(&self, upto: LogId) {
         self.shared.cache.lock().purge(upto.index());
-        let mut known = self.shared.state.lock();
-        known.purged = Some(upto);
-        if known.last.is_none_or(|last| last.index() < upto.index()) {
-            known.last = Some(upto);
+        let mut state = self.shared.state.lock();
+        state.purged = Some(upto);
+        if state.last.is_none_or(|last| last.index() < upto.index()) {
+            state.last = Some(upto);
         }
-        known.appends.retain(|(last, _)| *last > upto.index());
+        state.appends.retain(|(last, _)| *last > upto.index());
     }
 
     fn send(&self, write: Write) -> io::Result<()> {
         self.writes.send(write).map_err(|_| stopped())
     }
 
-    async fn ask(&self, write: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Write) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
+    async fn request(&self, write: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Write) -> io::Result<()> {
+        let (done, response) = oneshot::channel();
         self.send(write(done))?;
-        answer.await.map_err(|_| stopped())?
+        response.await.map_err(|_| stopped())?
     }
 }
 
 fn stopped() -> io::Error {
-    io::Error::other("the log's writer has stopped")
+    io::Error::other("the log writer has stopped")
 }
 
 impl RaftLogStorage<TypeConfig> for LogStorage {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let known = self.shared.state.lock();
-        Ok(LogState { last_purged_log_id: known.purged, last_log_id: known.last })
+        let state = self.shared.state.lock();
+        Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last })
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {
@@ -179,14 +178,14 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // Need not be durable: the next append takes it along.
-        let mut known = self.shared.state.lock();
-        known.committed = committed;
+        // Need not be durable: it is written with the next append.
+        let mut state = self.shared.state.lock();
+        state.committed = committed;
         let Some(upto) = committed.map(|id| id.index()) else { return Ok(()) };
         let now = Instant::now();
-        while let Some(&(_, began)) = known.appends.front().filter(|(last, _)| *last <= upto) {
-            self.shared.metrics.commit.observe(now - began);
-            known.appends.pop_front();
+        while let Some(&(_, start)) = state.appends.front().filter(|(last, _)| *last <= upto) {
+            self.shared.metrics.commit.observe(now - start);
+            state.appends.pop_front();
         }
         Ok(())
     }
@@ -209,16 +208,16 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
                 bytes += size;
                 cache.push(entry.clone(), size);
             }
-            let mut known = self.shared.state.lock();
+            let mut state = self.shared.state.lock();
             if let Some(last) = entries.last() {
-                known.last = Some(last.log_id());
-                if known.appends.len() < TIMED {
-                    known.appends.push_back((last.index(), Instant::now()));
+                state.last = Some(last.log_id());
+                if state.appends.len() < MAX_TIMED_APPENDS {
+                    state.appends.push_back((last.index(), Instant::now()));
                 }
             }
-            known.committed
+            state.committed
         };
-        self.shared.waiting.fetch_add(bytes, Ordering::Relaxed);
+        self.shared.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.shared.metrics.logged_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         self.send(Write::Append { entries, bytes, committed, done: callback })
     }
@@ -227,17 +226,18 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         let after = last_log_id.map(|id| id.index());
         self.shared.cache.lock().truncate_after(after);
         {
-            let mut known = self.shared.state.lock();
-            known.last = last_log_id;
-            known.appends.retain(|(last, _)| after.is_some_and(|after| *last <= after));
+            let mut state = self.shared.state.lock();
+            state.last = last_log_id;
+            state.appends.retain(|(last, _)| after.is_some_and(|after| *last <= after));
         }
-        // Waits: entries appended next reuse these indexes, and the cache must not take the old ones on disk for them.
-        self.ask(|done| Write::Truncate { after, done }).await
+        // Wait for it: the next entries reuse these indexes, and the cache must not mistake the old ones on disk for
+        // them.
+        self.request(|done| Write::Truncate { after, done }).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        self.forget(upto);
-        // Not waited for: whatever is written later comes after it, and this is called where heartbeats are sent.
+        self.purge_memory(upto);
+        // Do not wait: later writes are ordered after this one, and the caller also sends heartbeats.
         self.send(Write::Purge { upto, done: None })
     }
 }

@@ -1,4 +1,4 @@
-//! The thread that writes the log: takes all that has queued up, writes it as one group, answers.
+//! The log writer thread: drains the queue, writes it as one group, and completes the callbacks.
 
 use crate::alarm::Alarm;
 use crate::log::appender::Appender;
@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::{mpsc, oneshot};
 
-/// One write, in the order in which Raft asked for it.
+/// A queued write. Writes are processed in the order in which Raft issued them.
 pub(crate) enum Write {
-    /// Entries of so many bytes in memory, and how far the log was known to be committed before them.
+    /// Entries, their size in memory, and the commit index known before them.
     Append {
         entries: Vec<Entry>,
         bytes: usize,
@@ -33,46 +33,46 @@ pub(crate) enum Write {
         upto: LogId,
         done: Option<oneshot::Sender<io::Result<()>>>,
     },
-    /// Goes on in new files, or removes those of before that are needed no more.
+    /// With `begin`, switches to new files; otherwise deletes old files that are no longer needed.
     Renew {
         begin: bool,
         done: oneshot::Sender<io::Result<()>>,
     },
 }
 
-/// How many writes are taken at once at most.
-const BATCH: usize = 1024;
+/// Maximum number of writes dequeued at once.
+const MAX_BATCH: usize = 1024;
 
-/// Who waits for a group.
+/// The callbacks waiting for a group to be written.
 #[derive(Default)]
-struct Waiting {
+struct Waiters {
     flushed: Vec<IOFlushed<TypeConfig>>,
-    answers: Vec<oneshot::Sender<io::Result<()>>>,
+    responders: Vec<oneshot::Sender<io::Result<()>>>,
     bytes: usize,
 }
 
-impl Waiting {
+impl Waiters {
     fn add(&mut self, write: Write) {
         match write {
             Write::Append { bytes, done, .. } => {
                 self.bytes += bytes;
-                // Raft keeps a watermark: the later one of these tells it all that the earlier one would.
+                // Raft keeps a watermark, so the later notification supersedes the earlier one.
                 if let (Some(IOFlushed::Notify(_)), IOFlushed::Notify(_)) = (self.flushed.last(), &done) {
                     self.flushed.pop();
                 }
                 self.flushed.push(done);
             }
             Write::Vote { done, .. } | Write::Truncate { done, .. } | Write::Renew { done, .. } => {
-                self.answers.push(done)
+                self.responders.push(done)
             }
-            Write::Purge { done, .. } => self.answers.extend(done),
+            Write::Purge { done, .. } => self.responders.extend(done),
         }
     }
 
-    fn answer(self, failure: Option<&str>) {
+    fn complete(self, failure: Option<&str>) {
         let result = || failure.map_or(Ok(()), |reason| Err(io::Error::other(reason.to_owned())));
         self.flushed.into_iter().for_each(|done| done.io_completed(result()));
-        for done in self.answers {
+        for done in self.responders {
             let _ = done.send(result());
         }
     }
@@ -85,29 +85,29 @@ pub(crate) async fn run(
     mut writes: mpsc::UnboundedReceiver<Write>,
     alarm: Alarm,
 ) {
-    let mut taken = Vec::with_capacity(BATCH);
+    let mut batch = Vec::with_capacity(MAX_BATCH);
     let mut failure: Option<String> = None;
-    while writes.recv_many(&mut taken, BATCH).await > 0 {
-        let mut waiting = Waiting::default();
+    while writes.recv_many(&mut batch, MAX_BATCH).await > 0 {
+        let mut waiters = Waiters::default();
         if failure.is_some() {
-            taken.drain(..).for_each(|write| waiting.add(write));
+            batch.drain(..).for_each(|write| waiters.add(write));
         } else {
             let mut written = shared.cache.lock().written_mark();
-            shared.progress.make();
+            shared.progress.increment();
             shared.writing.store(true, Ordering::Release);
-            let result = write(&mut log, taken.drain(..), &mut waiting, &mut written);
+            let result = write(&mut log, batch.drain(..), &mut waiters, &mut written);
             rt::step().await;
             shared.writing.store(false, Ordering::Release);
             match result {
                 Ok(()) => shared.cache.lock().set_written(written),
                 Err(error) => {
-                    alarm.raise("the Raft log cannot be written", &error);
+                    alarm.raise("failed to write the Raft log", &error);
                     failure = Some(error.to_string());
                 }
             }
         }
-        shared.waiting.fetch_sub(waiting.bytes, Ordering::Relaxed);
-        waiting.answer(failure.as_deref());
+        shared.queued_bytes.fetch_sub(waiters.bytes, Ordering::Relaxed);
+        waiters.complete(failure.as_deref());
     }
     log.set_committed(shared.state.lock().committed);
     if failure.is_none()
@@ -117,12 +117,12 @@ pub(crate) async fn run(
     }
 }
 
-/// Everything is durable when it returns; after an error nothing of it may be relied on. `waiting` gets all that wait for
-/// it, either way.
+/// On success all writes are durable; after an error none may be relied on. Either way, all their callbacks are added
+/// to `waiters`.
 fn write(
     log: &mut Appender,
     writes: impl Iterator<Item = Write>,
-    waiting: &mut Waiting,
+    waiters: &mut Waiters,
     written: &mut Option<u64>,
 ) -> io::Result<()> {
     let mut result = Ok(());
@@ -130,7 +130,7 @@ fn write(
         if result.is_ok() {
             result = stage(log, &write, written);
         }
-        waiting.add(write);
+        waiters.add(write);
     }
     result?;
     log.flush()
@@ -156,6 +156,6 @@ fn stage(log: &mut Appender, write: &Write, written: &mut Option<u64>) -> io::Re
         }
         Write::Purge { upto, .. } => log.purge(*upto),
         Write::Renew { begin: true, .. } => log.renew(),
-        Write::Renew { begin: false, .. } => log.tidy(),
+        Write::Renew { begin: false, .. } => log.remove_old_files(),
     }
 }

@@ -1,64 +1,64 @@
-//! How much may wait for an outcome at once: beyond it requests are refused early.
+//! Admission control: bounds the requests in flight and rejects excess ones early.
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Most bytes of one transaction. Members send entries in messages that hold many of this size; one that fits in none would
-/// stand in the log for ever, and nothing after it would be replicated.
-pub(crate) const MOST_BYTES: usize = 8 << 20;
+/// Maximum size of one transaction. A replication message holds many entries of this size; an entry that fit in no
+/// message would block replication forever.
+pub(crate) const MAX_TXN_BYTES: usize = 8 << 20;
 
-/// Bounds in number and in bytes. What is larger than the bound in bytes is admitted alone, unless it is larger than
-/// [`MOST_BYTES`].
+/// Limits on request count and bytes. A request larger than the byte limit is admitted alone, unless it exceeds
+/// [`MAX_TXN_BYTES`].
 #[derive(Debug)]
 pub(crate) struct Admission {
     count: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
-    most: usize,
-    most_bytes: u32,
+    max_count: usize,
+    max_bytes: u32,
 }
 
-/// Room that is held until it is dropped.
+/// Reserved capacity, released on drop.
 #[derive(Debug)]
-pub(crate) struct Admitted {
+pub(crate) struct AdmissionPermit {
     _count: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
 
 impl Admission {
     pub(crate) fn new(count: usize, bytes: usize) -> Self {
-        let most_bytes = u32::try_from(bytes.clamp(1, Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX);
-        let most = count.clamp(1, Semaphore::MAX_PERMITS);
+        let max_bytes = u32::try_from(bytes.clamp(1, Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX);
+        let max_count = count.clamp(1, Semaphore::MAX_PERMITS);
         Self {
-            count: Arc::new(Semaphore::new(most)),
-            bytes: Arc::new(Semaphore::new(most_bytes as usize)),
-            most,
-            most_bytes,
+            count: Arc::new(Semaphore::new(max_count)),
+            bytes: Arc::new(Semaphore::new(max_bytes as usize)),
+            max_count,
+            max_bytes,
         }
     }
 
-    /// Room for requests of these sizes, all or none.
-    pub(crate) fn admit(&self, sizes: impl IntoIterator<Item = usize>) -> Option<Admitted> {
+    /// Admits requests of these sizes, all or none.
+    pub(crate) fn admit(&self, sizes: impl IntoIterator<Item = usize>) -> Option<AdmissionPermit> {
         let (mut count, mut bytes) = (0u32, 0usize);
         for size in sizes {
-            if size > MOST_BYTES {
+            if size > MAX_TXN_BYTES {
                 return None;
             }
             count = count.checked_add(1)?;
             bytes = bytes.saturating_add(size);
         }
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.most_bytes);
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.max_bytes);
         let count = self.count.clone().try_acquire_many_owned(count).ok()?;
         let bytes = self.bytes.clone().try_acquire_many_owned(bytes).ok()?;
-        Some(Admitted { _count: count, _bytes: bytes })
+        Some(AdmissionPermit { _count: count, _bytes: bytes })
     }
 
-    /// Nothing is admitted just now.
+    /// Whether no request is in flight.
     pub(crate) fn is_idle(&self) -> bool {
-        self.count.available_permits() == self.most
+        self.count.available_permits() == self.max_count
     }
 
-    /// How many requests could still be admitted, and how many bytes.
-    pub(crate) fn room(&self) -> (usize, usize) {
+    /// Remaining capacity, in requests and bytes.
+    pub(crate) fn available(&self) -> (usize, usize) {
         (self.count.available_permits(), self.bytes.available_permits())
     }
 }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_bounds_hold_and_room_comes_back() {
+    fn enforces_both_limits_and_releases_capacity() {
         let admission = Admission::new(3, 100);
         assert!(admission.is_idle());
         let first = admission.admit([60]).unwrap();
@@ -77,15 +77,15 @@ mod tests {
         assert!(admission.admit([41]).is_none(), "too many bytes");
         assert!(admission.admit([1, 1, 1]).is_none(), "too many requests");
         let second = admission.admit([20, 20]).unwrap();
-        assert_eq!(admission.room(), (0, 0));
+        assert_eq!(admission.available(), (0, 0));
         drop(first);
-        assert_eq!(admission.room(), (1, 60));
+        assert_eq!(admission.available(), (1, 60));
         drop(second);
-        let alone = admission.admit([1_000]).unwrap();
+        let oversized = admission.admit([1_000]).unwrap();
         assert!(admission.admit([1]).is_none());
-        drop(alone);
-        assert_eq!(admission.room(), (3, 100));
-        assert!(admission.admit([MOST_BYTES]).is_some());
-        assert!(admission.admit([MOST_BYTES + 1]).is_none(), "larger than an entry may be");
+        drop(oversized);
+        assert_eq!(admission.available(), (3, 100));
+        assert!(admission.admit([MAX_TXN_BYTES]).is_some());
+        assert!(admission.admit([MAX_TXN_BYTES + 1]).is_none(), "larger than an entry may be");
     }
 }

@@ -1,38 +1,38 @@
-//! How a member whose log is empty begins.
+//! Bootstrap: how a member with an empty log starts.
 //!
-//! It asks all other masters that it knows of what they know, and goes on asking until it may decide. It knows of those in
-//! its configuration, of those that it once wrote down outside of its data directory ([`crate::register`]), and of those in
-//! the newest membership that it is told of.
+//! The member polls all other masters that it knows of until it can decide. It knows those in its configuration, those
+//! in the peers file outside its data directory ([`crate::peers_file`]), and those in the newest membership that a peer
+//! reports.
 //!
-//! - **Nobody has a log, and everybody answered**: the cluster is new. The first of the configured members initializes it,
-//!   with all of them and with a lineage of its own drawing ([`crate::lineage`]), so that what is formed twice by whatever
-//!   mistake never mixes. The others join in. A member that joined a cluster later never forms one: its list is another one.
-//!   Nor does one that has written down that its cluster was formed: those who hold the data are silent, or it is lost.
-//! - **Somebody has only the first entry, nobody more, and everybody answered**: the cluster is being formed right now; the
-//!   member joins in. A silent one might have more.
-//! - **Somebody has more**: a cluster exists, and this member is new in it or has lost its disk. Its vote and its entries
-//!   may have counted. So it waits until so many voters that have their data have answered that every majority has another
-//!   member among them, takes over the newest vote it hears (no deposed leader can then count on it), and neither votes nor
-//!   stands for election until it has caught up with a leader by a linearizable read. Entries that were committed with its
-//!   help are safe: whoever else holds them is needed for any majority meanwhile.
+//! - **All responded and none has a log**: the cluster is new. The first configured member initializes it with all of
+//!   them and a random lineage ([`crate::lineage`]), so that two clusters formed by mistake never mix. The others join.
+//!   A member that joined later never forms a cluster, because its member list differs. Nor does one whose peers file
+//!   shows that the cluster was formed before: the members with the data are unreachable, or the data is lost.
+//! - **All responded, some have the first entry and none has more**: the cluster is being formed, and the member joins.
+//!   An unreachable peer might have more.
+//! - **Some peer has more**: a cluster exists, and this member is new or has lost its disk. Its vote and its entries
+//!   may have counted. So it waits for responses from enough voters with data that every majority includes one of them,
+//!   adopts the newest vote among them (so no deposed leader can count on it), and neither votes nor campaigns until it
+//!   has caught up with a leader by a linearizable read. Entries committed with its help are safe: meanwhile every
+//!   majority needs another member that holds them.
 //!
-//! Which voters those are, the newest membership says that anybody who answered has in its log; of a joint one both halves.
-//! That is enough: a later membership would have been committed by a majority of this one, and one of that majority has
-//! answered, so it would have been heard of.
+//! The voters are those of the newest membership in any responder's log; both halves, if it is a joint one. That is
+//! sufficient: a later membership would have been committed by a majority of this one, and a member of that majority
+//! would have reported it.
 
-use crate::border::StoreError;
 use crate::config::StoreConfig;
+use crate::interface::StoreError;
 use crate::lineage;
-use crate::peers::{Identity, PeerError, Transport};
+use crate::peers::{PeerError, PeerIdentity, Transport};
+use crate::peers_file::SavedPeers;
 use crate::raft::types::{Member, Membership, Vote};
-use crate::register::Kept;
 use crate::rt;
 use futures::future::join_all;
 use openraft::vote::RaftLeaderId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What an empty member is to do.
+/// The bootstrap decision of a member with an empty log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Start {
     /// Initialize the cluster.
@@ -41,121 +41,123 @@ pub(crate) enum Start {
     Join(Option<Vote>),
     /// Catch up before voting, with this vote.
     Rejoin(Option<Vote>),
-    /// It was removed.
+    /// The member was removed, with the reason.
     Removed(String),
 }
 
-/// The answers of the others, by member id (`None`: no answer).
-pub(crate) type Answers = BTreeMap<u64, Option<Identity>>;
+/// Peer responses by member ID (`None`: no response).
+pub(crate) type Responses = BTreeMap<u64, Option<PeerIdentity>>;
 
-/// The newest membership that anybody has.
-fn newest(answers: &Answers) -> Option<&Membership> {
-    let all = answers.values().flatten().filter_map(|known| known.members.as_deref());
+/// Returns the newest membership that any peer reports.
+fn newest_membership(responses: &Responses) -> Option<&Membership> {
+    let all = responses.values().flatten().filter_map(|identity| identity.members.as_deref());
     all.filter(|members| members.log_id().is_some()).max_by_key(|members| *members.log_id())
 }
 
-/// What a member with an empty disk knows of its cluster before it asks.
-pub(crate) struct Known {
-    /// The masters in its configuration, but for itself.
+/// What a member with an empty disk knows about its cluster before contacting peers.
+pub(crate) struct BootstrapInfo {
+    /// The configured masters, except this one.
     configured: BTreeMap<u64, Member>,
-    /// They are those that form the cluster at its first start.
-    founds: bool,
-    /// What it has written down, and where.
-    kept: Option<(Kept, String)>,
+    /// Whether the configured masters are the cluster's founders.
+    is_founder: bool,
+    /// The contents and path of the peers file.
+    saved: Option<(SavedPeers, String)>,
 }
 
-impl Known {
-    /// Reads it.
+impl BootstrapInfo {
+    /// Reads the configuration and the peers file.
     ///
     /// # Errors
-    /// What was written down cannot be read.
+    ///
+    /// The peers file cannot be read.
     pub(crate) async fn read(config: &StoreConfig) -> Result<Self, StoreError> {
         let configured = config.members.iter().filter(|member| member.id != config.member);
         let configured = configured.map(|other| (other.id, other.into())).collect();
-        let kept = match config.register.clone() {
+        let saved = match config.peers_file.clone() {
             None => None,
             Some(register) => {
-                let (cluster, file) = (config.cluster_id.clone(), register.file());
+                let (cluster, file) = (config.cluster_id.clone(), register.path());
                 let read = rt::blocking(move || register.read(&cluster)).await.and_then(|read| read);
-                read.map_err(|error| StoreError::Storage(error.to_string()))?.map(|kept| (kept, file))
+                read.map_err(|error| StoreError::Storage(error.to_string()))?.map(|saved| (saved, file))
             }
         };
-        Ok(Self { configured, founds: !config.joined, kept })
+        Ok(Self { configured, is_founder: !config.joined, saved })
     }
 
-    /// Whom it asks, whatever it hears.
+    /// The peers to contact regardless of any response.
     fn others(&self, me: u64) -> BTreeMap<u64, Member> {
         let mut others = self.configured.clone();
-        // What was written down is newer.
-        others.extend(self.kept.iter().flat_map(|(kept, _)| kept.members()));
+        // The peers file is newer than the configuration.
+        others.extend(self.saved.iter().flat_map(|(saved, _)| saved.members()));
         others.remove(&me);
         others
     }
 
-    /// Whether it may form the cluster; `Err` says why not.
+    /// Whether this member may form the cluster; `Err` has the reason why not.
     fn may_form(&self) -> Result<(), String> {
-        match &self.kept {
+        match &self.saved {
             Some((_, file)) => Err(format!(
-                "this cluster was formed before, says {file}, and no master that answers has its data: start those that \
-                 have it, or restore a backup; to begin with nothing, remove that file on every master"
+                "{file} shows that this cluster was formed before, but no reachable master has its data: start the masters that have it, or restore a backup; to start an empty cluster, remove that file on every master"
             )),
-            None if self.founds => Ok(()),
-            None => Err("the other masters have no data: this one joined their cluster and cannot form it".into()),
+            None if self.is_founder => Ok(()),
+            None => {
+                Err("the other masters have no data, and this master joined later and cannot form the cluster".into())
+            }
         }
     }
 
-    /// Forgets what was written down if somebody has data of another lineage: the cluster was restored or recovered since.
-    /// True: it did, and others are to be asked.
-    fn catch_up(&mut self, answers: &Answers) -> bool {
-        let Some((kept, _)) = &self.kept else { return false };
-        let holding = |known: &&Identity| known.last_log.is_some();
-        let over = answers.values().flatten().filter(holding).any(|known| known.lineage != kept.lineage);
-        if over {
-            self.kept = None;
+    /// Ignores the peers file if a peer has data of another lineage, because the cluster has since been restored or
+    /// recovered. Returns `true` if so; the set of peers to contact then changes.
+    fn discard_stale_peers(&mut self, responses: &Responses) -> bool {
+        let Some((saved, _)) = &self.saved else { return false };
+        let has_data = |identity: &&PeerIdentity| identity.last_log.is_some();
+        let stale = responses.values().flatten().filter(has_data).any(|identity| identity.lineage != saved.lineage);
+        if stale {
+            self.saved = None;
         }
-        over
+        stale
     }
 }
 
-/// Decides for a member from the answers of the others and its own vote; `Err` says what is missing. `forms`: whether it may
-/// form the cluster, or why not.
+/// Decides from the peers' responses and the member's own vote. `Err` says what to wait for. `may_form` says whether
+/// this member may form the cluster, or why not.
 pub(crate) fn decide(
     me: u64,
-    forms: &Result<(), String>,
-    answers: &Answers,
-    own: Option<Vote>,
+    may_form: &Result<(), String>,
+    responses: &Responses,
+    own_vote: Option<Vote>,
 ) -> Result<Start, String> {
-    let all = answers.values().all(Option::is_some);
-    let answered = || answers.values().flatten();
-    let votes = answered().filter_map(|known| known.vote).chain(own);
+    let all_responded = responses.values().all(Option::is_some);
+    let responders = || responses.values().flatten();
+    let votes = responders().filter_map(|identity| identity.vote).chain(own_vote);
     let vote = votes.max_by_key(|vote| vote.leader_id.term()).map(uncommitted);
-    match answered().filter_map(|known| known.last_log).max() {
-        None if all || forms.is_err() => {
-            forms.clone()?;
-            match answers.keys().find(|id| **id < me) {
+    match responders().filter_map(|identity| identity.last_log).max() {
+        None if all_responded || may_form.is_err() => {
+            may_form.clone()?;
+            match responses.keys().find(|id| **id < me) {
                 None => Ok(Start::Initialize),
-                Some(first) => Err(format!("master {first} is to form the cluster")),
+                Some(first) => Err(format!("master {first} will form the cluster")),
             }
         }
-        None => Err("a new cluster is formed when all its masters answer".into()),
-        Some(0) if all && forms.is_ok() => Ok(Start::Join(vote)),
-        Some(0) => Err("a cluster that is being formed is joined when all its masters answer".into()),
+        None => Err("all masters must respond before a new cluster is formed".into()),
+        Some(0) if all_responded && may_form.is_ok() => Ok(Start::Join(vote)),
+        Some(0) => Err("all masters must respond before joining a cluster that is being formed".into()),
         Some(_) => {
-            let Some(members) = newest(answers) else {
+            let Some(members) = newest_membership(responses) else {
                 return Err("the other masters are starting".into());
             };
             if members.get_node(&me).is_none() {
-                return Err("this master is no member yet; `raftsman members add` makes it one".into());
+                return Err("this master is not a member yet; add it with `raftsman members add`".into());
             }
             for voters in members.get_joint_config() {
-                // Of each majority at least one that remembers; one that is empty too remembers nothing.
+                // Every majority must include a responder that has its data; one with an empty disk does not count.
                 let needed = voters.len() - (voters.len() / 2 + 1) + 1;
-                let remembers =
-                    |id: &&u64| answers.get(*id).and_then(Option::as_ref).is_some_and(|known| known.last_log.is_some());
-                if voters.iter().filter(remembers).count() < needed {
+                let has_data = |id: &&u64| {
+                    responses.get(*id).and_then(Option::as_ref).is_some_and(|identity| identity.last_log.is_some())
+                };
+                if voters.iter().filter(has_data).count() < needed {
                     return Err(format!(
-                        "{needed} other masters that vote and have their data must answer before this one, whose disk is \
-                         empty, takes part"
+                        "{needed} other voting masters with data must respond before this master, whose disk is empty, can join"
                     ));
                 }
             }
@@ -164,14 +166,13 @@ pub(crate) fn decide(
     }
 }
 
-/// The lineage of the data that there is; see [`crate::lineage`].
-fn lineage_of(answers: &Answers) -> Result<u64, String> {
-    let held = answers.values().flatten().filter(|known| known.last_log.is_some());
-    let lineages: BTreeSet<u64> = held.map(|known| known.lineage).collect();
+/// Returns the lineage of the existing data; see [`crate::lineage`].
+fn lineage_of(responses: &Responses) -> Result<u64, String> {
+    let with_data = responses.values().flatten().filter(|identity| identity.last_log.is_some());
+    let lineages: BTreeSet<u64> = with_data.map(|identity| identity.lineage).collect();
     match lineages.len() {
-        0 | 1 => Ok(lineages.first().copied().unwrap_or(lineage::FIRST)),
-        _ => Err("the cluster was restored or recovered, and some masters hold what was before: empty the data \
-                  directories of all but those that are to go on"
+        0 | 1 => Ok(lineages.first().copied().unwrap_or(lineage::INITIAL)),
+        _ => Err("the cluster was restored or recovered, and some masters still hold the old data: empty the data directories of all masters except those whose data should be kept"
             .into()),
     }
 }
@@ -181,55 +182,56 @@ fn uncommitted(mut vote: Vote) -> Vote {
     vote
 }
 
-/// The lineage of a cluster that this member forms. An attempt before this one, of which nothing is left but that, may have
-/// told it to others.
+/// Returns the lineage for a cluster that this member forms. Reuses that of an earlier attempt, which peers may already
+/// have seen.
 fn own_lineage(before: u64) -> u64 {
-    if before == lineage::FIRST { lineage::draw() } else { before }
+    if before == lineage::INITIAL { lineage::generate() } else { before }
 }
 
-/// Asks until a decision is possible; it comes with the lineage of the data that this member will get. `own`: what its data
-/// directory says of its lineage and its vote.
-pub(crate) async fn gather(
+/// Polls the peers until a decision is possible, and returns it with the lineage of the data that this member will get.
+/// `own` is the lineage and vote in its data directory.
+pub(crate) async fn discover(
     config: &StoreConfig,
-    mut known: Known,
+    mut info: BootstrapInfo,
     transport: &dyn Transport,
     own: (u64, Option<Vote>),
 ) -> (Start, u64) {
-    let mut said = String::new();
-    let mut others = known.others(config.member);
+    let mut last_message = String::new();
+    let mut others = info.others(config.member);
     loop {
-        let asked = others.iter().map(async |(id, node)| (*id, ask(transport, config.member, *id, node).await));
+        let requests =
+            others.iter().map(async |(id, node)| (*id, query_identity(transport, config.member, *id, node).await));
         let mut errors = Vec::new();
-        let mut answers = Answers::new();
-        for (id, answer) in join_all(asked).await {
-            if let Err((_, PeerError::Removed(why))) = &answer {
-                return (Start::Removed(why.clone()), lineage::FIRST);
+        let mut responses = Responses::new();
+        for (id, response) in join_all(requests).await {
+            if let Err((_, PeerError::Removed(reason))) = &response {
+                return (Start::Removed(reason.clone()), lineage::INITIAL);
             }
-            errors.extend(answer.as_ref().err().map(|(name, error)| format!("{name}: {error}")));
-            answers.insert(id, answer.ok());
+            errors.extend(response.as_ref().err().map(|(name, error)| format!("{name}: {error}")));
+            responses.insert(id, response.ok());
         }
-        let present = newest(&answers).into_iter().flat_map(|members| members.nodes());
-        let mut more = false;
-        for (id, node) in present.filter(|(id, _)| **id != config.member) {
-            more |= others.insert(*id, node.clone()).is_none_or(|before| before != *node);
+        let current = newest_membership(&responses).into_iter().flat_map(|members| members.nodes());
+        let mut changed = false;
+        for (id, node) in current.filter(|(id, _)| **id != config.member) {
+            changed |= others.insert(*id, node.clone()).is_none_or(|before| before != *node);
         }
-        if more {
+        if changed {
             continue;
         }
-        if known.catch_up(&answers) {
-            others = known.others(config.member);
+        if info.discard_stale_peers(&responses) {
+            others = info.others(config.member);
             continue;
         }
-        let lineage = lineage_of(&answers);
-        let start = lineage.clone().and_then(|_| decide(config.member, &known.may_form(), &answers, own.1));
+        let lineage = lineage_of(&responses);
+        let start = lineage.clone().and_then(|_| decide(config.member, &info.may_form(), &responses, own.1));
         match start.and_then(|start| Ok((start, lineage?))) {
             Ok((Start::Initialize, _)) => return (Start::Initialize, own_lineage(own.0)),
-            Ok(begin) => return begin,
+            Ok(decision) => return decision,
             Err(missing) => {
-                let now = format!("{missing}; {}", errors.join("; "));
-                if now != said {
-                    tracing::info!("waiting: {now}");
-                    said = now;
+                let message = format!("{missing}; {}", errors.join("; "));
+                if message != last_message {
+                    tracing::info!("waiting: {message}");
+                    last_message = message;
                 }
             }
         }
@@ -237,15 +239,15 @@ pub(crate) async fn gather(
     }
 }
 
-/// Asks one member; an error carries its name.
-pub(crate) async fn ask(
+/// Queries one peer's identity. An error includes the peer's name.
+pub(crate) async fn query_identity(
     transport: &dyn Transport,
     me: u64,
     id: u64,
     node: &Member,
-) -> Result<Identity, (String, PeerError)> {
-    let asked = async { transport.peer(id, node)?.identity(me, Duration::from_secs(1)).await };
-    asked.await.map_err(|error| (node.name.clone(), error))
+) -> Result<PeerIdentity, (String, PeerError)> {
+    let request = async { transport.peer(id, node)?.identity(me, Duration::from_secs(1)).await };
+    request.await.map_err(|error| (node.name.clone(), error))
 }
 
 #[cfg(test)]
@@ -255,11 +257,11 @@ mod tests {
     use openraft::Membership as Configuration;
     use std::sync::Arc;
 
-    fn empty() -> Option<Identity> {
-        Some(Identity { last_log: None, vote: None, members: None, lineage: lineage::FIRST })
+    fn empty() -> Option<PeerIdentity> {
+        Some(PeerIdentity { last_log: None, vote: None, members: None, lineage: lineage::INITIAL })
     }
 
-    /// A membership at a log index; `next`: on the way to these voters.
+    /// A membership at log index `index`; joint if `next` is not empty.
     fn members(index: u64, voters: &[u64], next: &[u64], learners: &[u64]) -> Arc<Membership> {
         let configs = [voters, next].into_iter().filter(|ids| !ids.is_empty());
         let configs: Vec<BTreeSet<u64>> = configs.map(|ids| ids.iter().copied().collect()).collect();
@@ -269,144 +271,150 @@ mod tests {
         Arc::new(Membership::new(Some(id), Configuration::new(configs, nodes).unwrap()))
     }
 
-    fn at(index: u64, term: u64, leader: u64, members: &Arc<Membership>) -> Option<Identity> {
+    fn at(index: u64, term: u64, leader: u64, members: &Arc<Membership>) -> Option<PeerIdentity> {
         let vote = Some(Vote::new_committed(term, leader));
-        Some(Identity { last_log: Some(index), vote, members: Some(members.clone()), lineage: lineage::FIRST })
+        Some(PeerIdentity { last_log: Some(index), vote, members: Some(members.clone()), lineage: lineage::INITIAL })
     }
 
     #[test]
-    fn data_of_two_lineages_is_nothing_to_begin_with() {
+    fn rejects_peers_with_two_lineages() {
         let alone = members(7, &[2], &[], &[1, 3]);
-        let of = |id: u64, lineage: u64| (id, at(9, 5, 1, &alone).map(|known| Identity { lineage, ..known }));
-        assert_eq!(lineage_of(&answers([of(2, 77), (3, empty()), (4, None)])), Ok(77));
-        assert!(lineage_of(&answers([of(2, 77), of(3, lineage::FIRST)])).unwrap_err().contains("empty the data"));
-        assert_eq!(lineage_of(&answers([(2, empty()), (3, empty())])), Ok(lineage::FIRST));
-        // A recovered cluster of one: it alone knows, and this one votes no more.
-        assert!(decide(1, &Ok(()), &answers([of(2, 77), (3, None)]), None).is_ok());
+        let of = |id: u64, lineage: u64| (id, at(9, 5, 1, &alone).map(|identity| PeerIdentity { lineage, ..identity }));
+        assert_eq!(lineage_of(&responses([of(2, 77), (3, empty()), (4, None)])), Ok(77));
+        assert!(lineage_of(&responses([of(2, 77), of(3, lineage::INITIAL)])).unwrap_err().contains("empty the data"));
+        assert_eq!(lineage_of(&responses([(2, empty()), (3, empty())])), Ok(lineage::INITIAL));
+        // A recovered cluster has a single voter, whose response is enough; this member is now a learner.
+        assert!(decide(1, &Ok(()), &responses([of(2, 77), (3, None)]), None).is_ok());
     }
 
-    fn answers(all: impl IntoIterator<Item = (u64, Option<Identity>)>) -> Answers {
+    fn responses(all: impl IntoIterator<Item = (u64, Option<PeerIdentity>)>) -> Responses {
         all.into_iter().collect()
     }
 
     #[test]
     fn a_cluster_is_initialized_only_when_all_others_are_empty() {
-        let decide = |all: Answers| decide(1, &Ok(()), &all, None);
-        assert_eq!(decide(answers([])), Ok(Start::Initialize));
-        assert_eq!(decide(answers([(2, empty()), (3, empty())])), Ok(Start::Initialize));
-        assert!(decide(answers([(2, empty()), (3, None)])).is_err());
-        assert!(decide(answers([(2, None), (3, None)])).is_err());
-        // Of several one does, so that there is one lineage.
-        let second = super::decide(2, &Ok(()), &answers([(1, empty()), (3, empty())]), None);
-        assert!(second.unwrap_err().contains("master 1 is to form"));
-        assert!(own_lineage(lineage::FIRST) != lineage::FIRST && own_lineage(7) == 7);
-        // One that joined later has another list than those that formed it.
-        assert!(super::decide(1, &no(), &answers([(2, empty()), (3, empty())]), None).is_err());
+        let decide = |all: Responses| decide(1, &Ok(()), &all, None);
+        assert_eq!(decide(responses([])), Ok(Start::Initialize));
+        assert_eq!(decide(responses([(2, empty()), (3, empty())])), Ok(Start::Initialize));
+        assert!(decide(responses([(2, empty()), (3, None)])).is_err());
+        assert!(decide(responses([(2, None), (3, None)])).is_err());
+        // Only one member initializes the cluster, so that there is one lineage.
+        let second = super::decide(2, &Ok(()), &responses([(1, empty()), (3, empty())]), None);
+        assert!(second.unwrap_err().contains("master 1 will form"));
+        assert!(own_lineage(lineage::INITIAL) != lineage::INITIAL && own_lineage(7) == 7);
+        // A member that joined later has a different member list than the founders.
+        assert!(super::decide(1, &may_not_form(), &responses([(2, empty()), (3, empty())]), None).is_err());
     }
 
-    fn no() -> Result<(), String> {
+    fn may_not_form() -> Result<(), String> {
         Err("it may not".into())
     }
 
-    /// A founder of masters 1 to 3 that has written down that these were members, with their lineage.
-    fn founder(kept: Option<(&[u64], u64)>) -> Known {
+    /// A founder of masters 1 to 3, whose peers file has these members and this lineage.
+    fn founder(saved: Option<(&[u64], u64)>) -> BootstrapInfo {
         let of = |ids: &[u64]| ids.iter().map(|id| (*id, Member::default())).collect();
-        let kept = kept.map(|(ids, lineage)| {
-            let master = |id: &u64| crate::register::Master {
+        let saved = saved.map(|(ids, lineage)| {
+            let master = |id: &u64| crate::peers_file::Master {
                 id: *id,
                 name: String::new(),
                 address: String::new(),
                 voter: true,
             };
-            (Kept { cluster_id: "c".into(), lineage, masters: ids.iter().map(master).collect() }, "FILE".to_owned())
+            (
+                SavedPeers { cluster_id: "c".into(), lineage, masters: ids.iter().map(master).collect() },
+                "FILE".to_owned(),
+            )
         });
-        Known { configured: of(&[2, 3]), founds: true, kept }
+        BootstrapInfo { configured: of(&[2, 3]), is_founder: true, saved }
     }
 
     #[test]
-    fn what_was_written_down_is_asked_and_forbids_to_form_the_cluster_again() {
+    fn peers_file_adds_peers_and_prevents_forming_again() {
         assert_eq!(founder(None).may_form(), Ok(()));
-        let mut known = founder(Some((&[1, 4, 5], 7)));
-        assert!(known.others(1).keys().eq([2, 3, 4, 5].iter()));
-        let nobody = answers([(2, empty()), (3, empty()), (4, empty()), (5, empty())]);
-        assert!(!known.catch_up(&nobody));
-        assert!(decide(1, &known.may_form(), &nobody, None).unwrap_err().contains("FILE"));
-        // Alone it has nobody to ask, and forms nothing either.
-        assert!(decide(1, &known.may_form(), &answers([]), None).unwrap_err().contains("restore a backup"));
-        // The masters that were replaced are gone; those that came have the data.
+        let mut info = founder(Some((&[1, 4, 5], 7)));
+        assert!(info.others(1).keys().eq([2, 3, 4, 5].iter()));
+        let all_empty = responses([(2, empty()), (3, empty()), (4, empty()), (5, empty())]);
+        assert!(!info.discard_stale_peers(&all_empty));
+        assert!(decide(1, &info.may_form(), &all_empty, None).unwrap_err().contains("FILE"));
+        // Without any peers it does not form a cluster either.
+        assert!(decide(1, &info.may_form(), &responses([]), None).unwrap_err().contains("restore a backup"));
+        // The replaced masters are gone; their replacements have the data.
         let now = members(9, &[1, 4, 5], &[], &[]);
-        let of = |id: u64| (id, at(20, 5, 4, &now).map(|known| Identity { lineage: 7, ..known }));
-        let all = answers([(2, None), (3, None), of(4), of(5)]);
-        assert!(!known.catch_up(&all));
-        assert_eq!(decide(1, &known.may_form(), &all, None), Ok(Start::Rejoin(Some(Vote::new(5, 4)))));
+        let of = |id: u64| (id, at(20, 5, 4, &now).map(|info| PeerIdentity { lineage: 7, ..info }));
+        let all = responses([(2, None), (3, None), of(4), of(5)]);
+        assert!(!info.discard_stale_peers(&all));
+        assert_eq!(decide(1, &info.may_form(), &all, None), Ok(Start::Rejoin(Some(Vote::new(5, 4)))));
     }
 
     #[test]
-    fn what_was_written_down_before_a_restore_counts_no_more() {
-        let mut known = founder(Some((&[1, 2, 3, 4], 7)));
-        let forming = Some(Identity { last_log: Some(0), vote: None, members: None, lineage: 8 });
+    fn peers_file_from_before_restore_is_ignored() {
+        let mut info = founder(Some((&[1, 2, 3, 4], 7)));
+        let forming = Some(PeerIdentity { last_log: Some(0), vote: None, members: None, lineage: 8 });
         // The fourth is gone for good, and not in the restored cluster.
-        assert!(known.catch_up(&answers([(2, forming.clone()), (3, empty()), (4, None)])));
-        assert!(known.others(1).keys().eq([2, 3].iter()));
-        let all = answers([(2, forming), (3, empty())]);
-        assert!(!known.catch_up(&all));
-        assert_eq!(decide(1, &known.may_form(), &all, None), Ok(Start::Join(None)));
+        assert!(info.discard_stale_peers(&responses([(2, forming.clone()), (3, empty()), (4, None)])));
+        assert!(info.others(1).keys().eq([2, 3].iter()));
+        let all = responses([(2, forming), (3, empty())]);
+        assert!(!info.discard_stale_peers(&all));
+        assert_eq!(decide(1, &info.may_form(), &all, None), Ok(Start::Join(None)));
     }
 
     #[test]
     fn a_cluster_that_exists_is_rejoined_with_the_newest_vote() {
         let three = members(0, &[1, 2, 3], &[], &[]);
-        let all = answers([(2, at(9, 5, 1, &three)), (3, at(12, 6, 2, &three))]);
+        let all = responses([(2, at(9, 5, 1, &three)), (3, at(12, 6, 2, &three))]);
         assert_eq!(decide(1, &Ok(()), &all, None), Ok(Start::Rejoin(Some(Vote::new(6, 2)))));
         assert_eq!(decide(1, &Ok(()), &all, Some(Vote::new(7, 3))), Ok(Start::Rejoin(Some(Vote::new(7, 3)))));
     }
 
     #[test]
     fn a_wiped_member_waits_for_enough_voters_of_the_newest_membership() {
-        let decide = |all: Answers| decide(1, &no(), &all, None).is_ok();
+        let decide = |all: Responses| decide(1, &may_not_form(), &all, None).is_ok();
         let three = members(0, &[1, 2, 3], &[], &[]);
-        let known = |at_three: &[u64]| {
-            answers((2..=5).map(|id| (id, at_three.contains(&id).then(|| at(9, 5, 1, &three)).flatten())))
+        let responses_from = |at_three: &[u64]| {
+            responses((2..=5).map(|id| (id, at_three.contains(&id).then(|| at(9, 5, 1, &three)).flatten())))
         };
-        // Of three: both others, because either alone may know of the newest majority.
-        assert!(!decide(known(&[2])));
-        assert!(!decide(answers([(2, at(9, 5, 1, &three)), (3, empty())])));
-        assert!(decide(known(&[2, 3])));
-        // Five by now, as one of them knows: three of the four.
+        // With three voters both others are needed, because the newest entry may be on either one only.
+        assert!(!decide(responses_from(&[2])));
+        assert!(!decide(responses([(2, at(9, 5, 1, &three)), (3, empty())])));
+        assert!(decide(responses_from(&[2, 3])));
+        // One peer knows that there are five voters now, so three of the other four are needed.
         let five = members(7, &[1, 2, 3, 4, 5], &[], &[]);
-        assert!(!decide(answers([(2, at(9, 5, 1, &three)), (3, at(9, 5, 1, &five)), (4, None), (5, None)])));
-        assert!(decide(answers([
+        assert!(!decide(responses([(2, at(9, 5, 1, &three)), (3, at(9, 5, 1, &five)), (4, None), (5, None)])));
+        assert!(decide(responses([
             (2, at(9, 5, 1, &three)),
             (3, at(9, 5, 1, &five)),
             (4, at(9, 5, 1, &five)),
             (5, None)
         ])));
-        // On the way from three to others: enough of both.
+        // A joint membership needs enough voters of both halves.
         let joint = members(8, &[1, 2, 3], &[1, 4, 5], &[]);
-        assert!(!decide(answers([
+        assert!(!decide(responses([
             (2, at(9, 5, 1, &joint)),
             (3, at(9, 5, 1, &joint)),
             (4, at(9, 5, 1, &joint)),
             (5, None)
         ])));
-        assert!(decide(answers((2..=5).map(|id| (id, at(9, 5, 1, &joint))))));
+        assert!(decide(responses((2..=5).map(|id| (id, at(9, 5, 1, &joint))))));
     }
 
     #[test]
-    fn a_new_learner_catches_up_and_a_stranger_waits() {
-        let learns = members(7, &[1, 2, 3], &[], &[4]);
-        let all = answers((1..=3).map(|id| (id, at(9, 5, 1, &learns))));
-        assert_eq!(decide(4, &no(), &all, None), Ok(Start::Rejoin(Some(Vote::new(5, 1)))));
-        assert!(decide(5, &no(), &all, None).unwrap_err().contains("members add"));
-        // Nor is one enough: it may not know what this one has become since.
-        assert!(decide(4, &no(), &answers([(1, at(9, 5, 1, &learns)), (2, None), (3, None)]), None).is_err());
+    fn new_learner_catches_up_and_non_member_waits() {
+        let with_learner = members(7, &[1, 2, 3], &[], &[4]);
+        let all = responses((1..=3).map(|id| (id, at(9, 5, 1, &with_learner))));
+        assert_eq!(decide(4, &may_not_form(), &all, None), Ok(Start::Rejoin(Some(Vote::new(5, 1)))));
+        assert!(decide(5, &may_not_form(), &all, None).unwrap_err().contains("members add"));
+        // One response is not enough: that peer may not know this member's current role.
+        assert!(
+            decide(4, &may_not_form(), &responses([(1, at(9, 5, 1, &with_learner)), (2, None), (3, None)]), None)
+                .is_err()
+        );
     }
 
     #[test]
     fn a_cluster_being_formed_is_joined_at_once() {
-        let forming = Some(Identity { last_log: Some(0), vote: None, members: None, lineage: lineage::FIRST });
-        assert_eq!(decide(1, &Ok(()), &answers([(2, forming.clone()), (3, empty())]), None), Ok(Start::Join(None)));
-        // The silent one may be all that is left of a majority that this member was part of.
-        assert!(decide(1, &Ok(()), &answers([(2, forming), (3, None)]), None).is_err());
+        let forming = Some(PeerIdentity { last_log: Some(0), vote: None, members: None, lineage: lineage::INITIAL });
+        assert_eq!(decide(1, &Ok(()), &responses([(2, forming.clone()), (3, empty())]), None), Ok(Start::Join(None)));
+        // The unreachable peer may be the only other member of a majority that included this one.
+        assert!(decide(1, &Ok(()), &responses([(2, forming), (3, None)]), None).is_err());
     }
 }

@@ -1,11 +1,11 @@
-//! What the parts of a running member share.
+//! State shared by the components of a running member.
 
 use crate::alarm::Alarm;
-use crate::border::{Health, LeaderChange, Leadership, Members, StoreError};
 use crate::config::StoreConfig;
+use crate::interface::{Health, LeaderChange, Leadership, Members, StoreError};
 use crate::member::{Admission, Forwarding, Lease, Origins, OwnWrites, ReadGate, Sizes};
 use crate::metrics::Metrics;
-use crate::peers::{Door, PeerError, Transport};
+use crate::peers::{PeerError, PeerHandler, Transport};
 use crate::raft::Published;
 use crate::raft::types::{Membership, Raft};
 use crate::rt::Instant;
@@ -15,22 +15,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
 
-/// Who leads whom, as Raft says here and now.
+/// The current term, leader and membership, as the local Raft node reports them.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Seen {
+pub(crate) struct RaftState {
     pub(crate) term: u64,
     pub(crate) leader: Option<u64>,
     pub(crate) members: Arc<Membership>,
 }
 
-/// See the module.
 pub(crate) struct Core {
     pub(crate) config: StoreConfig,
     pub(crate) raft: OnceLock<Raft>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) published: Arc<Published>,
-    pub(crate) door: Arc<Door>,
-    /// Begins with the first proposal.
+    pub(crate) peer_handler: Arc<PeerHandler>,
+    /// Initialized by the first proposal.
     pub(crate) origins: OnceCell<Origins>,
     pub(crate) proposals: Admission,
     pub(crate) writes: Arc<OwnWrites>,
@@ -41,18 +40,18 @@ pub(crate) struct Core {
     pub(crate) sizes: Mutex<Sizes>,
     /// See [`crate::RaftStore::keep_log_short`].
     pub(crate) short_log: AtomicBool,
-    pub(crate) seen: watch::Sender<Seen>,
-    /// The last change of the leader, and when it was seen.
+    pub(crate) raft_state: watch::Sender<RaftState>,
+    /// The last leader change, and when it was observed.
     pub(crate) leader_change: Mutex<Option<(LeaderChange, Instant)>>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) health: watch::Sender<Health>,
-    /// Raised by storage that failed.
+    /// Raised on a storage failure.
     pub(crate) alarm: Alarm,
-    /// Why this member serves no more.
+    /// Why this member has stopped serving.
     pub(crate) ended: watch::Sender<Option<StoreError>>,
-    /// One change of the members at a time.
-    pub(crate) changes: tokio::sync::Mutex<()>,
-    /// The members, for other rooms.
+    /// Serializes membership changes.
+    pub(crate) membership_lock: tokio::sync::Mutex<()>,
+    /// The members, published for other crates.
     pub(crate) members: watch::Sender<Arc<Members>>,
     last_read: Mutex<Option<Instant>>,
 }
@@ -63,7 +62,7 @@ impl Core {
         config: StoreConfig,
         transport: Arc<dyn Transport>,
         published: Arc<Published>,
-        door: Arc<Door>,
+        peer_handler: Arc<PeerHandler>,
         reads: ReadGate,
         alarm: Alarm,
         forwarding: Forwarding,
@@ -74,11 +73,11 @@ impl Core {
             alarm,
             proposals: Admission::new(config.max_proposals, config.max_proposal_bytes),
             config,
-            writes: door.writes(),
+            writes: peer_handler.writes(),
             raft: OnceLock::new(),
             transport,
             published,
-            door,
+            peer_handler,
             origins: OnceCell::new(),
             forwarding,
             reads,
@@ -86,82 +85,83 @@ impl Core {
             metrics,
             sizes: Mutex::default(),
             short_log: AtomicBool::new(false),
-            seen: watch::Sender::new(Seen::default()),
+            raft_state: watch::Sender::new(RaftState::default()),
             leader_change: Mutex::default(),
             leadership: watch::Sender::new(Leadership::default()),
             health: watch::Sender::new(Health { ready: false, reason: "starting".into() }),
             ended: watch::Sender::new(None),
-            changes: tokio::sync::Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
             members: watch::Sender::new(Arc::default()),
             last_read: Mutex::new(None),
         }
     }
 
     pub(crate) fn raft(&self) -> Result<&Raft, StoreError> {
-        self.check()?;
+        self.check_running()?;
         self.raft.get().ok_or_else(|| StoreError::NoLeader("this member is starting".into()))
     }
 
-    /// An error once this member serves no more.
-    pub(crate) fn check(&self) -> Result<(), StoreError> {
+    /// Fails once this member has stopped serving.
+    pub(crate) fn check_running(&self) -> Result<(), StoreError> {
         self.ended.borrow().clone().map_or(Ok(()), Err)
     }
 
-    /// An error, too, while whatever is asked of this member would wait for its disk. It does not wait for that of a leader.
+    /// Also fails while the local disk is stalled, because requests would wait for it. Requests to a leader do not wait
+    /// for its disk.
     pub(crate) fn check_disk(&self) -> Result<(), StoreError> {
-        self.check()?;
-        let leads = self.seen.borrow().leader == Some(self.config.member);
-        if self.door.is_stalled() && !leads { Err(StoreError::Stalled) } else { Ok(()) }
+        self.check_running()?;
+        let is_leader = self.raft_state.borrow().leader == Some(self.config.member);
+        if self.peer_handler.is_stalled() && !is_leader { Err(StoreError::Stalled) } else { Ok(()) }
     }
 
-    /// Ends service with an error; the first one stays.
+    /// Stops serving with an error. Only the first error is kept.
     pub(crate) fn end(&self, error: StoreError) {
-        // Raft learns of failed storage too; what failed knows it best.
+        // Raft reports storage failures too, but the alarm has the more precise reason.
         let error = match (error, self.alarm.reason()) {
             (StoreError::Storage(_), Some(reason)) => StoreError::Storage(reason),
             (error, _) => error,
         };
-        let first = self.ended.send_if_modified(|ended| {
-            let first = ended.is_none();
-            if first {
+        let is_first = self.ended.send_if_modified(|ended| {
+            let is_first = ended.is_none();
+            if is_first {
                 *ended = Some(error.clone());
             }
-            first
+            is_first
         });
-        if !first {
+        if !is_first {
             return;
         }
         self.leadership.send_if_modified(|leadership| leadership.leading.take().is_some());
         self.health.send_replace(Health { ready: false, reason: error.to_string() });
     }
 
-    /// Hears of this member's removal in whatever another one answers.
-    pub(crate) fn notice(&self, error: &PeerError) {
-        if let PeerError::Removed(why) = error {
-            self.removed(why);
+    /// Stops serving if a peer's error says that this member was removed.
+    pub(crate) fn handle_peer_error(&self, error: &PeerError) {
+        if let PeerError::Removed(reason) = error {
+            self.mark_removed(reason);
         }
     }
 
-    /// The others say that this member was removed: it serves no more, and leaves them alone.
-    pub(crate) fn removed(&self, why: &str) {
+    /// Handles this member's removal: stops serving, and stops campaigning so as not to disturb the cluster.
+    pub(crate) fn mark_removed(&self, reason: &str) {
         if let Some(raft) = self.raft.get() {
             raft.runtime_config().elect(false);
         }
-        self.end(StoreError::Removed(why.to_owned()));
+        self.end(StoreError::Removed(reason.to_owned()));
     }
 
-    /// A linearizable read has just succeeded.
-    pub(crate) fn note_read(&self) {
+    /// Records a successful linearizable read.
+    pub(crate) fn record_read(&self) {
         *self.last_read.lock() = Some(Instant::now());
     }
 
-    /// Since the last linearizable read; `None` before the first.
-    pub(crate) fn since_read(&self) -> Option<Duration> {
+    /// Time since the last linearizable read; `None` before the first.
+    pub(crate) fn since_last_read(&self) -> Option<Duration> {
         self.last_read.lock().map(|at| at.elapsed())
     }
 
-    /// Waits until effects of a log index are published here.
-    pub(crate) async fn applied(&self, index: u64) -> Result<(), StoreError> {
+    /// Waits until the entry at `index` is applied and published locally.
+    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), StoreError> {
         if self.published.applied.index() >= Some(index) {
             return Ok(());
         }
@@ -169,7 +169,7 @@ impl Core {
         tokio::select! {
             biased;
             () = self.published.applied.wait(index) => Ok(()),
-            _ = ended.wait_for(Option::is_some) => self.check(),
+            _ = ended.wait_for(Option::is_some) => self.check_running(),
         }
     }
 }

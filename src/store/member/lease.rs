@@ -1,105 +1,108 @@
-//! Reads without a round to the others, while the leader's lease lasts.
+//! Lease reads: linearizable reads without a quorum round trip while the leader's lease lasts.
 //!
-//! # Why they are safe
+//! # Safety argument
 //!
-//! A member that takes anything from a leader refuses votes, and does not stand itself, until its own clock has gone on
-//! by the lease ([`Timing::lease`]). So when a quorum has acknowledged what a leader sent at `t`, nobody else is elected
-//! before `t` plus the lease on the fastest of their clocks. The leader trusts that for three quarters of the lease, on
-//! its own clock, from the time of *sending*; less an eighth, as it may take that time to be later ([`Timing::redating`]).
+//! A member that accepts anything from a leader refuses votes, and does not campaign, for the lease duration on its own
+//! clock ([`Timing::lease`]). So once a quorum has acknowledged what a leader sent at `t`, no other leader is elected
+//! before `t` plus the lease on the fastest of their clocks. The leader trusts this for three quarters of the lease on
+//! its own clock, counted from *sending*, minus an eighth because it may overestimate the send time
+//! ([`Timing::max_redating`]).
 //!
-//! What is assumed: monotonic clocks of two masters differ in speed by less than a quarter (crystals differ by less than a
-//! thousandth), and a master's clock goes on while the master does not run. A process that is stopped, a busy processor or
-//! a frozen container keep that; a *machine* that is suspended does not, which is why a jump of the boot clock against
-//! the monotonic one ends the use of leases here for as long as they last. A virtual machine whose hypervisor stops its
-//! clocks unseen, or that is resumed from a saved state, breaks the assumption: switch leases off there
+//! Assumptions: the monotonic clocks of two masters differ in speed by less than a quarter (crystals differ by less
+//! than a thousandth), and a master's clock keeps running while the master does not. That holds for a stopped process,
+//! a busy CPU or a frozen container, but not for a suspended *machine*. A jump of the boot clock against the monotonic
+//! clock therefore disables lease reads until existing leases have expired. A virtual machine whose hypervisor stops
+//! its clocks undetectably, or that is resumed from a saved state, breaks the assumption: disable lease reads there
 //! ([`crate::StoreConfig::lease_reads`]; `timing.leaseReads` in a host's configuration).
 //!
-//! What would break it and is prevented: a member that restarts forgets whom it gave its lease, so it neither votes nor
-//! stands for that long ([`crate::RaftStore`]); a transfer of leadership elects at once, so the term's lease is void before
-//! the transfer is sent ([`Lease::void`]).
+//! Two further hazards are prevented. A restarted member forgets to whom it granted a lease, so it neither votes nor
+//! campaigns for the lease duration ([`crate::RaftStore`]). A leadership transfer causes an immediate election, so the
+//! term's lease is revoked before the transfer is sent ([`Lease::revoke`]).
 
 use crate::raft::config::Timing;
 use crate::raft::types::Raft;
-use crate::rt::{Instant, suspended};
+use crate::rt::{Instant, suspended_time};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::vote::RaftLeaderId;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Clocks may seem to jump by so much between two looks at both of them.
-const JITTER: Duration = Duration::from_millis(5);
+/// Apparent clock jump that is tolerated, because the two clocks are not read at the same instant.
+const CLOCK_JITTER_TOLERANCE: Duration = Duration::from_millis(5);
 
-/// What this member knows of its own lease.
+/// The leader's view of its own lease.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    /// How long it is trusted after a quorum acknowledged; `None`: never.
-    trusted: Option<Duration>,
-    /// The term after that in which this process leads and has applied an entry of its own; 0: it does not.
+    /// How long the lease is valid after a quorum acknowledgement; `None` if lease reads are disabled.
+    valid_for: Option<Duration>,
+    /// One more than the term in which this process leads and has applied its own entry; 0 if there is none.
     established: AtomicU64,
-    /// The term after the newest whose leadership was offered to another member.
-    void_below: AtomicU64,
+    /// One more than the newest term in which a leadership transfer was started.
+    revoked_below: AtomicU64,
     clocks: Mutex<Clocks>,
 }
 
 #[derive(Debug)]
 struct Clocks {
-    /// The boot clock less the monotonic one.
+    /// The boot clock minus the monotonic clock.
     suspended: Duration,
-    /// Not trusted before this.
-    after: Option<Instant>,
+    /// The lease is not trusted before this time.
+    distrust_until: Option<Instant>,
 }
 
 impl Lease {
     pub(crate) fn new(timing: Timing, enabled: bool) -> Self {
         Self {
-            trusted: enabled.then(|| timing.lease() * 3 / 4 - timing.redating()),
+            valid_for: enabled.then(|| timing.lease() * 3 / 4 - timing.max_redating()),
             established: AtomicU64::new(0),
-            void_below: AtomicU64::new(0),
-            clocks: Mutex::new(Clocks { suspended: suspended(), after: None }),
+            revoked_below: AtomicU64::new(0),
+            clocks: Mutex::new(Clocks { suspended: suspended_time(), distrust_until: None }),
         }
     }
 
-    /// This process leads in a term and has applied an entry of its own in it: what others had acknowledged before is
-    /// applied here, and what it acknowledges itself is applied first.
+    /// Records that this process leads in `term` and has applied its own entry in it. Writes that earlier leaders
+    /// acknowledged are then applied here, and its own are applied before it acknowledges them.
     pub(crate) fn establish(&self, term: Option<u64>) {
         self.established.store(term.map_or(0, |term| term + 1), Ordering::Release);
     }
 
-    /// Leadership of this term is offered to another member.
-    pub(crate) fn void(&self, term: u64) {
-        self.void_below.fetch_max(term + 1, Ordering::AcqRel);
+    /// Revokes the lease of `term`, before a leadership transfer.
+    pub(crate) fn revoke(&self, term: u64) {
+        self.revoked_below.fetch_max(term + 1, Ordering::AcqRel);
     }
 
-    /// This member leads, and nobody else: what is applied here holds everything that was acknowledged anywhere.
-    pub(crate) fn held(&self, raft: &Raft) -> bool {
-        let Some(trusted) = self.trusted else { return false };
+    /// Whether this member is certainly the only leader, so that its applied state includes every acknowledged write.
+    pub(crate) fn is_held(&self, raft: &Raft) -> bool {
+        let Some(valid_for) = self.valid_for else { return false };
         let Some(term) = self.established.load(Ordering::Acquire).checked_sub(1) else { return false };
-        if term < self.void_below.load(Ordering::Acquire) {
+        if term < self.revoked_below.load(Ordering::Acquire) {
             return false;
         }
         let now = Instant::now();
         let metrics = raft.metrics();
         let acknowledged = {
             let metrics = metrics.borrow_watched();
-            // All of one moment: a leadership that was lost and won again is another term.
-            let leads = metrics.current_term == term && metrics.vote.leader_id.term() == term && metrics.vote.committed;
-            let ours = metrics.current_leader == Some(metrics.id);
-            metrics.last_quorum_acked.filter(|_| leads && ours).map(|at| *at)
+            // Use one snapshot of the metrics: leadership that was lost and regained has another term.
+            let in_term =
+                metrics.current_term == term && metrics.vote.leader_id.term() == term && metrics.vote.committed;
+            let is_leader = metrics.current_leader == Some(metrics.id);
+            metrics.last_quorum_acked.filter(|_| in_term && is_leader).map(|at| *at)
         };
-        acknowledged.is_some_and(|at| now < at + trusted) && self.clocks.lock().steady(suspended(), now, trusted)
+        acknowledged.is_some_and(|at| now < at + valid_for)
+            && self.clocks.lock().is_steady(suspended_time(), now, valid_for)
     }
 }
 
 impl Clocks {
-    /// Nothing was suspended of late.
-    fn steady(&mut self, suspended: Duration, now: Instant, trusted: Duration) -> bool {
-        if suspended.abs_diff(self.suspended) > JITTER {
-            tracing::warn!("this machine was suspended: reads ask the other masters for a while");
-            // What was acknowledged before it may be older than it seems.
-            *self = Self { suspended, after: Some(now + trusted * 2) };
+    /// Whether the machine has not been suspended recently.
+    fn is_steady(&mut self, suspended: Duration, now: Instant, valid_for: Duration) -> bool {
+        if suspended.abs_diff(self.suspended) > CLOCK_JITTER_TOLERANCE {
+            tracing::warn!("machine suspension detected; lease reads are temporarily disabled");
+            // Acknowledgements from before the suspension may be older than they appear.
+            *self = Self { suspended, distrust_until: Some(now + valid_for * 2) };
         }
-        self.after.is_none_or(|after| now >= after)
+        self.distrust_until.is_none_or(|distrust_until| now >= distrust_until)
     }
 }
 
@@ -108,12 +111,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_suspension_is_distrusted_for_a_while() {
+    fn suspension_disables_lease_temporarily() {
         let start = Instant::now();
-        let trusted = Duration::from_millis(120);
-        let mut clocks = Clocks { suspended: Duration::from_secs(9), after: None };
+        let valid_for = Duration::from_millis(120);
+        let mut clocks = Clocks { suspended: Duration::from_secs(9), distrust_until: None };
         let steady = |clocks: &mut Clocks, suspended: u64, at: u64| {
-            clocks.steady(Duration::from_millis(suspended), start + Duration::from_millis(at), trusted)
+            clocks.is_steady(Duration::from_millis(suspended), start + Duration::from_millis(at), valid_for)
         };
         assert!(steady(&mut clocks, 9_003, 0));
         assert!(!steady(&mut clocks, 9_200, 10));

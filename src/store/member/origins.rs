@@ -1,4 +1,4 @@
-//! Numbers for this process's proposals, so that a repeated one is recognised.
+//! Sequence numbers for this process's proposals, so that retries are deduplicated.
 
 use parking_lot::Mutex;
 use raftsman_state::Origin;
@@ -8,33 +8,34 @@ use std::collections::BTreeSet;
 pub(crate) struct Origins {
     member: u64,
     session: u64,
-    open: Mutex<Open>,
+    in_flight: Mutex<InFlight>,
 }
 
 #[derive(Default)]
-struct Open {
+struct InFlight {
     next: u64,
     sequences: BTreeSet<u64>,
 }
 
-/// An origin in use; dropped when its outcome is known or no longer asked for.
+/// An origin in use; dropped when its outcome is known or no longer needed.
 pub(crate) struct Ticket<'a> {
     origins: &'a Origins,
     pub(crate) origin: Origin,
 }
 
 impl Origins {
-    /// `session` is above that of every earlier process of this member: the index of a log entry that this one proposed.
+    /// `session` must exceed that of every earlier process of this member. It is the index of a log entry that this
+    /// process proposed.
     pub(crate) fn new(member: u64, session: u64) -> Self {
-        Self { member, session, open: Mutex::default() }
+        Self { member, session, in_flight: Mutex::default() }
     }
 
     pub(crate) fn begin(&self) -> Ticket<'_> {
-        let mut open = self.open.lock();
-        let sequence = open.next;
-        open.next += 1;
-        open.sequences.insert(sequence);
-        let low_water = open.sequences.first().copied().unwrap_or(sequence);
+        let mut in_flight = self.in_flight.lock();
+        let sequence = in_flight.next;
+        in_flight.next += 1;
+        in_flight.sequences.insert(sequence);
+        let low_water = in_flight.sequences.first().copied().unwrap_or(sequence);
         let origin = Origin { member: self.member, session: self.session, sequence, low_water };
         Ticket { origins: self, origin }
     }
@@ -42,7 +43,7 @@ impl Origins {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.origins.open.lock().sequences.remove(&self.origin.sequence);
+        self.origins.in_flight.lock().sequences.remove(&self.origin.sequence);
     }
 }
 
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_low_water_mark_stays_below_what_is_open() {
+    fn low_water_mark_is_oldest_sequence_in_flight() {
         let origins = Origins::new(1, 7);
         let first = origins.begin();
         let second = origins.begin();

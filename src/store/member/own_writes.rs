@@ -1,57 +1,57 @@
-//! The writes that clients have given this member, counted, so that it can be removed without leaving one in the dark.
+//! Tracks this member's in-flight client writes, so that it can be drained before removal and no write has an unknown
+//! outcome.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct OwnWrites {
-    under_way: AtomicUsize,
-    /// Log index of the record of a removal that this member was told of; 0: none.
-    drains: AtomicU64,
-    none_left: Notify,
+    in_flight: AtomicUsize,
+    /// Log index of the removal record that this member is draining for; 0 if none.
+    removal_index: AtomicU64,
+    idle: Notify,
 }
 
-/// One write, until it is dropped.
+/// Guard for one in-flight write.
 #[derive(Debug)]
 pub(crate) struct OwnWrite<'a>(&'a OwnWrites);
 
 impl OwnWrites {
-    /// Takes a write; `Err`: this member takes no more, for the removal recorded at this log index.
+    /// Starts a write. Fails with the log index of the removal record if this member is draining.
     pub(crate) fn begin(&self) -> Result<OwnWrite<'_>, u64> {
-        // Counted first: a drain that begins now waits for it, or it sees the drain.
-        self.under_way.fetch_add(1, Ordering::SeqCst);
+        // Count first, so that either a concurrent drain waits for this write or this write sees the drain.
+        self.in_flight.fetch_add(1, Ordering::SeqCst);
         let write = OwnWrite(self);
-        match self.drains.load(Ordering::SeqCst) {
+        match self.removal_index.load(Ordering::SeqCst) {
             0 => Ok(write),
-            recorded => Err(recorded),
+            index => Err(index),
         }
     }
 
-    /// Takes no more writes from now on, for the removal recorded at this log index; returns when none is under way.
-    pub(crate) async fn drain(&self, recorded: u64) {
-        self.drains.store(recorded, Ordering::SeqCst);
+    /// Stops accepting writes, for the removal recorded at `index`, and waits until none is in flight.
+    pub(crate) async fn drain(&self, index: u64) {
+        self.removal_index.store(index, Ordering::SeqCst);
         loop {
-            let none_left = self.none_left.notified();
-            tokio::pin!(none_left);
-            none_left.as_mut().enable();
-            if self.under_way.load(Ordering::SeqCst) == 0 {
+            let idle = self.idle.notified();
+            tokio::pin!(idle);
+            idle.as_mut().enable();
+            if self.in_flight.load(Ordering::SeqCst) == 0 {
                 return;
             }
-            none_left.await;
+            idle.await;
         }
     }
 
-    /// Takes writes again, unless a later removal was begun: that one was given up.
-    pub(crate) fn resume(&self, recorded: u64) {
-        let _ = self.drains.compare_exchange(recorded, 0, Ordering::SeqCst, Ordering::SeqCst);
+    /// Accepts writes again after the removal at `index` was abandoned, unless a later removal has begun.
+    pub(crate) fn resume(&self, index: u64) {
+        let _ = self.removal_index.compare_exchange(index, 0, Ordering::SeqCst, Ordering::SeqCst);
     }
 }
 
 impl Drop for OwnWrite<'_> {
     fn drop(&mut self) {
-        if self.0.under_way.fetch_sub(1, Ordering::SeqCst) == 1 {
-            self.0.none_left.notify_waiters();
+        if self.0.in_flight.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.0.idle.notify_waiters();
         }
     }
 }
@@ -63,18 +63,18 @@ mod tests {
     use futures::FutureExt;
 
     #[test]
-    fn a_drain_takes_no_more_and_waits_for_what_is_under_way() {
+    fn drain_rejects_new_writes_and_waits_for_those_in_flight() {
         let writes = OwnWrites::default();
         let (one, two) = (writes.begin().unwrap(), writes.begin().unwrap());
         let mut drained = Box::pin(writes.drain(7));
         assert!(drained.as_mut().now_or_never().is_none());
-        assert_eq!(writes.begin().err(), Some(7), "one more was taken");
+        assert_eq!(writes.begin().err(), Some(7), "a write was accepted while draining");
         drop(one);
-        assert!(drained.as_mut().now_or_never().is_none(), "one is still under way");
+        assert!(drained.as_mut().now_or_never().is_none(), "a write is still in flight");
         drop(two);
         assert!(drained.as_mut().now_or_never().is_some());
         writes.resume(5);
-        assert_eq!(writes.begin().err(), Some(7), "an earlier removal was given up, not this one");
+        assert_eq!(writes.begin().err(), Some(7), "resuming an earlier removal must not end this drain");
         writes.resume(7);
         assert!(writes.begin().is_ok());
     }

@@ -1,15 +1,15 @@
-//! The priority of threads on which much depends.
+//! Scheduling priority for latency-critical threads.
 
-/// Above everything ordinary of the same session or service, below what belongs to the system.
+/// Above normal threads of the same session or service, below system threads.
 const NICE: i32 = -10;
 
-/// Gives the calling thread more of a busy processor, where this process may; otherwise it stays as it is.
+/// Raises the calling thread's CPU priority, if the process is permitted to.
 ///
-/// For threads that carry signs of life, and for nothing that works long. A kernel that groups by session or control group
-/// weighs it only within the group: elections need more than that now and then ([`super::pace`]).
+/// Only for threads that carry heartbeats, not for long-running work. A kernel that groups by session or cgroup applies
+/// the priority only within the group, which is sometimes not enough to avoid elections ([`super::watchdog`]).
 pub fn raise_priority() {
-    // On Linux the calling thread alone: setpriority(2), notes.
+    // On Linux this affects only the calling thread; see the notes in setpriority(2).
     if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        tracing::debug!(%error, "this thread keeps its ordinary priority");
+        tracing::debug!(%error, "failed to raise the thread priority");
     }
 }

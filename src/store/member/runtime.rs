@@ -1,7 +1,7 @@
-//! The thread on which Raft runs, alone.
+//! The dedicated thread that runs Raft.
 
-use crate::member::pace::{self, Pulse};
 use crate::member::raise_priority;
+use crate::member::watchdog::{self, Pulse};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
@@ -9,14 +9,15 @@ use std::thread::JoinHandle;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// A single-threaded runtime on its own thread: few hops, and nothing of other rooms can hold up a heartbeat.
+/// A single-threaded runtime on its own thread, so that there are few thread hops and no other component can delay a
+/// heartbeat.
 pub(crate) struct RaftThread {
     handle: Handle,
     stop: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
 }
 
 impl RaftThread {
-    /// `urgent`: see [`crate::StoreConfig::urgent`].
+    /// `urgent`: see [`crate::StoreConfig::set_thread_priority`].
     pub(crate) fn start(urgent: fn(i32, bool)) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().thread_name("raft").build()?;
         let handle = runtime.handle().clone();
@@ -24,14 +25,15 @@ impl RaftThread {
         let thread = std::thread::Builder::new().name("raft".into()).spawn(move || {
             raise_priority();
             let this = rustix::thread::gettid().as_raw_nonzero().get();
-            // Before it was ever urgent, too: it is to wait until others pause, and then do what has gathered.
+            // Set the unboosted policy from the start: the thread should wait until others yield, then process what has
+            // accumulated.
             urgent(this, false);
             let pulse = Pulse::new();
-            if let Err(error) = pace::guard(this, Arc::downgrade(&pulse), urgent) {
-                tracing::warn!(%error, "nothing looks after the Raft thread: a busy machine may cost the leadership");
+            if let Err(error) = watchdog::spawn_watchdog(this, Arc::downgrade(&pulse), urgent) {
+                tracing::warn!(%error, "failed to start the Raft thread watchdog; a busy machine may cause leader changes");
             }
             runtime.spawn(pulse.beat());
-            // Either a word or the sender's end: both stop it.
+            // Stops on a message or when the sender is dropped.
             let _ = runtime.block_on(stopped);
             drop(runtime);
         })?;
@@ -42,7 +44,7 @@ impl RaftThread {
         &self.handle
     }
 
-    /// What ends all its tasks where they are, and blocks until the thread has ended.
+    /// Returns a function that cancels all tasks and blocks until the thread has exited.
     pub(crate) fn stop(&self) -> impl FnOnce() + Send + 'static {
         let taken = self.stop.lock().take();
         move || {

@@ -1,12 +1,12 @@
-//! What a member's files take.
+//! Disk usage of a member's files.
 
 use crate::files::Tree;
 use std::io;
 
-/// The directories of its data; the first is the log's.
+/// The data subdirectories; the log comes first.
 const DIRECTORIES: [&str; 4] = ["log", "state", "snapshots", "incoming"];
 
-/// Bytes by directory, as they were last measured: who asks for figures must not wait for a disk.
+/// Bytes per directory as last measured, so that serving metrics never waits for the disk.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sizes([u64; DIRECTORIES.len()]);
 
@@ -14,7 +14,7 @@ impl Sizes {
     pub(crate) fn measure(tree: &dyn Tree) -> io::Result<Self> {
         let mut sizes = Self::default();
         for (size, name) in sizes.0.iter_mut().zip(DIRECTORIES) {
-            *size = tree.bytes(name)?;
+            *size = tree.total_bytes(name)?;
         }
         Ok(sizes)
     }

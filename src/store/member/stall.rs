@@ -1,7 +1,7 @@
-//! A disk that hangs: no error comes, and no answer either.
+//! Detects a stalled disk: one that neither completes nor fails an operation.
 //!
-//! A leader goes on without its own disk as long as the others follow, but its vote is worth nothing. So it gives the leadership
-//! away, takes nothing more if nobody has it then, and in the end its member gives up as if the disk had failed.
+//! A leader can continue without its own disk while the followers keep up, but its vote is then worthless. So it
+//! transfers leadership, rejects requests if no member takes over, and finally stops as if the disk had failed.
 
 use crate::member::Core;
 use crate::rt;
@@ -9,71 +9,75 @@ use std::io;
 use std::sync::Weak;
 use std::time::Duration;
 
-/// How often the log's writer is looked at. Time is counted in looks: a process that was stopped meanwhile waited for nothing.
-const LOOK: Duration = Duration::from_millis(250);
+/// Interval of the checks. Time is counted in checks, so a period in which the process was stopped does not count as a
+/// stall.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// After so many looks at which nothing had been done the member is not ready, and does not lead if another one can: 5 s.
-const STALLED: u32 = 20;
+/// After this many checks without progress (5 s), the member is not ready and transfers leadership if it can.
+const STALLED_CHECKS: u32 = 20;
 
-/// After so many looks nobody has taken the leadership over, and what it is given would only wait: 10 s.
-const STUCK: u32 = 2 * STALLED;
+/// After this many checks (10 s), no member has taken over, and requests are rejected instead of waiting.
+const STUCK_CHECKS: u32 = 2 * STALLED_CHECKS;
 
-/// After so many looks the disk is given up: a minute.
-const HUNG: u32 = 240;
+/// After this many checks (one minute), the disk counts as failed.
+const HUNG_CHECKS: u32 = 240;
 
-/// For how long one operation has taken.
+/// Tracks how long the current disk operation has taken.
 #[derive(Debug, Default)]
-struct Stall {
-    made: Option<u64>,
-    looks: u32,
+struct StallDetector {
+    progress: Option<u64>,
+    checks: u32,
 }
 
-impl Stall {
-    /// While something is being written, the progress made so far.
-    fn look(&mut self, made: Option<u64>) {
-        self.looks = if made.is_some() && made == self.made { self.looks + 1 } else { 0 };
-        self.made = made;
+impl StallDetector {
+    /// `progress` is the operation counter while a write is in progress, otherwise `None`.
+    fn check(&mut self, progress: Option<u64>) {
+        self.checks = if progress.is_some() && progress == self.progress { self.checks + 1 } else { 0 };
+        self.progress = progress;
     }
 
-    fn stalled(&self) -> bool {
-        self.looks >= STALLED
+    fn is_stalled(&self) -> bool {
+        self.checks >= STALLED_CHECKS
     }
 
-    /// Once in a while as long as it is stalled.
-    fn hands_over(&self) -> bool {
-        self.stalled() && self.looks.is_multiple_of(STALLED)
+    /// True periodically while the disk is stalled.
+    fn should_transfer(&self) -> bool {
+        self.is_stalled() && self.checks.is_multiple_of(STALLED_CHECKS)
     }
 
-    fn stuck(&self) -> bool {
-        self.looks >= STUCK
+    fn is_stuck(&self) -> bool {
+        self.checks >= STUCK_CHECKS
     }
 
-    fn hung(&self) -> bool {
-        self.looks >= HUNG
+    fn is_hung(&self) -> bool {
+        self.checks >= HUNG_CHECKS
     }
 }
 
-/// Watches the log's writer until the store is gone.
+/// Watches the log writer until the store is dropped.
 pub(crate) async fn watch_disk(core: Weak<Core>) {
-    let mut stall = Stall::default();
+    let mut stall = StallDetector::default();
     loop {
-        rt::sleep(LOOK).await;
+        rt::sleep(CHECK_INTERVAL).await;
         let Some(core) = core.upgrade() else { break };
-        let (None, Some(log)) = (core.ended.borrow().clone(), core.door.log()) else { break };
-        stall.look(log.writing());
-        core.door.set_stalled(stall.stalled(), stall.stuck());
-        if stall.hung() {
-            let seconds = (LOOK * HUNG).as_secs();
-            let error = io::Error::new(io::ErrorKind::TimedOut, format!("no write has ended for {seconds} s"));
-            core.alarm.raise("the Raft log cannot be written", &error);
+        let (None, Some(log)) = (core.ended.borrow().clone(), core.peer_handler.log()) else { break };
+        stall.check(log.write_progress());
+        core.peer_handler.set_stalled(stall.is_stalled(), stall.is_stuck());
+        if stall.is_hung() {
+            let seconds = (CHECK_INTERVAL * HUNG_CHECKS).as_secs();
+            let error = io::Error::new(io::ErrorKind::TimedOut, format!("no write has completed for {seconds} s"));
+            core.alarm.raise("failed to write the Raft log", &error);
             break;
         }
-        if stall.hands_over()
+        if stall.should_transfer()
             && let Some(raft) = core.raft.get().cloned()
         {
-            tracing::warn!("a write to the Raft log takes more than {} s", (LOOK * STALLED).as_secs());
+            tracing::warn!(
+                "a write to the Raft log has taken more than {} s",
+                (CHECK_INTERVAL * STALLED_CHECKS).as_secs()
+            );
             let core = core.clone();
-            rt::spawn(async move { core.hand_over_to_nearest(&raft).await });
+            rt::spawn(async move { core.transfer_to_best_voter(&raft).await });
         }
     }
 }
@@ -84,23 +88,23 @@ mod tests {
 
     #[test]
     fn only_one_operation_that_takes_long_is_a_stall() {
-        let mut stall = Stall::default();
-        for made in 1..100 {
-            for _ in 0..STALLED {
-                stall.look(Some(made));
-                assert!(!stall.stalled(), "slow, but it goes on");
+        let mut stall = StallDetector::default();
+        for progress in 1..100 {
+            for _ in 0..STALLED_CHECKS {
+                stall.check(Some(progress));
+                assert!(!stall.is_stalled(), "slow, but making progress");
             }
         }
-        stall.look(None);
-        let mut handed_over = 0;
-        for look in 0..=HUNG {
-            let expected = (look > STALLED, look > 2 * STALLED, false);
-            assert_eq!((stall.stalled(), stall.stuck(), stall.hung()), expected, "{look}");
-            stall.look(Some(100));
-            handed_over += u32::from(stall.hands_over());
+        stall.check(None);
+        let mut transfers = 0;
+        for check in 0..=HUNG_CHECKS {
+            let expected = (check > STALLED_CHECKS, check > 2 * STALLED_CHECKS, false);
+            assert_eq!((stall.is_stalled(), stall.is_stuck(), stall.is_hung()), expected, "{check}");
+            stall.check(Some(100));
+            transfers += u32::from(stall.should_transfer());
         }
-        assert_eq!((stall.hung(), handed_over), (true, HUNG / STALLED));
-        stall.look(None);
-        assert!(!stall.stalled() && !stall.stuck() && !stall.hung(), "it came back");
+        assert_eq!((stall.is_hung(), transfers), (true, HUNG_CHECKS / STALLED_CHECKS));
+        stall.check(None);
+        assert!(!stall.is_stalled() && !stall.is_stuck() && !stall.is_hung(), "the disk has recovered");
     }
 }

@@ -1,6 +1,6 @@
-//! What a member counts and times, in Prometheus' names and text form.
+//! A member's Prometheus metrics and their text encoding.
 //!
-//! Names follow <https://prometheus.io/docs/practices/naming/>: seconds and bytes, `_total` for what only grows.
+//! Names follow <https://prometheus.io/docs/practices/naming/>: seconds and bytes as units, `_total` for counters.
 
 mod histogram;
 mod registry;
@@ -8,4 +8,4 @@ mod text;
 
 pub(crate) use histogram::Histogram;
 pub(crate) use registry::{Metrics, QUEUES, Queue};
-pub(crate) use text::Text;
+pub(crate) use text::TextEncoder;

@@ -1,25 +1,23 @@
-//! Prometheus' text form (version 0.0.4).
+//! Encoder for the Prometheus text format (version 0.0.4).
 
 use crate::metrics::Histogram;
 use crate::metrics::histogram::BOUNDS;
 use std::fmt::{Display, Write};
 
-/// A page of metrics that is being written.
 #[derive(Debug, Default)]
-pub(crate) struct Text(String);
+pub(crate) struct TextEncoder(String);
 
-impl Text {
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
+impl TextEncoder {
+    fn header(&mut self, name: &str, kind: &str, help: &str) {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    /// One value that goes up and down.
     pub(crate) fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
-        self.head(name, "gauge", help);
+        self.header(name, "gauge", help);
         let _ = writeln!(self.0, "{name} {value}");
     }
 
-    /// Such values by one label.
+    /// Writes a gauge with one label.
     pub(crate) fn gauges<L: Display, V: Display>(
         &mut self,
         name: &str,
@@ -27,17 +25,16 @@ impl Text {
         label: &str,
         values: impl IntoIterator<Item = (L, V)>,
     ) {
-        self.head(name, "gauge", help);
+        self.header(name, "gauge", help);
         self.labelled(name, label, values);
     }
 
-    /// One value that only grows.
     pub(crate) fn counter(&mut self, name: &str, help: &str, value: u64) {
-        self.head(name, "counter", help);
+        self.header(name, "counter", help);
         let _ = writeln!(self.0, "{name} {value}");
     }
 
-    /// Such values by one label.
+    /// Writes a counter with one label.
     pub(crate) fn counters<L: Display>(
         &mut self,
         name: &str,
@@ -45,30 +42,29 @@ impl Text {
         label: &str,
         values: impl IntoIterator<Item = (L, u64)>,
     ) {
-        self.head(name, "counter", help);
+        self.header(name, "counter", help);
         self.labelled(name, label, values);
     }
 
     fn labelled<L: Display, V: Display>(&mut self, name: &str, label: &str, values: impl IntoIterator<Item = (L, V)>) {
-        for (value_of_label, value) in values {
-            let _ = writeln!(self.0, "{name}{{{label}=\"{value_of_label}\"}} {value}");
+        for (label_value, value) in values {
+            let _ = writeln!(self.0, "{name}{{{label}=\"{label_value}\"}} {value}");
         }
     }
 
-    /// Durations, in seconds.
+    /// Writes a histogram of durations, in seconds.
     pub(crate) fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
-        self.head(name, "histogram", help);
-        let observed = histogram.observed();
-        for (bound, within) in BOUNDS.iter().zip(observed.within) {
+        self.header(name, "histogram", help);
+        let snapshot = histogram.snapshot();
+        for (bound, cumulative) in BOUNDS.iter().zip(snapshot.cumulative) {
             let seconds = *bound as f64 / 1e6;
-            let _ = writeln!(self.0, "{name}_bucket{{le=\"{seconds}\"}} {within}");
+            let _ = writeln!(self.0, "{name}_bucket{{le=\"{seconds}\"}} {cumulative}");
         }
-        let _ = writeln!(self.0, "{name}_bucket{{le=\"+Inf\"}} {}", observed.count);
-        let _ = writeln!(self.0, "{name}_sum {}", observed.sum.as_secs_f64());
-        let _ = writeln!(self.0, "{name}_count {}", observed.count);
+        let _ = writeln!(self.0, "{name}_bucket{{le=\"+Inf\"}} {}", snapshot.count);
+        let _ = writeln!(self.0, "{name}_sum {}", snapshot.sum.as_secs_f64());
+        let _ = writeln!(self.0, "{name}_count {}", snapshot.count);
     }
 
-    /// The page.
     pub(crate) fn finish(self) -> String {
         self.0
     }
@@ -80,10 +76,10 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn the_form_is_prometheus() {
+    fn encodes_prometheus_text_format() {
         let histogram = Histogram::default();
         histogram.observe(Duration::from_micros(300));
-        let mut text = Text::default();
+        let mut text = TextEncoder::default();
         text.counters("a_total", "Help.", "why", [("x", 1), ("y", 2)]);
         text.histogram("b_seconds", "More.", &histogram);
         let text = text.finish();

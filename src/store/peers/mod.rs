@@ -1,23 +1,23 @@
-//! Talking with the other masters: what is said ([`Transport`]), who says it ([`Factory`], proposals and reads) and who
-//! answers ([`Door`]). How it travels is an implementation: gRPC over mutual TLS, or a simulated network.
+//! Communication between masters: the protocol ([`Transport`]), its clients ([`NetworkFactory`], proposals and reads)
+//! and its server ([`PeerHandler`]). The transport is gRPC over mutual TLS, or a simulated network.
 
 mod admission;
-mod door;
 pub(crate) mod grpc;
-mod loan;
+mod handler;
+mod in_flight;
+mod leader_contact;
 mod network;
 mod receive;
+mod revocable;
 mod send;
-mod signs;
 mod transport;
-mod unanswered;
 
-pub(crate) use admission::{Asked, Caller};
-pub(crate) use door::{Door, Refusal};
+pub(crate) use admission::{Caller, RequestKind};
 pub use grpc::{MASTERS, PeerPort, PeersService, require_organisation};
-pub(crate) use network::Factory;
-pub(crate) use signs::{Former, Signs};
-pub(crate) use transport::{Append, AppendAnswer, BoxedStream, Identity, Peer, PeerError, Transport};
+pub(crate) use handler::{HandlerError, PeerHandler};
+pub(crate) use leader_contact::{FormerLeader, LeaderContacts};
+pub(crate) use network::NetworkFactory;
+pub(crate) use transport::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerIdentity, Transport};
 
 #[cfg(test)]
 mod transfer_tests;

@@ -1,11 +1,11 @@
-//! What Raft sends.
+//! openraft's `RaftNetworkV2`: sends Raft's RPCs through a [`Transport`].
 
 use crate::disk::SnapshotDir;
 use crate::member::Core;
 use crate::metrics::Metrics;
-use crate::peers::loan::Loan;
-use crate::peers::unanswered::Unanswered;
-use crate::peers::{Append, AppendAnswer, BoxedStream, Door, Peer, PeerError, Transport, send};
+use crate::peers::in_flight::InFlightAppends;
+use crate::peers::revocable::RevocableStream;
+use crate::peers::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerHandler, Transport, send};
 use crate::raft::config::Timing;
 use crate::raft::types::{Member, Snapshot, TypeConfig, Vote};
 use crate::rt::{self, Instant};
@@ -29,31 +29,30 @@ use tokio::sync::Semaphore;
 
 type RpcError = RPCError<TypeConfig>;
 type Boxed<'s, T> = Pin<Box<dyn Future<Output = T> + Send + 's>>;
-type Answers<'s> = Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RpcError>> + Send + 's>>;
+type AppendResponses<'s> = Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RpcError>> + Send + 's>>;
 
-/// A stream with unanswered appends and no answer for so long is given up.
-const STALL: Duration = Duration::from_secs(5);
+/// An append stream fails if requests are outstanding and no response arrives for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests of a stream that may be unanswered at once. While they are, entries gather, and the next request takes them all:
-/// each costs both sides more than the entries in it.
-const WINDOW: usize = 2;
+/// Maximum number of outstanding requests per stream. Meanwhile entries accumulate for the next request; a request
+/// costs both sides more than its entries.
+const MAX_IN_FLIGHT: usize = 2;
 
-/// While entries follow one another faster than this, how far the log is committed waits for the next ones, and for no longer:
-/// they tell it too, and a request costs both sides more than they do.
-const DENSE: Duration = Duration::from_millis(2);
+/// While entries arrive faster than this, a commit-only request waits briefly for the next entries, which carry the
+/// commit index too. That saves a request.
+const DENSE_INTERVAL: Duration = Duration::from_millis(2);
 
-/// How long a receiver may take to sum what it has of a snapshot.
-const SUMMING: Duration = Duration::from_secs(60);
+/// How long a receiver may take to checksum its part of a snapshot.
+const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes [`Network`]s.
 #[derive(Clone)]
-pub(crate) struct Factory {
+pub(crate) struct NetworkFactory {
     transport: Arc<dyn Transport>,
     core: Weak<Core>,
     snapshot_rate: u64,
 }
 
-impl Factory {
+impl NetworkFactory {
     pub(crate) fn new(core: &Arc<Core>) -> Self {
         Self { transport: core.transport.clone(), core: Arc::downgrade(core), snapshot_rate: core.config.snapshot_rate }
     }
@@ -63,7 +62,7 @@ impl Factory {
     }
 }
 
-impl RaftNetworkFactory<TypeConfig> for Factory {
+impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Network {
@@ -75,43 +74,45 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     }
 }
 
-/// The way to one peer.
+/// Raft's client for one peer.
 pub(crate) struct Network {
-    factory: Factory,
+    factory: NetworkFactory,
     target: u64,
-    /// As it was when Raft began to talk with it.
+    /// The member as it was when Raft created this client.
     node: Member,
     heartbeats: bool,
 }
 
 impl Network {
-    /// At its present address: Raft goes on with what it has when a member moves.
+    /// Returns the peer at its current address, because Raft keeps its clients when a member moves.
     fn peer(&self) -> Result<Arc<dyn Peer>, RpcError> {
         let core = self.factory.core.upgrade();
-        let present = core.and_then(|core| core.seen.borrow().members.get_node(&self.target).cloned());
-        let node = present.as_ref().unwrap_or(&self.node);
-        self.factory.transport.peer(self.target, node).map_err(rpc)
+        let current = core.and_then(|core| core.raft_state.borrow().members.get_node(&self.target).cloned());
+        let node = current.as_ref().unwrap_or(&self.node);
+        self.factory.transport.peer(self.target, node).map_err(to_rpc_error)
     }
 
-    /// An error as Raft takes it. That this member was removed is the end of it.
-    fn failed(&self, error: PeerError) -> RpcError {
+    /// Converts an error for Raft, and stops this member if the error says that it was removed.
+    fn handle_error(&self, error: PeerError) -> RpcError {
         if let Some(core) = self.factory.core.upgrade() {
-            core.notice(&error);
+            core.handle_peer_error(&error);
         }
-        rpc(error)
+        to_rpc_error(error)
     }
 }
 
-fn rpc(error: PeerError) -> RpcError {
+fn to_rpc_error(error: PeerError) -> RpcError {
     match error {
-        PeerError::Unreachable(what) | PeerError::Removed(what) => {
-            RPCError::Unreachable(Unreachable::from_string(what))
+        PeerError::Unreachable(message) | PeerError::Removed(message) => {
+            RPCError::Unreachable(Unreachable::from_string(message))
         }
-        PeerError::Broken(what) | PeerError::Damaged(what) => RPCError::Network(NetworkError::from_string(what)),
+        PeerError::Broken(message) | PeerError::Corrupt(message) => {
+            RPCError::Network(NetworkError::from_string(message))
+        }
     }
 }
 
-fn local(error: &io::Error) -> RpcError {
+fn local_error(error: &io::Error) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
 
@@ -120,13 +121,17 @@ impl RaftNetworkV2<TypeConfig> for Network {
 
     async fn append_entries(
         &mut self,
-        rpc_: AppendEntriesRequest<TypeConfig>,
+        request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        self.peer()?.append_once(rpc_, option.hard_ttl()).await.map_err(|error| self.failed(error))
+        self.peer()?.append_once(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
     }
 
-    fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> Boxed<'s, Result<Answers<'s>, RpcError>>
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> Boxed<'s, Result<AppendResponses<'s>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -135,8 +140,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         }
         Box::pin(async move {
             let mut input = input;
-            // Raft pauses after errors only where it gives a request: connecting before that would spin against a member that
-            // is down.
+            // Raft backs off after errors only when it yields a request, so connecting before the first one would spin
+            // against a member that is down.
             let Some(first) = input.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };
@@ -144,24 +149,24 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 .factory
                 .core
                 .upgrade()
-                .ok_or_else(|| rpc(PeerError::Unreachable("this store has ended".into())))?;
-            let asked = Arc::new(Asked::new(&core));
+                .ok_or_else(|| to_rpc_error(PeerError::Unreachable("the store has stopped".into())))?;
+            let state = Arc::new(AppendStream::new(&core));
             let input = input.fuse();
-            let requests = futures::stream::unfold((Some(first), input, asked.clone()), |(first, mut input, asked)| {
+            let requests = futures::stream::unfold((Some(first), input, state.clone()), |(first, mut input, state)| {
                 async move {
-                    // Before the next request is made, so that it carries the newest entries and commit.
-                    asked.window.acquire().await.ok()?.forget();
+                    // Acquire before building the request, so that it carries the newest entries and commit index.
+                    state.window.acquire().await.ok()?.forget();
                     let request = match first {
                         Some(first) => Some(first),
-                        None => asked.next(&mut input).await,
+                        None => state.next_request(&mut input).await,
                     };
-                    asked.count(request.is_some());
-                    Some((request?, (None, input, asked)))
+                    state.record_request(request.is_some());
+                    Some((request?, (None, input, state)))
                 }
             });
-            let (loan, requests) = Loan::of(Box::pin(requests));
-            let responses = self.peer()?.append(requests).await.map_err(|error| self.failed(error))?;
-            Ok(answers(responses, asked, loan))
+            let (handle, requests) = RevocableStream::new(Box::pin(requests));
+            let responses = self.peer()?.append(requests).await.map_err(|error| self.handle_error(error))?;
+            Ok(response_stream(responses, state, handle))
         })
     }
 
@@ -170,7 +175,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.peer()?.vote(request, option.hard_ttl()).await.map_err(|error| self.failed(error))
+        self.peer()?.vote(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
     }
 
     async fn pre_vote(
@@ -178,7 +183,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.peer()?.pre_vote(request, option.hard_ttl()).await.map_err(|error| self.failed(error))
+        self.peer()?.pre_vote(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
     }
 
     async fn full_snapshot(
@@ -202,11 +207,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        // Whoever gets this may be elected at once.
+        // The receiver may be elected immediately.
         if let Some(core) = self.factory.core.upgrade() {
-            core.lease.void(request.from_leader().leader_id.term());
+            core.lease.revoke(request.from_leader().leader_id.term());
         }
-        self.peer()?.transfer_leader(request, option.hard_ttl()).await.map_err(rpc)
+        self.peer()?.transfer_leader(request, option.hard_ttl()).await.map_err(to_rpc_error)
     }
 }
 
@@ -214,139 +219,140 @@ async fn send_snapshot(
     peer: &dyn Peer,
     vote: &Vote,
     snapshot: &Snapshot,
-    factory: &Factory,
+    factory: &NetworkFactory,
 ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
-    let here = snapshot.snapshot.clone();
-    let offered = rt::blocking(move || send::offer(&here)).await;
-    let offered = offered.and_then(|offered| offered).map_err(|error| local(&error))?;
-    let held = peer.snapshot_held(offered.clone(), SUMMING).await.map_err(rpc)?;
-    let here = snapshot.snapshot.clone();
-    let files = rt::blocking(move || send::resume(&here, &offered, &held)).await;
-    let files = files.and_then(|files| files).map_err(|error| local(&error))?;
-    // Those of now: they open what was sealed before, as long as anything needs it.
-    let keys = factory.core.upgrade().map(|core| core.door.keys()).transpose().map_err(|error| local(&error))?;
-    let (chunks, broken) = send::snapshot(vote, snapshot, files, keys.unwrap_or_default(), factory.snapshot_rate)
-        .map_err(|error| local(&error))?;
+    let directory = snapshot.snapshot.clone();
+    let offered = rt::blocking(move || send::offer(&directory)).await;
+    let offered = offered.and_then(|offered| offered).map_err(|error| local_error(&error))?;
+    let received = peer.received_snapshot_files(offered.clone(), CHECKSUM_TIMEOUT).await.map_err(to_rpc_error)?;
+    let directory = snapshot.snapshot.clone();
+    let files = rt::blocking(move || send::resume(&directory, &offered, &received)).await;
+    let files = files.and_then(|files| files).map_err(|error| local_error(&error))?;
+    // The current keys also decrypt older data, as long as any of it exists.
+    let keys =
+        factory.core.upgrade().map(|core| core.peer_handler.keys()).transpose().map_err(|error| local_error(&error))?;
+    let (chunks, read_error) = send::snapshot(vote, snapshot, files, keys.unwrap_or_default(), factory.snapshot_rate)
+        .map_err(|error| local_error(&error))?;
     let response = peer.install_snapshot(chunks).await;
-    if let (Err(PeerError::Damaged(_)), Some(core)) = (&response, factory.core.upgrade()) {
-        // By itself: this transfer ends with the leadership.
-        rt::spawn(suspect(core, snapshot.snapshot.clone()));
+    if let (Err(PeerError::Corrupt(_)), Some(core)) = (&response, factory.core.upgrade()) {
+        // In a separate task, because this transfer is cancelled when leadership is lost.
+        rt::spawn(verify_snapshot(core, snapshot.snapshot.clone()));
     }
-    match broken.lock().take() {
-        None => response.map_err(rpc),
-        Some(error) => Err(local(&error)),
+    match read_error.lock().take() {
+        None => response.map_err(to_rpc_error),
+        Some(error) => Err(local_error(&error)),
     }
 }
 
-/// Another member found this one's snapshot damaged. If it is, sending it again is of no use, and the state on disk, which
-/// shares files with it, is not to be trusted: this member ends, and before that somebody with a whole one leads.
-async fn suspect(core: Arc<Core>, snapshot: SnapshotDir) {
-    match core.door.check_own(&snapshot).await {
-        Ok(()) => tracing::info!("this member's snapshot is whole: it was damaged at the other end"),
+/// Verifies a local snapshot that another member reported as corrupt. If it is, resending is pointless and the state on
+/// disk, which shares its files, cannot be trusted: this member transfers leadership and stops.
+async fn verify_snapshot(core: Arc<Core>, snapshot: SnapshotDir) {
+    match core.peer_handler.verify_own_snapshot(&snapshot).await {
+        Ok(()) => tracing::info!("this member's snapshot is intact; it was damaged at the receiver"),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             if let Some(raft) = core.raft.get() {
-                core.hand_over_to_nearest(raft).await;
+                core.transfer_to_best_voter(raft).await;
             }
             core.alarm.raise("this member's own snapshot is damaged", &error);
         }
-        Err(error) => tracing::warn!(%error, "this member's snapshot cannot be checked"),
+        Err(error) => tracing::warn!(%error, "failed to verify this member's snapshot"),
     }
 }
 
-/// How entries come from Raft.
+/// Tracks how quickly entries arrive from Raft.
 #[derive(Default)]
-struct Entries {
+struct ArrivalRate {
     last: Option<Instant>,
-    /// The newest came soon after those before.
+    /// The newest entries arrived within [`DENSE_INTERVAL`] of the previous ones.
     dense: bool,
 }
 
-impl Entries {
-    fn came(&mut self, now: Instant) {
-        self.dense = self.last.replace(now).is_some_and(|last| now < last + DENSE);
+impl ArrivalRate {
+    fn observe(&mut self, now: Instant) {
+        self.dense = self.last.replace(now).is_some_and(|last| now < last + DENSE_INTERVAL);
     }
 }
 
-/// What was asked in an append stream.
-struct Asked {
-    /// For how many more requests there is room.
+/// The sending state of an append stream.
+struct AppendStream {
+    /// Permits for further requests.
     window: Semaphore,
     requests: AtomicU64,
-    unanswered: Mutex<Unanswered>,
-    entries: Mutex<Entries>,
-    /// There will be no more.
-    all: AtomicBool,
-    door: Arc<Door>,
+    in_flight: Mutex<InFlightAppends>,
+    arrivals: Mutex<ArrivalRate>,
+    /// No more requests will be sent.
+    finished: AtomicBool,
+    peer_handler: Arc<PeerHandler>,
     metrics: Arc<Metrics>,
 }
 
-impl Asked {
+impl AppendStream {
     fn new(core: &Core) -> Self {
         Self {
-            window: Semaphore::new(WINDOW),
+            window: Semaphore::new(MAX_IN_FLIGHT),
             requests: AtomicU64::new(0),
-            unanswered: Mutex::new(Unanswered::new(Timing::of(core.config.profile).redating())),
-            entries: Mutex::default(),
-            all: AtomicBool::new(false),
-            door: core.door.clone(),
+            in_flight: Mutex::new(InFlightAppends::new(Timing::from_profile(core.config.profile).max_redating())),
+            arrivals: Mutex::default(),
+            finished: AtomicBool::new(false),
+            peer_handler: core.peer_handler.clone(),
             metrics: core.metrics.clone(),
         }
     }
 
-    /// What Raft makes of the newest entries and commit.
-    async fn next(&self, input: &mut (impl Stream<Item = Append> + Unpin)) -> Option<Append> {
+    /// Returns Raft's next request, merging a commit-only request into the following one where worthwhile.
+    async fn next_request(&self, input: &mut (impl Stream<Item = Append> + Unpin)) -> Option<Append> {
         let mut request = input.next().await?;
         if request.entries.is_empty() {
-            self.unanswered.lock().redate();
-            // Who forwarded a write waits until it is applied there.
-            if self.entries.lock().dense
-                && !self.door.serves_members()
-                && let Ok(Some(next)) = rt::timeout(DENSE / 2, input.next()).await
+            self.in_flight.lock().redate();
+            // Do not delay the commit index while a follower waits to apply a write that it forwarded.
+            if self.arrivals.lock().dense
+                && !self.peer_handler.has_forwarded_writes()
+                && let Ok(Some(next)) = rt::timeout(DENSE_INTERVAL / 2, input.next()).await
             {
                 request = next;
             }
         }
         if !request.entries.is_empty() {
-            self.entries.lock().came(Instant::now());
+            self.arrivals.lock().observe(Instant::now());
         }
         Some(request)
     }
 
-    /// One more was asked, or there will be no more.
-    fn count(&self, more: bool) {
+    /// Records a request, or the end of the requests if `more` is false.
+    fn record_request(&self, more: bool) {
         if more {
             self.requests.fetch_add(1, Ordering::Relaxed);
-            self.unanswered.lock().push(Instant::now());
+            self.in_flight.lock().push(Instant::now());
             self.metrics.append_requests.fetch_add(1, Ordering::Relaxed);
         } else {
-            self.all.store(true, Ordering::Relaxed);
+            self.finished.store(true, Ordering::Relaxed);
         }
     }
 }
 
-/// The answers of an append stream. Ends with an error when nothing moves although answers are due, and when the other ends
-/// it first: Raft then pauses before it tries again, and does not spin against a member that has stopped. The requests end with them.
-fn answers<'s>(
-    responses: BoxedStream<Result<AppendAnswer, PeerError>>,
-    asked: Arc<Asked>,
-    requests: Loan<Append>,
-) -> Answers<'s> {
+/// Returns the responses of an append stream. It ends with an error if responses are overdue or the peer closes it
+/// first, so that Raft backs off instead of spinning against a stopped member. The request stream ends with it.
+fn response_stream<'s>(
+    responses: BoxedStream<Result<AppendResponse, PeerError>>,
+    stream: Arc<AppendStream>,
+    requests: RevocableStream<Append>,
+) -> AppendResponses<'s> {
     Box::pin(futures::stream::unfold(Some((responses, requests, 0u64)), move |state| {
-        let asked = asked.clone();
+        let stream = stream.clone();
         async move {
             let (mut responses, requests, mut answered) = state?;
             loop {
-                let before = asked.requests.load(Ordering::Relaxed);
-                let item = match rt::timeout(STALL, responses.next()).await {
-                    Ok(Some(item)) => item.map_err(rpc),
-                    Ok(None) if asked.all.load(Ordering::Relaxed) => return None,
-                    Ok(None) => Err(RPCError::Unreachable(Unreachable::from_string("it ended the stream"))),
+                let before = stream.requests.load(Ordering::Relaxed);
+                let item = match rt::timeout(STALL_TIMEOUT, responses.next()).await {
+                    Ok(Some(item)) => item.map_err(to_rpc_error),
+                    Ok(None) if stream.finished.load(Ordering::Relaxed) => return None,
+                    Ok(None) => Err(RPCError::Unreachable(Unreachable::from_string("the peer closed the stream"))),
                     Err(_) if before <= answered => continue,
-                    Err(_) => Err(RPCError::Unreachable(Unreachable::from_string("no answer to appended entries"))),
+                    Err(_) => Err(RPCError::Unreachable(Unreachable::from_string("no response to appended entries"))),
                 };
-                asked.window.add_permits(1);
-                let heard = asked.unanswered.lock().answered(Instant::now());
-                if !heard && matches!(item, Ok(Ok(_))) {
+                stream.window.add_permits(1);
+                let deliver = stream.in_flight.lock().on_response(Instant::now());
+                if !deliver && matches!(item, Ok(Ok(_))) {
                     answered += 1;
                     continue;
                 }

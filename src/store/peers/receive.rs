@@ -1,13 +1,14 @@
-//! Taking in a snapshot from the leader, going on where an earlier attempt broke off.
+//! Receives a snapshot from the leader, resuming interrupted transfers.
 //!
-//! Files are collected in one directory that outlives a broken stream, and this process. What it has of each file is told to
-//! the sender by length and SHA-256; the sender goes on behind what equals its own. So it does not matter whether it is the same
-//! snapshot, or the same leader, as before: tables that a newer snapshot shares with an older one are not sent again.
+//! Files are collected in one directory that survives broken streams and restarts. The receiver reports the length and
+//! SHA-256 of what it has of each file, and the sender resumes after the prefix that matches its own. So the snapshot
+//! and the leader may differ from the previous attempt: tables that a newer snapshot shares with an older one are not
+//! sent again.
 
 use crate::codec::decode;
-use crate::disk::{Directory, SnapshotDir, is_plain};
+use crate::disk::{DataDir, SnapshotDir, is_plain_file_name};
 use crate::files::{File, Files};
-use crate::peers::send::Description;
+use crate::peers::send::SnapshotHeader;
 use crate::raft::types::Snapshot;
 use crate::rt::{self, Instant};
 use bytes::Bytes;
@@ -20,140 +21,143 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 
-/// Bytes that are read at a time to sum them.
-const PIECE: usize = 1 << 20;
+/// Read size for checksumming.
+const READ_BYTES: usize = 1 << 20;
 
-/// Between two attempts of a transfer, and between its question and its first chunk, there is less.
-const OLD: Duration = Duration::from_secs(60);
+/// How long a partial transfer is kept: longer than the time between two attempts, or between the offer and the first
+/// chunk.
+const PARTIAL_TTL: Duration = Duration::from_secs(60);
 
-/// Where snapshots arrive. One at a time: a newer stream ends the one before.
-pub(crate) struct Incoming {
-    directory: Arc<Directory>,
-    turn: Mutex<()>,
-    newest: watch::Sender<u64>,
-    /// When something may have been left here that nobody has gone on with since.
-    left: parking_lot::Mutex<Option<Instant>>,
+/// Receives one snapshot at a time; a newer stream cancels the previous one.
+pub(crate) struct SnapshotReceiver {
+    directory: Arc<DataDir>,
+    lock: Mutex<()>,
+    generation: watch::Sender<u64>,
+    /// When the last attempt that may have left files behind started.
+    last_attempt: parking_lot::Mutex<Option<Instant>>,
 }
 
-impl Incoming {
-    pub(crate) fn new(directory: Arc<Directory>) -> Self {
-        // Of an earlier life, perhaps.
-        let left = parking_lot::Mutex::new(Some(Instant::now()));
-        Self { directory, turn: Mutex::new(()), newest: watch::Sender::new(0), left }
+impl SnapshotReceiver {
+    pub(crate) fn new(directory: Arc<DataDir>) -> Self {
+        // An earlier process may have left files behind.
+        let last_attempt = parking_lot::Mutex::new(Some(Instant::now()));
+        Self { directory, lock: Mutex::new(()), generation: watch::Sender::new(0), last_attempt }
     }
 
-    /// What is here of the files that a snapshot consists of. What belongs to none of them is removed.
-    pub(crate) async fn held(&self, offered: Vec<SnapshotFile>) -> io::Result<Vec<SnapshotFile>> {
-        self.begins();
-        let _turn = self.turn.lock().await;
+    /// Reports what has been received of the offered files, and removes all other files.
+    pub(crate) async fn received(&self, offered: Vec<SnapshotFile>) -> io::Result<Vec<SnapshotFile>> {
+        self.start_attempt();
+        let _guard = self.lock.lock().await;
         let directory = self.directory.clone();
         rt::blocking(move || {
             let files = directory.incoming()?;
             let sizes: BTreeMap<&str, u64> = offered.iter().map(|file| (file.name.as_str(), file.size)).collect();
-            let mut held = Vec::new();
+            let mut received = Vec::new();
             for name in files.list()? {
                 let size = files.open(&name)?.size()?;
-                if sizes.get(name.as_str()).is_some_and(|whole| size <= *whole) {
+                if sizes.get(name.as_str()).is_some_and(|full_size| size <= *full_size) {
                     let sum = digest(&*files.open(&name)?, size)?.finalize().to_vec().into();
-                    held.push(SnapshotFile { name, size, sum });
+                    received.push(SnapshotFile { name, size, sum });
                 } else {
                     files.remove(&name)?;
                 }
             }
-            Ok(held)
+            Ok(received)
         })
         .await?
     }
 
-    /// Removes what is left of a transfer that was broken off, once it is old. For a member that needs no snapshot.
-    pub(crate) async fn tidy(&self) -> io::Result<()> {
-        let old = |left: Option<Instant>| left.is_some_and(|since| since.elapsed() >= OLD);
-        let (true, Ok(_turn)) = (old(*self.left.lock()), self.turn.try_lock()) else { return Ok(()) };
-        *self.left.lock() = None;
+    /// Removes the leftovers of an interrupted transfer once they have expired. For a member that needs no snapshot.
+    pub(crate) async fn remove_stale(&self) -> io::Result<()> {
+        let old = |last_attempt: Option<Instant>| last_attempt.is_some_and(|since| since.elapsed() >= PARTIAL_TTL);
+        let (true, Ok(_guard)) = (old(*self.last_attempt.lock()), self.lock.try_lock()) else { return Ok(()) };
+        *self.last_attempt.lock() = None;
         let directory = self.directory.clone();
         rt::blocking(move || directory.remove_incoming()).await?
     }
 
-    /// Somebody sends something: it may come to nothing.
-    fn begins(&self) {
-        *self.left.lock() = Some(Instant::now());
-        self.newest.send_modify(|newest| *newest += 1);
+    /// Starts a new attempt, which cancels the previous one and may itself leave files behind.
+    fn start_attempt(&self) {
+        *self.last_attempt.lock() = Some(Instant::now());
+        self.generation.send_modify(|generation| *generation += 1);
     }
 
-    /// The keys that open what this member's own snapshots hold.
+    /// The keys that decrypt this member's snapshots.
     pub(crate) fn keys(&self) -> io::Result<Bytes> {
-        self.directory.sealer().hand_over()
+        self.directory.sealer().export_keys()
     }
 
-    /// Whether a snapshot is whole: one that arrived, or one of this member's own.
-    pub(crate) async fn check(&self, snapshot: &SnapshotDir) -> io::Result<()> {
+    /// Verifies the integrity of a received or local snapshot.
+    pub(crate) async fn verify(&self, snapshot: &SnapshotDir) -> io::Result<()> {
         let (directory, snapshot) = (self.directory.clone(), snapshot.clone());
-        rt::blocking(move || directory.check(&snapshot)).await?
+        rt::blocking(move || directory.verify(&snapshot)).await?
     }
 
-    /// Seals a snapshot that arrived as this member's own, with the keys that came with it.
+    /// Re-encrypts a received snapshot with this member's key, using the keys that came with it.
     pub(crate) async fn adopt(&self, snapshot: &SnapshotDir, keys: Bytes) -> io::Result<()> {
         let (directory, snapshot) = (self.directory.clone(), snapshot.clone());
-        rt::blocking(move || directory.adopt(&snapshot, &keys)).await?
+        rt::blocking(move || directory.reencrypt_snapshot(&snapshot, &keys)).await?
     }
 
-    /// Takes in a stream of chunks, and the keys that open what is sealed in it. One that ends before the last chunk changes
-    /// nothing but what is held here.
-    pub(crate) async fn take(
+    /// Receives a stream of chunks, and the keys that decrypt the snapshot. A stream that ends early only leaves
+    /// partial files.
+    pub(crate) async fn receive(
         &self,
         mut chunks: impl Stream<Item = SnapshotChunk> + Send + Unpin,
-    ) -> io::Result<(Description, Snapshot, Bytes)> {
-        self.begins();
-        let mut newest = self.newest.subscribe();
-        newest.mark_unchanged();
-        let _turn = self.turn.lock().await;
-        let mut receiving: Option<Receiving> = None;
+    ) -> io::Result<(SnapshotHeader, Snapshot, Bytes)> {
+        self.start_attempt();
+        let mut generation = self.generation.subscribe();
+        generation.mark_unchanged();
+        let _guard = self.lock.lock().await;
+        let mut current: Option<Transfer> = None;
         let mut keys = Bytes::new();
         loop {
             let chunk = tokio::select! {
                 biased;
-                _ = newest.changed() => return Err(wrong("another one has come")),
-                chunk = chunks.next() => chunk.ok_or_else(|| wrong("it ended early"))?,
+                _ = generation.changed() => return Err(invalid("superseded by a newer transfer")),
+                chunk = chunks.next() => chunk.ok_or_else(|| invalid("the stream ended early"))?,
             };
             let last = chunk.last;
-            if receiving.is_none() {
+            if current.is_none() {
                 keys = chunk.keys.clone();
             }
-            let (before, directory) = (receiving.take(), self.directory.clone());
-            let taken = rt::blocking(move || match before {
-                None => Receiving::begin(&directory, &chunk),
-                Some(mut receiving) => receiving.take(&chunk).map(|()| receiving),
+            let (before, directory) = (current.take(), self.directory.clone());
+            let transfer = rt::blocking(move || match before {
+                None => Transfer::begin(&directory, &chunk),
+                Some(mut current) => current.write_chunk(&chunk).map(|()| current),
             });
-            let taken = taken.await??;
+            let transfer = transfer.await??;
             if last {
                 let directory = self.directory.clone();
-                let (description, snapshot) = rt::blocking(move || taken.finish(&directory)).await??;
+                let (description, snapshot) = rt::blocking(move || transfer.finish(&directory)).await??;
                 return Ok((description, snapshot, keys));
             }
-            receiving = Some(taken);
+            current = Some(transfer);
         }
     }
 }
 
-/// A snapshot that is being received, on a thread that may block.
-struct Receiving {
+/// A snapshot being received. Its methods block.
+struct Transfer {
     files: Arc<dyn Files>,
-    description: Description,
-    /// The file that is being received: its place in the description.
+    description: SnapshotHeader,
+    /// The current file: its index in the description, handle, offset and running checksum.
     open: Option<(usize, Arc<dyn File>, u64, Sha256)>,
     complete: usize,
 }
 
-impl Receiving {
-    /// The first chunk says what there will be, and from where on each file is sent.
-    fn begin(directory: &Directory, first: &SnapshotChunk) -> io::Result<Self> {
-        let description: Description = decode(&first.description)?;
-        if let Some(file) = description.files.iter().find(|file| !is_plain(&file.name) || file.offset > file.size) {
-            return Err(wrong(&format!("file {:?} cannot be", file.name)));
+impl Transfer {
+    /// The first chunk lists the files and the offset from which each is sent.
+    fn begin(directory: &DataDir, first: &SnapshotChunk) -> io::Result<Self> {
+        let description: SnapshotHeader = decode(&first.description)?;
+        if let Some(file) =
+            description.files.iter().find(|file| !is_plain_file_name(&file.name) || file.offset > file.size)
+        {
+            return Err(invalid(&format!("invalid file {:?}", file.name)));
         }
         let files = directory.incoming()?;
-        let here = files.list()?;
-        for name in &here {
+        let existing = files.list()?;
+        for name in &existing {
             if !description.files.iter().any(|file| file.name == *name && file.offset > 0) {
                 files.remove(name)?;
             }
@@ -161,85 +165,86 @@ impl Receiving {
         Ok(Self { files, description, open: None, complete: 0 })
     }
 
-    fn take(&mut self, chunk: &SnapshotChunk) -> io::Result<()> {
+    fn write_chunk(&mut self, chunk: &SnapshotChunk) -> io::Result<()> {
         if chunk.last {
-            return self.skip_held(self.description.files.len());
+            return self.skip_received(self.description.files.len());
         }
         if crc32fast::hash(&chunk.data) != chunk.sum {
-            return Err(wrong("the checksum of a chunk differs"));
+            return Err(invalid("checksum mismatch in a chunk"));
         }
         if self.open.is_none() {
             let next = self.description.files.iter().skip(self.complete).position(|file| file.name == chunk.file);
-            let at = self.complete + next.ok_or_else(|| wrong(&format!("file {:?} was not announced", chunk.file)))?;
-            self.skip_held(at)?;
-            let announced = &self.description.files[at];
+            let position =
+                self.complete + next.ok_or_else(|| invalid(&format!("file {:?} was not announced", chunk.file)))?;
+            self.skip_received(position)?;
+            let announced = &self.description.files[position];
             let file = if announced.offset == 0 {
                 self.files.create(&announced.name)
             } else {
                 self.files.open(&announced.name)
             }?;
             let sum = digest(&*file, announced.offset)?;
-            self.open = Some((at, file, announced.offset, sum));
+            self.open = Some((position, file, announced.offset, sum));
         }
-        let Some((at, file, offset, sum)) = &mut self.open else { return Err(wrong("no file")) };
-        let announced = &self.description.files[*at];
+        let Some((position, file, offset, sum)) = &mut self.open else { return Err(invalid("no file")) };
+        let announced = &self.description.files[*position];
         if announced.name != chunk.file || *offset != chunk.offset {
-            return Err(wrong("a chunk is missing"));
+            return Err(invalid("a chunk is missing"));
         }
         file.write_at(&chunk.data, *offset)?;
         sum.update(&chunk.data);
         *offset += chunk.data.len() as u64;
         if *offset > announced.size {
-            return Err(wrong(&format!("{} is longer than it should be", announced.name)));
+            return Err(invalid(&format!("{} is longer than announced", announced.name)));
         }
         if *offset == announced.size {
             file.sync_data()?;
             if sum.clone().finalize().as_slice() != &chunk.whole[..] {
                 self.files.remove(&announced.name)?;
-                return Err(wrong(&format!("the checksum of {} differs", announced.name)));
+                return Err(invalid(&format!("checksum mismatch in {}", announced.name)));
             }
-            self.complete = *at + 1;
+            self.complete = *position + 1;
             self.open = None;
         }
         Ok(())
     }
 
-    /// Files up to this one are here as a whole: the sender has compared their sums.
-    fn skip_held(&mut self, upto: usize) -> io::Result<()> {
+    /// Skips the files before `upto`, which are already complete; the sender has compared their checksums.
+    fn skip_received(&mut self, upto: usize) -> io::Result<()> {
         for file in self.description.files.get(self.complete..upto).unwrap_or_default() {
-            let held = self.files.open(&file.name)?;
-            if file.offset != file.size || held.size()? != file.size {
-                return Err(wrong(&format!("{} is missing", file.name)));
+            let existing = self.files.open(&file.name)?;
+            if file.offset != file.size || existing.size()? != file.size {
+                return Err(invalid(&format!("{} is missing", file.name)));
             }
-            held.sync_data()?;
+            existing.sync_data()?;
         }
         self.complete = upto;
         Ok(())
     }
 
-    /// The whole snapshot, on disk.
-    fn finish(self, directory: &Directory) -> io::Result<(Description, Snapshot)> {
+    /// Makes the complete snapshot durable.
+    fn finish(self, directory: &DataDir) -> io::Result<(SnapshotHeader, Snapshot)> {
         self.files.sync_dir()?;
         drop(self.files);
-        let snapshot: SnapshotDir = directory.arrived()?;
+        let snapshot: SnapshotDir = directory.finish_incoming()?;
         let meta = self.description.meta.clone();
         Ok((self.description, Snapshot { meta, snapshot }))
     }
 }
 
-/// SHA-256 of the first bytes of a file, to go on with.
+/// Returns the unfinished SHA-256 of the first `length` bytes of a file.
 pub(super) fn digest(file: &dyn File, length: u64) -> io::Result<Sha256> {
     let mut sum = Sha256::new();
     let mut offset = 0;
     while offset < length {
-        let mut piece = vec![0; PIECE.min(usize::try_from(length - offset).unwrap_or(PIECE))];
-        file.read_at(&mut piece, offset)?;
-        sum.update(&piece);
-        offset += piece.len() as u64;
+        let mut buffer = vec![0; READ_BYTES.min(usize::try_from(length - offset).unwrap_or(READ_BYTES))];
+        file.read_at(&mut buffer, offset)?;
+        sum.update(&buffer);
+        offset += buffer.len() as u64;
     }
     Ok(sum)
 }
 
-fn wrong(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("snapshot from the leader: {what}"))
+fn invalid(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("snapshot from the leader: {reason}"))
 }

@@ -1,4 +1,4 @@
-//! A snapshot as the chunks in which it is sent: only what the receiver lacks, no faster than it should be.
+//! Sends a snapshot in chunks: only what the receiver lacks, and rate-limited.
 
 use crate::codec::encode_bytes;
 use crate::disk::SnapshotDir;
@@ -16,94 +16,95 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes of a snapshot in one message.
-const CHUNK: usize = 512 << 10;
+/// Snapshot bytes per message.
+const CHUNK_BYTES: usize = 512 << 10;
 
-/// Why a stream of chunks ended before the last one.
-pub(crate) type Broken = Arc<Mutex<Option<io::Error>>>;
+/// The error that ended a chunk stream early.
+pub(crate) type ReadError = Arc<Mutex<Option<io::Error>>>;
 
-/// What the first chunk carries.
+/// The contents of the first chunk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Description {
+pub(crate) struct SnapshotHeader {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
     /// In the order in which they are sent.
-    pub(crate) files: Vec<Announced>,
+    pub(crate) files: Vec<AnnouncedFile>,
 }
 
-/// A file of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Announced {
+pub(crate) struct AnnouncedFile {
     pub(crate) name: String,
     pub(crate) size: u64,
-    /// The receiver has what is before.
+    /// The receiver already has the bytes before this offset.
     pub(crate) offset: u64,
 }
 
-/// The files of a snapshot, for asking what the receiver has of them.
+/// Lists a snapshot's files, to ask the receiver what it already has.
 pub(crate) fn offer(snapshot: &SnapshotDir) -> io::Result<Vec<SnapshotFile>> {
     let named = |(name, size)| SnapshotFile { name, size, ..SnapshotFile::default() };
     Ok(snapshot.files()?.into_iter().map(named).collect())
 }
 
-/// Where sending goes on: behind what the receiver has, where that equals what is here.
+/// Computes each file's resume offset: after the receiver's prefix, if that matches the local file.
 pub(crate) fn resume(
     snapshot: &SnapshotDir,
     offered: &[SnapshotFile],
-    held: &[SnapshotFile],
-) -> io::Result<Vec<Announced>> {
+    received: &[SnapshotFile],
+) -> io::Result<Vec<AnnouncedFile>> {
     let files = snapshot.open()?;
     offered
         .iter()
         .map(|file| {
-            let theirs = held.iter().find(|held| held.name == file.name && held.size <= file.size && held.size > 0);
-            let offset = match theirs {
-                Some(theirs)
-                    if digest(&*files.open(&file.name)?, theirs.size)?.finalize().as_slice() == &theirs.sum[..] =>
+            let remote = received
+                .iter()
+                .find(|received| received.name == file.name && received.size <= file.size && received.size > 0);
+            let offset = match remote {
+                Some(remote)
+                    if digest(&*files.open(&file.name)?, remote.size)?.finalize().as_slice() == &remote.sum[..] =>
                 {
-                    theirs.size
+                    remote.size
                 }
                 _ => 0,
             };
-            Ok(Announced { name: file.name.clone(), size: file.size, offset })
+            Ok(AnnouncedFile { name: file.name.clone(), size: file.size, offset })
         })
         .collect()
 }
 
-/// Description, files, end. Each chunk is read when it is asked for; when one cannot be, the stream ends early and says why.
-/// `keys` open what is sealed in it; `rate` is in bytes a second.
+/// Streams the header, the files and an end marker. Chunks are read on demand; on a read error the stream ends early
+/// and stores the error. `keys` decrypt the snapshot; `rate` is in bytes per second.
 pub(crate) fn snapshot(
     vote: &Vote,
     snapshot: &Snapshot,
-    files: Vec<Announced>,
+    files: Vec<AnnouncedFile>,
     keys: Bytes,
     rate: u64,
-) -> io::Result<(BoxedStream<SnapshotChunk>, Broken)> {
-    let description = Description { vote: *vote, meta: snapshot.meta.clone(), files };
+) -> io::Result<(BoxedStream<SnapshotChunk>, ReadError)> {
+    let description = SnapshotHeader { vote: *vote, meta: snapshot.meta.clone(), files };
     let first = SnapshotChunk { description: encode_bytes(&description)?, keys, ..SnapshotChunk::default() };
-    let sending = Sending {
+    let reader = ChunkReader {
         snapshot: snapshot.snapshot.clone(),
         files: description.files.into_iter(),
         open: None,
-        begun: Instant::now(),
+        start: Instant::now(),
         sent: 0,
         rate: rate.max(1),
     };
-    let broken = Broken::default();
-    let failure = broken.clone();
-    let chunks = futures::stream::unfold(Next::First(first, sending), move |next| {
+    let read_error = ReadError::default();
+    let failure = read_error.clone();
+    let chunks = futures::stream::unfold(SendState::First(first, reader), move |next| {
         let failure = failure.clone();
         async move {
-            let mut sending = match next {
-                Next::First(chunk, sending) => return Some((chunk, Next::Files(sending))),
-                Next::Files(sending) => sending,
-                Next::Nothing => return None,
+            let mut reader = match next {
+                SendState::First(chunk, reader) => return Some((chunk, SendState::Files(reader))),
+                SendState::Files(reader) => reader,
+                SendState::Done => return None,
             };
-            rt::sleep(sending.ahead()).await;
-            let read = rt::blocking(move || sending.next().map(|chunk| (chunk, sending))).await;
+            rt::sleep(reader.throttle_delay()).await;
+            let read = rt::blocking(move || reader.next_chunk().map(|chunk| (chunk, reader))).await;
             match read.and_then(|read| read) {
-                Ok((Some(chunk), sending)) => Some((chunk, Next::Files(sending))),
-                Ok((None, _)) => Some((SnapshotChunk { last: true, ..SnapshotChunk::default() }, Next::Nothing)),
+                Ok((Some(chunk), reader)) => Some((chunk, SendState::Files(reader))),
+                Ok((None, _)) => Some((SnapshotChunk { last: true, ..SnapshotChunk::default() }, SendState::Done)),
                 Err(error) => {
                     *failure.lock() = Some(error);
                     None
@@ -111,26 +112,26 @@ pub(crate) fn snapshot(
             }
         }
     });
-    Ok((Box::pin(chunks), broken))
+    Ok((Box::pin(chunks), read_error))
 }
 
-enum Next {
-    First(SnapshotChunk, Sending),
-    Files(Sending),
-    Nothing,
+enum SendState {
+    First(SnapshotChunk, ChunkReader),
+    Files(ChunkReader),
+    Done,
 }
 
-struct Sending {
+struct ChunkReader {
     snapshot: SnapshotDir,
-    /// Those not begun yet.
-    files: std::vec::IntoIter<Announced>,
-    open: Option<Open>,
-    begun: Instant,
+    /// Files not started yet.
+    files: std::vec::IntoIter<AnnouncedFile>,
+    open: Option<OpenFile>,
+    start: Instant,
     sent: u64,
     rate: u64,
 }
 
-struct Open {
+struct OpenFile {
     name: String,
     file: Arc<dyn File>,
     offset: u64,
@@ -138,25 +139,25 @@ struct Open {
     sum: Sha256,
 }
 
-impl Sending {
-    /// How far it is ahead of its rate.
-    fn ahead(&self) -> Duration {
+impl ChunkReader {
+    /// How long to wait to stay within the rate.
+    fn throttle_delay(&self) -> Duration {
         let due = Duration::from_nanos(
             u64::try_from(u128::from(self.sent) * 1_000_000_000 / u128::from(self.rate)).unwrap_or(u64::MAX),
         );
-        due.saturating_sub(self.begun.elapsed())
+        due.saturating_sub(self.start.elapsed())
     }
 
-    /// The next bytes of a file; an empty one is sent too.
-    fn next(&mut self) -> io::Result<Option<SnapshotChunk>> {
+    /// Reads the next chunk. An empty file is sent as one empty chunk.
+    fn next_chunk(&mut self) -> io::Result<Option<SnapshotChunk>> {
         let mut open = match self.open.take() {
             Some(open) => open,
-            None => match self.begin()? {
+            None => match self.open_next_file()? {
                 Some(open) => open,
                 None => return Ok(None),
             },
         };
-        let mut data = vec![0; CHUNK.min(usize::try_from(open.size - open.offset).unwrap_or(CHUNK))];
+        let mut data = vec![0; CHUNK_BYTES.min(usize::try_from(open.size - open.offset).unwrap_or(CHUNK_BYTES))];
         open.file.read_at(&mut data, open.offset)?;
         open.sum.update(&data);
         let (file, offset) = (open.name.clone(), open.offset);
@@ -172,11 +173,11 @@ impl Sending {
         Ok(Some(chunk))
     }
 
-    /// Opens the next file of which anything is to be sent.
-    fn begin(&mut self) -> io::Result<Option<Open>> {
+    /// Opens the next file that has anything to send.
+    fn open_next_file(&mut self) -> io::Result<Option<OpenFile>> {
         let Some(next) = self.files.find(|file| file.offset < file.size || file.size == 0) else { return Ok(None) };
         let file = self.snapshot.open()?.open(&next.name)?;
         let sum = digest(&*file, next.offset)?;
-        Ok(Some(Open { name: next.name, file, offset: next.offset, size: next.size, sum }))
+        Ok(Some(OpenFile { name: next.name, file, offset: next.offset, size: next.size, sum }))
     }
 }

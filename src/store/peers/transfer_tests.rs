@@ -1,9 +1,9 @@
-//! Snapshots from one data directory to another, with breaks.
+//! Tests of snapshot transfers between two data directories, with interruptions.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use crate::disk::{Directory, Rocks, SnapshotDir};
+use crate::disk::{DataDir, Rocks, SnapshotDir};
 use crate::files::RealTree;
-use crate::peers::receive::Incoming;
+use crate::peers::receive::SnapshotReceiver;
 use crate::peers::send;
 use crate::raft::types::{Snapshot, SnapshotMeta, Vote};
 use bytes::Bytes;
@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 struct Pair {
     _directories: (tempfile::TempDir, tempfile::TempDir),
-    from: Directory,
-    incoming: Incoming,
+    from: DataDir,
+    incoming: SnapshotReceiver,
 }
 
 const UNBOUNDED: u64 = u64::MAX;
@@ -23,20 +23,20 @@ const UNBOUNDED: u64 = u64::MAX;
 fn pair() -> Pair {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let open =
-        |path: &Path| Directory::open(Arc::new(RealTree::open(path).unwrap()), Arc::new(Rocks::new(path))).unwrap();
-    let incoming = Incoming::new(Arc::new(open(to.path())));
+        |path: &Path| DataDir::open(Arc::new(RealTree::open(path).unwrap()), Arc::new(Rocks::new(path))).unwrap();
+    let incoming = SnapshotReceiver::new(Arc::new(open(to.path())));
     Pair { from: open(from.path()), incoming, _directories: (from, to) }
 }
 
-/// A snapshot with such files, of bytes that depend on name and place.
-fn snapshot(directory: &Directory, files: &[(&str, usize, u8)]) -> Snapshot {
-    let made = directory.new_snapshot();
-    let place = made.open().unwrap();
+/// Creates a snapshot with these files (name, size, seed); the bytes depend on seed and offset.
+fn snapshot(directory: &DataDir, files: &[(&str, usize, u8)]) -> Snapshot {
+    let created = directory.new_snapshot();
+    let output = created.open().unwrap();
     for (name, size, seed) in files {
         let bytes: Vec<u8> = (0..*size).map(|at| (at / 1000) as u8 ^ (at % 251) as u8 ^ seed).collect();
-        place.create(name).unwrap().write_at(&bytes, 0).unwrap();
+        output.create(name).unwrap().write_at(&bytes, 0).unwrap();
     }
-    Snapshot { meta: SnapshotMeta::default(), snapshot: made }
+    Snapshot { meta: SnapshotMeta::default(), snapshot: created }
 }
 
 fn content(directory: &SnapshotDir) -> Vec<(String, Vec<u8>)> {
@@ -50,16 +50,16 @@ fn content(directory: &SnapshotDir) -> Vec<(String, Vec<u8>)> {
 }
 
 impl Pair {
-    /// The chunks of an attempt.
+    /// Returns the chunks of one attempt.
     async fn chunks(&self, snapshot: &Snapshot, rate: u64) -> Vec<SnapshotChunk> {
         let offered = send::offer(&snapshot.snapshot).unwrap();
-        let held = self.incoming.held(offered.clone()).await.unwrap();
+        let held = self.incoming.received(offered.clone()).await.unwrap();
         let files = send::resume(&snapshot.snapshot, &offered, &held).unwrap();
         send::snapshot(&Vote::new(1, 1), snapshot, files, Bytes::new(), rate).unwrap().0.collect().await
     }
 
-    async fn take(&self, chunks: Vec<SnapshotChunk>) -> std::io::Result<Snapshot> {
-        self.incoming.take(stream::iter(chunks)).await.map(|(_, snapshot, _)| snapshot)
+    async fn receive(&self, chunks: Vec<SnapshotChunk>) -> std::io::Result<Snapshot> {
+        self.incoming.receive(stream::iter(chunks)).await.map(|(_, snapshot, _)| snapshot)
     }
 }
 
@@ -71,118 +71,118 @@ const FILES: &[(&str, usize, u8)] =
     &[("000001.sst", 1_400_000, 1), ("000002.sst", 0, 2), ("CURRENT", 16, 3), ("z.sst", 900_000, 4)];
 
 #[tokio::test]
-async fn it_goes_on_wherever_it_broke() {
-    let whole = {
+async fn resumes_after_interruption_at_any_chunk() {
+    let total = {
         let pair = pair();
         let sent = snapshot(&pair.from, FILES);
         pair.chunks(&sent, UNBOUNDED).await.len()
     };
-    for broken in 0..whole {
+    for cut in 0..total {
         let pair = pair();
         let sent = snapshot(&pair.from, FILES);
         let mut first = pair.chunks(&sent, UNBOUNDED).await;
-        first.truncate(broken);
+        first.truncate(cut);
         let had = bytes(&first);
-        assert!(pair.take(first).await.is_err(), "cut before chunk {broken}");
+        assert!(pair.receive(first).await.is_err(), "cut before chunk {cut}");
         let second = pair.chunks(&sent, UNBOUNDED).await;
-        assert_eq!(bytes(&second), 2_300_016 - had, "cut before chunk {broken}");
-        let arrived = pair.take(second).await.unwrap();
-        assert_eq!(content(&arrived.snapshot), content(&sent.snapshot), "cut before chunk {broken}");
+        assert_eq!(bytes(&second), 2_300_016 - had, "cut before chunk {cut}");
+        let arrived = pair.receive(second).await.unwrap();
+        assert_eq!(content(&arrived.snapshot), content(&sent.snapshot), "cut before chunk {cut}");
     }
 }
 
 #[tokio::test]
-async fn a_newer_snapshot_takes_over_the_files_that_it_shares() {
+async fn newer_snapshot_reuses_shared_files() {
     let pair = pair();
     let old = snapshot(&pair.from, FILES);
     let mut first = pair.chunks(&old, UNBOUNDED).await;
     first.pop();
-    assert!(pair.take(first).await.is_err());
-    // One table is the same, one has the same name and other bytes, one is gone.
+    assert!(pair.receive(first).await.is_err());
+    // One table is unchanged, one file has the same name but other contents, and one is gone.
     let newer = snapshot(&pair.from, &[("000001.sst", 1_400_000, 1), ("CURRENT", 16, 9), ("new.sst", 5000, 4)]);
     let second = pair.chunks(&newer, UNBOUNDED).await;
     assert_eq!(bytes(&second), 5016);
-    let arrived = pair.take(second).await.unwrap();
+    let arrived = pair.receive(second).await.unwrap();
     assert_eq!(content(&arrived.snapshot), content(&newer.snapshot));
 }
 
 #[tokio::test]
-async fn damage_on_the_way_or_on_the_disk_is_seen_and_mended_by_sending_again() {
+async fn corruption_in_transit_or_on_disk_is_detected_and_resent() {
     let pair = pair();
     let sent = snapshot(&pair.from, FILES);
     let mut first = pair.chunks(&sent, UNBOUNDED).await;
     let mut data = first[2].data.to_vec();
     data[77] ^= 1;
     first[2].data = data.into();
-    assert!(pair.take(first).await.unwrap_err().to_string().contains("chunk"));
-    // What is here already rots before the next attempt.
+    assert!(pair.receive(first).await.unwrap_err().to_string().contains("chunk"));
+    // Corrupt the received part on disk before the next attempt.
     let mut second = pair.chunks(&sent, UNBOUNDED).await;
     second.truncate(3);
-    assert!(pair.take(second).await.is_err());
+    assert!(pair.receive(second).await.is_err());
     let path = pair._directories.1.path().join("incoming/000001.sst");
-    let mut rotten = std::fs::read(&path).unwrap();
-    rotten[9] ^= 1;
-    std::fs::write(&path, rotten).unwrap();
+    let mut corrupt = std::fs::read(&path).unwrap();
+    corrupt[9] ^= 1;
+    std::fs::write(&path, corrupt).unwrap();
     let third = pair.chunks(&sent, UNBOUNDED).await;
-    let arrived = pair.take(third).await.unwrap();
+    let arrived = pair.receive(third).await.unwrap();
     assert_eq!(content(&arrived.snapshot), content(&sent.snapshot));
 }
 
 #[tokio::test]
-async fn a_newer_stream_ends_the_one_before() {
+async fn newer_stream_cancels_previous_one() {
     let pair = pair();
     let sent = snapshot(&pair.from, FILES);
     let chunks = pair.chunks(&sent, UNBOUNDED).await;
-    // It stops in the middle without ending.
+    // This stream stalls midway without ending.
     let stalled = stream::iter(chunks.clone().into_iter().take(2)).chain(stream::pending());
-    let (old, new) = tokio::join!(pair.incoming.take(Box::pin(stalled)), async {
+    let (old, new) = tokio::join!(pair.incoming.receive(Box::pin(stalled)), async {
         tokio::task::yield_now().await;
         let chunks = pair.chunks(&sent, UNBOUNDED).await;
-        pair.take(chunks).await
+        pair.receive(chunks).await
     });
-    assert!(old.unwrap_err().to_string().contains("another one"));
+    assert!(old.unwrap_err().to_string().contains("superseded"));
     assert_eq!(content(&new.unwrap().snapshot), content(&sent.snapshot));
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_is_sent_no_faster_than_its_rate() {
+async fn transfer_is_rate_limited() {
     let pair = pair();
     let sent = snapshot(&pair.from, &[("a.sst", 4 << 20, 1)]);
-    let begun = tokio::time::Instant::now();
+    let start = tokio::time::Instant::now();
     pair.chunks(&sent, 1 << 20).await;
     // The last chunk need not be waited for.
-    let took = begun.elapsed();
+    let took = start.elapsed();
     assert!(took >= std::time::Duration::from_millis(3400) && took < std::time::Duration::from_secs(5), "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_broken_transfer_left_is_removed_once_it_is_old() {
+async fn removes_partial_transfer_after_ttl() {
     let pair = pair();
     let sent = snapshot(&pair.from, FILES);
-    let left = pair._directories.1.path().join("incoming");
-    // Of an earlier life of the process.
-    std::fs::create_dir(&left).unwrap();
-    std::fs::write(left.join("000009.sst"), "x").unwrap();
+    let leftovers = pair._directories.1.path().join("incoming");
+    // Left behind by an earlier process.
+    std::fs::create_dir(&leftovers).unwrap();
+    std::fs::write(leftovers.join("000009.sst"), "x").unwrap();
     for _ in 0..2 {
-        pair.incoming.tidy().await.unwrap();
-        assert!(left.exists(), "somebody may go on with it");
+        pair.incoming.remove_stale().await.unwrap();
+        assert!(leftovers.exists(), "the transfer may still be resumed");
         tokio::time::advance(std::time::Duration::from_secs(61)).await;
-        pair.incoming.tidy().await.unwrap();
-        assert!(!left.exists());
+        pair.incoming.remove_stale().await.unwrap();
+        assert!(!leftovers.exists());
         let mut chunks = pair.chunks(&sent, UNBOUNDED).await;
         chunks.pop();
-        assert!(pair.take(chunks).await.is_err());
+        assert!(pair.receive(chunks).await.is_err());
     }
-    // Nothing is taken away from a stream that is slow.
+    // The files of a slow but active stream are kept.
     let chunks = pair.chunks(&sent, UNBOUNDED).await;
     let stalled = stream::iter(chunks.into_iter().take(1)).chain(stream::pending());
     tokio::select! {
         biased;
-        taken = pair.incoming.take(Box::pin(stalled)) => panic!("{taken:?}"),
+        result = pair.incoming.receive(Box::pin(stalled)) => panic!("{result:?}"),
         () = async {
             tokio::time::sleep(std::time::Duration::from_secs(61)).await;
-            pair.incoming.tidy().await.unwrap();
-            assert!(left.exists());
+            pair.incoming.remove_stale().await.unwrap();
+            assert!(leftovers.exists());
         } => {}
     }
 }

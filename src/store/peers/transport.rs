@@ -1,4 +1,4 @@
-//! The way to the other members.
+//! The transport interface between members.
 
 use crate::raft::types::{Member, Membership, TypeConfig, Vote};
 use bytes::Bytes;
@@ -17,29 +17,29 @@ pub(crate) type BoxedStream<T> = Pin<Box<dyn Stream<Item = T> + Send>>;
 /// Entries, or none for a heartbeat.
 pub(crate) type Append = AppendEntriesRequest<TypeConfig>;
 
-/// What a follower says to one [`Append`] of a stream.
-pub(crate) type AppendAnswer = StreamAppendResult<TypeConfig>;
+/// A follower's response to one [`Append`] of a stream.
+pub(crate) type AppendResponse = StreamAppendResult<TypeConfig>;
 
-/// Why there is no answer. Nothing is known of what the other did.
+/// Why a request got no response. It may or may not have been executed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum PeerError {
-    /// It cannot be reached or does not serve; asking again at once is of no use.
+    /// The peer is unreachable or not serving; an immediate retry is pointless.
     #[error("{0}")]
     Unreachable(String),
     /// This member was removed from the cluster.
     #[error("{0}")]
     Removed(String),
-    /// It found what it was sent damaged, though it came as it was sent.
+    /// The peer found the data corrupt, although it arrived as sent.
     #[error("{0}")]
-    Damaged(String),
-    /// The exchange went wrong.
+    Corrupt(String),
+    /// The request failed in another way.
     #[error("{0}")]
     Broken(String),
 }
 
 /// What a member knows of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct PeerIdentity {
     /// Index of its newest log entry; 0 is the membership that a cluster begins with.
     pub(crate) last_log: Option<u64>,
     pub(crate) vote: Option<Vote>,
@@ -49,59 +49,60 @@ pub(crate) struct Identity {
     pub(crate) lineage: u64,
 }
 
-/// All other members.
+/// Provides clients for the other members.
 pub(crate) trait Transport: Send + Sync {
-    /// The way to one member, at its present address.
+    /// Returns the client for a member at its current address.
     ///
     /// # Errors
-    /// Its name or address cannot be used.
+    ///
+    /// The member's name or address is invalid.
     fn peer(&self, id: u64, member: &Member) -> Result<Arc<dyn Peer>, PeerError>;
 
-    /// The lineage that requests are of from now on; members of another refuse them.
+    /// Sets the lineage sent with all further requests. Members of another lineage reject them.
     fn set_lineage(&self, _lineage: u64) {}
 }
 
-/// The way to one member. Every request may be lost, late, or carried out without an answer; `patience` bounds the wait.
+/// A client for one member. Any request may be lost, delayed, or executed without a response; `timeout` bounds the
+/// wait.
 #[async_trait::async_trait]
 pub(crate) trait Peer: Send + Sync {
-    /// Log replication, pipelined: answers come in the order of requests.
+    /// Pipelined log replication; responses are in request order.
     async fn append(
         &self,
         requests: BoxedStream<Append>,
-    ) -> Result<BoxedStream<Result<AppendAnswer, PeerError>>, PeerError>;
+    ) -> Result<BoxedStream<Result<AppendResponse, PeerError>>, PeerError>;
 
     /// One append without a stream: heartbeats and probes.
     async fn append_once(
         &self,
         request: Append,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError>;
 
     async fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, PeerError>;
 
-    /// Would the vote be granted? Changes nothing.
+    /// Asks whether the vote would be granted, without changing any state.
     async fn pre_vote(
         &self,
         request: VoteRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, PeerError>;
 
-    /// The leader hands over.
     async fn transfer_leader(
         &self,
         request: TransferLeaderRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<TransferLeaderResponse<TypeConfig>, PeerError>;
 
-    /// What it has of a snapshot's files, from an attempt that broke off.
-    async fn snapshot_held(
+    /// Asks what the peer has of a snapshot's files from an interrupted attempt.
+    async fn received_snapshot_files(
         &self,
         _files: Vec<SnapshotFile>,
-        _patience: Duration,
+        _timeout: Duration,
     ) -> Result<Vec<SnapshotFile>, PeerError> {
         Ok(Vec::new())
     }
@@ -112,16 +113,16 @@ pub(crate) trait Peer: Send + Sync {
         chunks: BoxedStream<SnapshotChunk>,
     ) -> Result<SnapshotResponse<TypeConfig>, PeerError>;
 
-    /// What it knows of the cluster, for `member`, which has nothing on its disk.
-    async fn identity(&self, member: u64, patience: Duration) -> Result<Identity, PeerError>;
+    /// Asks what the peer knows of the cluster, on behalf of `member`, whose disk is empty.
+    async fn identity(&self, member: u64, timeout: Duration) -> Result<PeerIdentity, PeerError>;
 
-    /// Encoded transactions for the leader, and what became of each, in their order.
-    async fn propose(&self, txns: Vec<Bytes>, patience: Duration) -> Result<Vec<Proposed>, PeerError>;
+    /// Forwards encoded transactions to the leader, and returns their results in order.
+    async fn propose(&self, txns: Vec<Bytes>, timeout: Duration) -> Result<Vec<Proposed>, PeerError>;
 
-    /// It is to be removed, as a record at this log index says: it takes no more writes from clients, and answers when it
-    /// knows what became of each that it has taken.
-    async fn drain(&self, recorded: u64, patience: Duration) -> Result<(), PeerError>;
+    /// Drains the peer for the removal recorded at `removal_index`. It stops accepting client writes, and responds once
+    /// it knows the outcome of all accepted ones.
+    async fn drain(&self, removal_index: u64, timeout: Duration) -> Result<(), PeerError>;
 
-    /// A log index that, once applied, makes a read linearizable; answered by the leader.
-    async fn read_index(&self, patience: Duration) -> Result<ReadIndexResponse, PeerError>;
+    /// Asks the leader for a log index that, once applied, makes a read linearizable.
+    async fn read_index(&self, timeout: Duration) -> Result<ReadIndexResponse, PeerError>;
 }

@@ -1,44 +1,44 @@
-//! openraft's settings.
+//! openraft's configuration and the timing profiles.
 
 use crate::config::{Profile, StoreConfig};
 use openraft::{Config, SnapshotPolicy};
 use std::time::Duration;
 
-/// The intervals of a profile, in milliseconds where openraft wants them so.
+/// The timeouts and intervals of a profile; plain numbers are milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timing {
     pub(crate) heartbeat: u64,
     pub(crate) election: (u64, u64),
-    /// One attempt to reach a peer.
+    /// Timeout for one connection attempt.
     pub(crate) connect: Duration,
-    /// A silent connection is probed after this, and given up after as much again.
+    /// An idle connection is probed after this time, and closed after the same time again.
     pub(crate) keepalive: Duration,
-    /// One request to the leader for a read index.
+    /// Timeout for one ReadIndex request.
     pub(crate) read: Duration,
 }
 
 impl Timing {
-    /// Within this a member that lives has answered a heartbeat.
-    pub(crate) fn round(self) -> Duration {
+    /// The time within which a live member responds to a heartbeat.
+    pub(crate) fn heartbeat_round(self) -> Duration {
         Duration::from_millis(self.heartbeat * 5)
     }
 
-    /// A member that has not answered the leader's heartbeats for so long does not answer.
-    pub(crate) fn silence(self) -> Duration {
+    /// A member counts as unresponsive after this long without a heartbeat response.
+    pub(crate) fn max_silence(self) -> Duration {
         Duration::from_millis(self.election.1 * 6)
     }
 
-    /// For so long after a sign of its leader a member neither votes nor stands for election; openraft's `leader_lease`.
+    /// How long after hearing from its leader a member neither votes nor campaigns; openraft's `leader_lease`.
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.election.1)
     }
 
-    /// By so much Raft may take a member to have followed later than it did; see `peers::unanswered`.
-    pub(crate) fn redating(&self) -> Duration {
+    /// By how much Raft may overestimate the time at which a member last followed; see `peers::in_flight`.
+    pub(crate) fn max_redating(&self) -> Duration {
         self.lease() / 8
     }
 
-    pub(crate) fn of(profile: Profile) -> Self {
+    pub(crate) fn from_profile(profile: Profile) -> Self {
         match profile {
             Profile::Lan => Self {
                 heartbeat: 30,
@@ -58,24 +58,25 @@ impl Timing {
     }
 }
 
-/// The settings of a member, or what openraft finds wrong with them.
+/// Builds and validates openraft's configuration.
 pub(crate) fn raft_config(config: &StoreConfig) -> Result<Config, openraft::ConfigError> {
-    let timing = Timing::of(config.profile);
+    let timing = Timing::from_profile(config.profile);
     Config {
         cluster_name: config.cluster_id.clone(),
         heartbeat_interval: timing.heartbeat,
         election_timeout_min: timing.election.0,
         election_timeout_max: timing.election.1,
-        // Two election timeouts is the least that openraft takes.
+        // openraft requires at least two election timeouts.
         quorum_loss_probe_interval: Some(timing.election.1 * 2),
         enable_pre_vote: Some(true),
         // A restarted leader stands for election again: its old leadership ended with its process.
         enable_leader_restore: Some(false),
-        // A member that lost its disk comes back under its id; how that stays safe: see `member::bootstrap`.
+        // A member that lost its disk returns under the same ID; see `member::bootstrap` for why that is safe.
         allow_log_reversion: Some(true),
         max_payload_entries: 512,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every),
-        // Never by itself: it knows neither bytes nor what a snapshot on its way needs; see `member::compact_log`.
+        // openraft must not purge: it accounts neither for bytes nor for snapshots in transit; see
+        // `member::compact_log`.
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_every * 4,
         purge_batch_size: (config.snapshot_every / 16).max(1),

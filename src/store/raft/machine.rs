@@ -1,10 +1,10 @@
-//! The state machine: applies committed entries to the state in memory, publishes it, hands it to the disk.
+//! The Raft state machine: applies committed entries to the in-memory state, publishes it, and queues it for the disk.
 
-use crate::border::StoreError;
 use crate::codec::decode;
 use crate::disk::{AppliedEntry, Disk, Loaded, Progress, SnapshotDir};
+use crate::interface::StoreError;
 use crate::metrics::Metrics;
-use crate::raft::Reached;
+use crate::raft::Watermark;
 use crate::raft::types::{LogId, Membership, Snapshot, SnapshotMeta, TypeConfig, term_of};
 use crate::rt::{self, Instant};
 use futures::{Stream, TryStreamExt};
@@ -18,16 +18,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Applying lets others on the Raft thread have their turn after so long: heartbeats do not wait for a large batch.
-const TURN: Duration = Duration::from_millis(2);
+/// Applying yields to other tasks on the Raft thread after this long, so that a large batch does not delay heartbeats.
+const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What everyone else sees of the state machine.
+/// The state machine's state as published to readers.
 pub(crate) struct Published {
     view: RwLock<View>,
     /// The newest revision whose view is published.
     pub(crate) revision: watch::Sender<u64>,
     /// The newest log index whose effects are published.
-    pub(crate) applied: Reached,
+    pub(crate) applied: Watermark,
     membership: RwLock<Arc<Membership>>,
 }
 
@@ -36,7 +36,7 @@ impl Published {
         let view = loaded.state.view();
         Self {
             revision: watch::Sender::new(view.revision()),
-            applied: Reached::new(loaded.progress.applied.map(|id| id.index())),
+            applied: Watermark::new(loaded.progress.applied.map(|id| id.index())),
             view: RwLock::new(view),
             membership: RwLock::new(loaded.progress.membership.clone()),
         }
@@ -46,7 +46,7 @@ impl Published {
         self.view.read().clone()
     }
 
-    /// The members that a quorum has agreed on.
+    /// The committed membership.
     pub(crate) fn membership(&self) -> Arc<Membership> {
         self.membership.read().clone()
     }
@@ -63,7 +63,6 @@ impl Published {
     }
 }
 
-/// See the module.
 pub(crate) struct StateMachine {
     state: State,
     applied: Option<LogId>,
@@ -73,7 +72,7 @@ pub(crate) struct StateMachine {
     current: Arc<Mutex<Option<Snapshot>>>,
     metrics: Arc<Metrics>,
     level: u32,
-    too_old: Box<dyn Fn(StoreError) + Send + Sync>,
+    on_too_old: Box<dyn Fn(StoreError) + Send + Sync>,
 }
 
 impl StateMachine {
@@ -88,33 +87,31 @@ impl StateMachine {
             current: Arc::new(Mutex::new(None)),
             metrics,
             level: level::LEVEL,
-            too_old: Box::new(|_| {}),
+            on_too_old: Box::new(|_| {}),
         }
     }
 
-    /// For a program of this level, and told when the cluster's comes to be above it.
-    pub(crate) fn of_level(self, level: u32, too_old: impl Fn(StoreError) + Send + Sync + 'static) -> Self {
-        Self { level, too_old: Box::new(too_old), ..self }
+    /// Sets this binary's level, and a callback for when the cluster's level exceeds it.
+    pub(crate) fn with_level(self, level: u32, on_too_old: impl Fn(StoreError) + Send + Sync + 'static) -> Self {
+        Self { level, on_too_old: Box::new(on_too_old), ..self }
     }
 
-    /// Refuses a view that only newer programs know how to go on from: what this one made of the next entry would differ from
-    /// what they make of it.
+    /// Fails if the view requires a newer binary: this one would apply the next entries differently.
     fn check_level(&self, view: &View) -> io::Result<()> {
-        let (needed, own) = (level::cluster_level(view), self.level);
-        if needed <= own {
+        let (required, supported) = (level::cluster_level(view), self.level);
+        if required <= supported {
             return Ok(());
         }
-        let error = StoreError::TooOld { needed, own };
-        (self.too_old)(error.clone());
+        let error = StoreError::TooOld { required, supported };
+        (self.on_too_old)(error.clone());
         Err(io::Error::new(io::ErrorKind::Unsupported, error.to_string()))
     }
 
-    /// The newest snapshot, as it comes to be another.
+    /// A shared handle to the current snapshot.
     pub(crate) fn snapshot(&self) -> Arc<Mutex<Option<Snapshot>>> {
         self.current.clone()
     }
 
-    /// What it holds.
     pub(crate) fn state(&self) -> &State {
         &self.state
     }
@@ -124,16 +121,15 @@ impl StateMachine {
         &self.membership
     }
 
-    /// How far it is.
     pub(crate) fn progress(&self) -> Progress {
-        Progress::of(&self.state, self.applied, &self.membership)
+        Progress::from_state(&self.state, self.applied, &self.membership)
     }
 
     fn publish(&self) {
         self.published.publish(self.state.view(), self.applied.map(|id| id.index()), &self.membership);
     }
 
-    /// Writes something and begins an epoch with other members, outside of the log: only where no member runs.
+    /// Applies `ops` and starts a new epoch with another membership, bypassing the log. For offline use only.
     pub(crate) fn begin_epoch(
         &mut self,
         revision: u64,
@@ -159,7 +155,7 @@ impl StateMachine {
         if entry.log_id.index() != next {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("log entry {} came to be applied where {next} is due", entry.log_id.index()),
+                format!("log entry {} applied out of order, expected {next}", entry.log_id.index()),
             ));
         }
         self.applied = Some(entry.log_id);
@@ -174,11 +170,11 @@ impl StateMachine {
                     let index = entry.log_id.index();
                     io::Error::new(
                         error.kind(),
-                        format!("log entry {index} is of a form that this version does not know: {error}"),
+                        format!("log entry {index} has a format that this version does not support: {error}"),
                     )
                 })?;
                 let applied = self.state.apply(term_of(&entry.log_id), &txn);
-                // The level is an object without a namespace, as few of those are that change often.
+                // The level is a cluster-scoped object, and few of those change often, so this check is rare.
                 if applied.changes.iter().any(|change| change.key().namespace().is_empty()) {
                     self.check_level(&self.state.view())?;
                 }
@@ -190,7 +186,7 @@ impl StateMachine {
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotDir;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), io::Error> {
         Ok((self.applied, (*self.membership).clone()))
@@ -200,32 +196,32 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut done = Vec::new();
-        let mut answers = Vec::new();
+        let mut batch = Vec::new();
+        let mut responses = Vec::new();
         let started = Instant::now();
-        let mut turn = started;
+        let mut last_yield = started;
         while let Some((entry, responder)) = entries.try_next().await? {
-            if turn.elapsed() > TURN {
+            if last_yield.elapsed() > YIELD_INTERVAL {
                 tokio::task::yield_now().await;
-                turn = Instant::now();
+                last_yield = Instant::now();
             }
             let applied = self.execute(entry)?;
             if let Some(responder) = responder {
-                answers.push((responder, applied.applied.outcome.clone()));
+                responses.push((responder, applied.applied.outcome.clone()));
             }
-            done.push(applied);
+            batch.push(applied);
         }
         self.publish();
-        for (responder, outcome) in answers {
+        for (responder, outcome) in responses {
             responder.send(outcome);
         }
         self.metrics.apply.observe(started.elapsed());
-        self.metrics.applied.fetch_add(done.len() as u64, Ordering::Relaxed);
-        self.disk.applied(done, self.progress()).await
+        self.metrics.applied.fetch_add(batch.len() as u64, Ordering::Relaxed);
+        self.disk.enqueue(batch, self.progress()).await
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
-        Builder { disk: self.disk.clone(), current: self.current.clone(), metrics: self.metrics.clone() }
+        SnapshotBuilder { disk: self.disk.clone(), current: self.current.clone(), metrics: self.metrics.clone() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotDir) -> Result<(), io::Error> {
@@ -237,9 +233,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.applied = loaded.progress.applied;
         self.membership = loaded.progress.membership;
         let replaced = std::mem::replace(&mut self.state, loaded.state);
-        hold(&self.current, Snapshot { meta: current.meta, snapshot: current.directory });
+        set_current(&self.current, Snapshot { meta: current.meta, snapshot: current.directory });
         self.publish();
-        // Freeing a large map takes longer than an election.
+        // Freeing a large map takes longer than an election timeout.
         rt::spawn(rt::blocking(move || drop(replaced)));
         Ok(())
     }
@@ -249,22 +245,22 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Makes it the current snapshot, unless that is newer: one may be installed while another is built.
-fn hold(current: &Mutex<Option<Snapshot>>, snapshot: Snapshot) {
+/// Sets the current snapshot unless the existing one is newer: one may be installed while another is being built.
+fn set_current(current: &Mutex<Option<Snapshot>>, snapshot: Snapshot) {
     let mut current = current.lock();
-    if current.as_ref().is_none_or(|held| held.meta.last_log_id <= snapshot.meta.last_log_id) {
+    if current.as_ref().is_none_or(|existing| existing.meta.last_log_id <= snapshot.meta.last_log_id) {
         *current = Some(snapshot);
     }
 }
 
-/// Builds snapshots beside the running state machine.
-pub(crate) struct Builder {
+/// Builds snapshots concurrently with the state machine.
+pub(crate) struct SnapshotBuilder {
     disk: Disk,
     current: Arc<Mutex<Option<Snapshot>>>,
     metrics: Arc<Metrics>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotDir;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
@@ -272,7 +268,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let current = self.disk.snapshot().await?;
         self.metrics.snapshot.observe(started.elapsed());
         let snapshot = Snapshot { meta: current.meta, snapshot: current.directory };
-        hold(&self.current, snapshot.clone());
+        set_current(&self.current, snapshot.clone());
         Ok(snapshot)
     }
 }

@@ -1,11 +1,11 @@
-//! openraft, filled in: its types, the state machine, its configuration.
+//! The openraft integration: types, state machine and configuration.
 
 pub(crate) mod config;
 mod machine;
-mod reached;
 mod runtime;
 pub(crate) mod types;
+mod watermark;
 
 pub(crate) use machine::{Published, StateMachine};
-pub(crate) use reached::Reached;
 pub(crate) use runtime::StoreRuntime;
+pub(crate) use watermark::Watermark;

@@ -1,4 +1,4 @@
-//! openraft's runtime: tokio, with this room's time and chance.
+//! openraft's `AsyncRuntime`: Tokio, with this crate's clock and random numbers ([`crate::rt`]).
 
 use crate::rt::{self, Elapsed, Instant, JoinError, JoinHandle, MemberRng, Sleep, Timeout};
 use openraft::impls::TokioRuntime;
@@ -7,7 +7,6 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct StoreRuntime(TokioRuntime);
 
@@ -53,7 +52,7 @@ impl AsyncRuntime for StoreRuntime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        MemberRng::here()
+        MemberRng::current()
     }
 
     fn new(threads: usize) -> Self {

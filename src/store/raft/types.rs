@@ -1,11 +1,11 @@
-//! openraft's types as this store fills them in.
+//! The store's openraft type configuration and aliases.
 
 use bytes::Bytes;
 use raftsman_state::Outcome;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A member as the membership names it.
+/// A member's entry in the Raft membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Host name; a name in its certificate.
@@ -20,7 +20,7 @@ impl From<&crate::config::MemberAddress> for Member {
     }
 }
 
-/// An encoded [`raftsman_state::Txn`]. It is encoded once by who proposes it; log and transport copy bytes.
+/// An encoded [`raftsman_state::Txn`]. The proposer encodes it once; the log and the transport only copy bytes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command(pub Bytes);
 
@@ -57,13 +57,12 @@ pub(crate) type SnapshotMeta = of::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Snapshot = of::SnapshotOf<TypeConfig, crate::disk::SnapshotDir>;
 pub(crate) type Raft = openraft::Raft<TypeConfig, super::StateMachine>;
 
-/// The term of a log id.
 pub(crate) fn term_of(log_id: &LogId) -> u64 {
     log_id.committed_leader_id().term
 }
 
-/// Whether a member votes, also in each half of a joint membership: as long as it does not, the cluster cannot rely on it.
-pub(crate) fn votes(membership: &Membership, member: u64) -> bool {
+/// Whether a member is a voter, in both halves of a joint membership. Until then the cluster cannot rely on it.
+pub(crate) fn is_voter(membership: &Membership, member: u64) -> bool {
     let configs = membership.get_joint_config();
     !configs.is_empty() && configs.iter().all(|voters| voters.contains(&member))
 }

@@ -1,7 +1,7 @@
-//! One life of a simulated member: what its tasks see of time and chance, and whether they run at all.
+//! The context of one simulated member process: its clock, its random numbers, and whether its tasks may run.
 
 use super::executor::Executor;
-use super::join::Abort;
+use super::join::AbortHandle;
 use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -13,24 +13,23 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<Context>>> = const { RefCell::new(None) };
 }
 
-/// The member whose task runs now; `None` in a running master, and outside of members in a simulation.
+/// The member whose task is running; `None` in a real master, and outside of members in a simulation.
 pub(crate) fn current() -> Option<Arc<Context>> {
     CURRENT.with_borrow(Clone::clone)
 }
 
-/// Runs something as a part of a member.
-pub(crate) fn within<T>(context: &Arc<Context>, run: impl FnOnce() -> T) -> T {
-    struct Leave(Option<Arc<Context>>);
-    impl Drop for Leave {
+/// Runs a closure in a member's context.
+pub(crate) fn enter<T>(context: &Arc<Context>, run: impl FnOnce() -> T) -> T {
+    struct Guard(Option<Arc<Context>>);
+    impl Drop for Guard {
         fn drop(&mut self) {
             CURRENT.set(self.0.take());
         }
     }
-    let _leave = Leave(CURRENT.replace(Some(context.clone())));
+    let _guard = Guard(CURRENT.replace(Some(context.clone())));
     run()
 }
 
-/// See the module.
 pub(crate) struct Context {
     executor: Arc<Executor>,
     inner: Mutex<Inner>,
@@ -39,15 +38,15 @@ pub(crate) struct Context {
 struct Inner {
     phase: Phase,
     /// Tasks that wanted to run while the member was frozen.
-    held: Vec<Waker>,
-    tasks: Vec<Abort>,
-    clock: Rate,
-    /// Since when the machine is suspended, in true time.
-    asleep: Option<Instant>,
-    /// For how long it was, all in all.
+    parked: Vec<Waker>,
+    tasks: Vec<AbortHandle>,
+    clock: Clock,
+    /// When the machine was suspended, in true time.
+    suspended_since: Option<Instant>,
+    /// Total time suspended.
     suspended: Duration,
-    chance: u64,
-    debt: Duration,
+    rng_state: u64,
+    io_time: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,62 +56,62 @@ enum Phase {
     Dead,
 }
 
-/// The member's clock since its last change: true time there, its own time there, and its speed in millionths.
+/// The member's clock: the true and local time of its last adjustment, and its speed in millionths.
 #[derive(Clone, Copy)]
-struct Rate {
+struct Clock {
     anchor: Instant,
-    own: Instant,
-    millionths: u64,
+    local: Instant,
+    speed_ppm: u64,
 }
 
-impl Rate {
-    fn own(&self, now: Instant) -> Instant {
-        self.own + scale(now.saturating_duration_since(self.anchor), self.millionths, 1_000_000)
+impl Clock {
+    fn local_time(&self, now: Instant) -> Instant {
+        self.local + scale(now.saturating_duration_since(self.anchor), self.speed_ppm, 1_000_000)
     }
 
-    fn reached_at(&self, own: Instant) -> Instant {
-        self.anchor + scale(own.saturating_duration_since(self.own), 1_000_000, self.millionths)
+    fn reached_at(&self, local: Instant) -> Instant {
+        self.anchor + scale(local.saturating_duration_since(self.local), 1_000_000, self.speed_ppm)
     }
 }
 
-fn scale(duration: Duration, by: u64, of: u64) -> Duration {
-    let nanos = duration.as_nanos().saturating_mul(u128::from(by)).div_ceil(u128::from(of.max(1)));
+fn scale(duration: Duration, numerator: u64, denominator: u64) -> Duration {
+    let nanos = duration.as_nanos().saturating_mul(u128::from(numerator)).div_ceil(u128::from(denominator.max(1)));
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
 impl Context {
-    /// A member that runs, with an exact clock.
+    /// Creates a running member with an exact clock.
     pub(crate) fn new(executor: Arc<Executor>, seed: u64) -> Arc<Self> {
         let now = executor.now();
-        let clock = Rate { anchor: now, own: now, millionths: 1_000_000 };
+        let clock = Clock { anchor: now, local: now, speed_ppm: 1_000_000 };
         let inner = Inner {
             phase: Phase::Running,
-            held: Vec::new(),
+            parked: Vec::new(),
             tasks: Vec::new(),
             clock,
-            asleep: None,
+            suspended_since: None,
             suspended: Duration::ZERO,
-            chance: seed,
-            debt: Duration::ZERO,
+            rng_state: seed,
+            io_time: Duration::ZERO,
         };
         Arc::new(Self { executor, inner: Mutex::new(inner) })
     }
 
-    /// Whether a task may run now; if not it is woken when it may.
-    pub(crate) fn admits(&self, waker: &Waker) -> bool {
+    /// Whether a task may run now. If the member is frozen, the task is woken on thaw.
+    pub(crate) fn may_run(&self, waker: &Waker) -> bool {
         let mut inner = self.inner.lock();
         match inner.phase {
             Phase::Running => true,
             Phase::Frozen => {
-                inner.held.push(waker.clone());
+                inner.parked.push(waker.clone());
                 false
             }
             Phase::Dead => false,
         }
     }
 
-    /// Ends with this life.
-    pub(crate) fn owns(&self, task: Abort) {
+    /// Registers a task to be aborted when the member is killed.
+    pub(crate) fn register_task(&self, task: AbortHandle) {
         let mut inner = self.inner.lock();
         if inner.phase == Phase::Dead {
             task.abort();
@@ -124,7 +123,7 @@ impl Context {
         inner.tasks.push(task);
     }
 
-    /// Holds all tasks until [`Context::thaw`]; the clock goes on.
+    /// Pauses all tasks until [`Context::thaw`]; the clock keeps running.
     pub(crate) fn freeze(&self) {
         let mut inner = self.inner.lock();
         if inner.phase == Phase::Running {
@@ -132,86 +131,86 @@ impl Context {
         }
     }
 
-    /// Holds all tasks, and the clock with them, as a suspended machine does.
+    /// Pauses all tasks and the clock, like a suspended machine.
     pub(crate) fn suspend(&self) {
         let now = self.executor.now();
         let mut inner = self.inner.lock();
         if inner.phase == Phase::Running {
             inner.phase = Phase::Frozen;
-            inner.asleep = Some(now);
+            inner.suspended_since = Some(now);
         }
     }
 
-    /// For how long the machine has been suspended, all in all.
+    /// Total time for which the machine has been suspended.
     pub(crate) fn suspended(&self) -> Duration {
         self.inner.lock().suspended
     }
 
-    /// Lets a frozen or suspended member go on.
+    /// Resumes a frozen or suspended member.
     pub(crate) fn thaw(&self) {
         let now = self.executor.now();
         let mut inner = self.inner.lock();
-        if let Some(since) = inner.asleep.take() {
-            let own = inner.clock.own(since);
-            inner.clock = Rate { anchor: now, own, ..inner.clock };
+        if let Some(since) = inner.suspended_since.take() {
+            let local = inner.clock.local_time(since);
+            inner.clock = Clock { anchor: now, local, ..inner.clock };
             inner.suspended += now.saturating_duration_since(since);
         }
         if inner.phase == Phase::Frozen {
             inner.phase = Phase::Running;
-            inner.held.drain(..).for_each(Waker::wake);
+            inner.parked.drain(..).for_each(Waker::wake);
         }
     }
 
-    /// Nothing of this life runs any more from here on, not even the rest of what waits for a simulated disk.
+    /// Aborts all of the member's tasks, including those waiting for a simulated disk.
     pub(crate) fn kill(&self) {
         let tasks = {
             let mut inner = self.inner.lock();
             inner.phase = Phase::Dead;
-            inner.held.clear();
+            inner.parked.clear();
             std::mem::take(&mut inner.tasks)
         };
-        tasks.iter().for_each(Abort::abort);
+        tasks.iter().for_each(AbortHandle::abort);
     }
 
-    pub(crate) fn dead(&self) -> bool {
+    pub(crate) fn is_dead(&self) -> bool {
         self.inner.lock().phase == Phase::Dead
     }
 
-    /// The member's own time.
+    /// The member's local time.
     pub(crate) fn now(&self) -> Instant {
-        self.inner.lock().clock.own(self.executor.now())
+        self.inner.lock().clock.local_time(self.executor.now())
     }
 
-    /// When, in true time, the member's clock will show this if it goes on as it does.
-    pub(crate) fn reached_at(&self, own: Instant) -> Instant {
-        self.inner.lock().clock.reached_at(own)
+    /// The true time at which the member's clock reaches `local`, at its current speed.
+    pub(crate) fn reached_at(&self, local: Instant) -> Instant {
+        self.inner.lock().clock.reached_at(local)
     }
 
-    /// Sets the clock forward by so much, and its speed from now on in millionths of the true one.
-    pub(crate) fn set_clock(&self, forward: Duration, millionths: u64) {
+    /// Advances the clock by `forward`, and sets its speed in millionths of the true speed.
+    pub(crate) fn set_clock(&self, forward: Duration, speed_ppm: u64) {
         let now = self.executor.now();
         {
             let mut inner = self.inner.lock();
-            let now = inner.asleep.unwrap_or(now);
-            let own = inner.clock.own(now) + forward;
-            inner.clock = Rate { anchor: now, own, millionths: millionths.max(1) };
+            let now = inner.suspended_since.unwrap_or(now);
+            let local = inner.clock.local_time(now) + forward;
+            inner.clock = Clock { anchor: now, local, speed_ppm: speed_ppm.max(1) };
         }
-        self.executor.rouse();
+        self.executor.wake_timers();
     }
 
-    /// The next of the member's random numbers (SplitMix64).
-    pub(crate) fn chance(&self) -> u64 {
-        super::random::splitmix(&mut self.inner.lock().chance)
+    /// Returns the member's next random number (SplitMix64).
+    pub(crate) fn next_random(&self) -> u64 {
+        super::random::splitmix(&mut self.inner.lock().rng_state)
     }
 
-    /// A simulated device was busy for so long; the next [`super::step`] waits for it.
-    pub(crate) fn charge(&self, cost: Duration) {
-        self.inner.lock().debt += cost;
+    /// Records time spent on simulated I/O; the next [`super::step`] waits for it.
+    pub(crate) fn add_io_time(&self, cost: Duration) {
+        self.inner.lock().io_time += cost;
     }
 
-    /// For how long simulated devices were busy since this was asked last.
-    pub(crate) fn take_debt(&self) -> Duration {
-        std::mem::take(&mut self.inner.lock().debt)
+    /// Returns and resets the accumulated I/O time.
+    pub(crate) fn take_io_time(&self) -> Duration {
+        std::mem::take(&mut self.inner.lock().io_time)
     }
 
     pub(crate) fn executor(&self) -> &Arc<Executor> {

@@ -1,5 +1,5 @@
-//! A simulation's executor: one thread, tasks in an order drawn from the seed, and time that passes only when nothing else
-//! can happen.
+//! The deterministic simulation executor: one thread, a task order drawn from the seed, and virtual time that advances
+//! only when no task is ready.
 
 use super::random::splitmix;
 use parking_lot::Mutex;
@@ -12,52 +12,51 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Polls without any time passing between them, after which a simulation is stuck.
-const STUCK: u64 = 5_000_000;
+/// Number of polls without time advancing that counts as a livelock.
+const LIVELOCK_POLLS: u64 = 5_000_000;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 thread_local! {
-    static HERE: RefCell<Option<Arc<Executor>>> = const { RefCell::new(None) };
+    static EXECUTOR: RefCell<Option<Arc<Executor>>> = const { RefCell::new(None) };
 }
 
-/// The simulation on this thread; `None` in a running master.
-pub(crate) fn here() -> Option<Arc<Executor>> {
-    HERE.with_borrow(Clone::clone)
+/// The simulation on this thread; `None` in a real master.
+pub(crate) fn current_executor() -> Option<Arc<Executor>> {
+    EXECUTOR.with_borrow(Clone::clone)
 }
 
-/// Why a simulation could not go on.
+/// Why a simulation could not continue.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Stuck {
-    /// Nothing is left that could happen.
-    #[error("every task waits for another")]
+    /// No task is ready and no timer is pending.
+    #[error("deadlock: every task waits for another")]
     Deadlock,
-    /// Tasks wake one another without end.
-    #[error("{STUCK} steps without any time passing")]
+    /// Tasks wake each other endlessly.
+    #[error("{LIVELOCK_POLLS} steps without any time passing")]
     Livelock,
 }
 
-/// See the module.
 pub(crate) struct Executor {
-    began: Instant,
+    start: Instant,
     inner: Mutex<Inner>,
 }
 
 #[derive(Default)]
 struct Inner {
     now: Duration,
-    chance: u64,
-    /// Sorted: what wakes several tasks at once does so in no order (`tokio::sync::watch` draws it).
+    rng_state: u64,
+    /// Sorted, because tasks woken together are woken in no defined order (`tokio::sync::watch` randomizes it).
     ready: Vec<u64>,
     tasks: BTreeMap<u64, Slot>,
     timers: BTreeMap<(Duration, u64), Waker>,
-    ids: u64,
-    /// Tasks that were aborted: dropped when no other runs.
+    last_id: u64,
+    /// Finished or aborted tasks, dropped while no other task runs.
     ended: Vec<Task>,
 }
 
 impl Inner {
-    fn ready(&mut self, id: u64) {
+    fn mark_ready(&mut self, id: u64) {
         if let Err(at) = self.ready.binary_search(&id) {
             self.ready.insert(at, id);
         }
@@ -65,25 +64,25 @@ impl Inner {
 }
 
 struct Slot {
-    /// Away while it runs.
+    /// `None` while the task is being polled.
     task: Option<Task>,
     queued: bool,
     waker: Waker,
 }
 
-struct Woken {
+struct TaskWaker {
     id: u64,
     executor: Weak<Executor>,
 }
 
-impl Wake for Woken {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         if let Some(executor) = self.executor.upgrade() {
             let mut inner = executor.inner.lock();
             if let Some(slot) = inner.tasks.get_mut(&self.id)
                 && !std::mem::replace(&mut slot.queued, true)
             {
-                inner.ready(self.id);
+                inner.mark_ready(self.id);
             }
         }
     }
@@ -91,30 +90,29 @@ impl Wake for Woken {
 
 impl Executor {
     pub(crate) fn new(seed: u64) -> Arc<Self> {
-        Arc::new(Self { began: Instant::now(), inner: Mutex::new(Inner { chance: seed, ..Inner::default() }) })
+        Arc::new(Self { start: Instant::now(), inner: Mutex::new(Inner { rng_state: seed, ..Inner::default() }) })
     }
 
-    /// Since the simulation began.
+    /// Simulated time since the start.
     pub(crate) fn elapsed(&self) -> Duration {
         self.inner.lock().now
     }
 
     pub(crate) fn now(&self) -> Instant {
-        self.began + self.elapsed()
+        self.start + self.elapsed()
     }
 
-    /// Starts a task and gives its number.
+    /// Spawns a task and returns its ID.
     pub(crate) fn spawn(self: &Arc<Self>, task: Task) -> u64 {
         let mut inner = self.inner.lock();
-        inner.ids += 1;
-        let id = inner.ids;
-        let waker = Waker::from(Arc::new(Woken { id, executor: Arc::downgrade(self) }));
+        inner.last_id += 1;
+        let id = inner.last_id;
+        let waker = Waker::from(Arc::new(TaskWaker { id, executor: Arc::downgrade(self) }));
         inner.tasks.insert(id, Slot { task: Some(task), queued: true, waker });
-        inner.ready(id);
+        inner.mark_ready(id);
         id
     }
 
-    /// Ends a task where it is.
     pub(crate) fn abort(&self, id: u64) {
         let mut inner = self.inner.lock();
         if let Some(slot) = inner.tasks.remove(&id) {
@@ -122,32 +120,32 @@ impl Executor {
         }
     }
 
-    pub(crate) fn finished(&self, id: u64) -> bool {
+    pub(crate) fn is_finished(&self, id: u64) -> bool {
         !self.inner.lock().tasks.contains_key(&id)
     }
 
-    /// Runs everything until this future ends.
+    /// Runs all tasks until `main` completes.
     pub(crate) fn run<T>(self: &Arc<Self>, main: impl Future<Output = T>) -> Result<T, Stuck> {
-        struct Leave;
-        impl Drop for Leave {
+        struct Guard;
+        impl Drop for Guard {
             fn drop(&mut self) {
-                HERE.set(None);
+                EXECUTOR.set(None);
             }
         }
-        HERE.set(Some(self.clone()));
-        let _leave = Leave;
+        EXECUTOR.set(Some(self.clone()));
+        let _guard = Guard;
         let mut main = pin!(main);
         // The main future is task 0, whose slot holds nothing.
-        let waker = Waker::from(Arc::new(Woken { id: 0, executor: Arc::downgrade(self) }));
+        let waker = Waker::from(Arc::new(TaskWaker { id: 0, executor: Arc::downgrade(self) }));
         let slot = Slot { task: None, queued: true, waker: waker.clone() };
         {
             let mut inner = self.inner.lock();
             inner.tasks.insert(0, slot);
-            inner.ready(0);
+            inner.mark_ready(0);
         }
-        let result = self.turns(|| main.as_mut().poll(&mut Context::from_waker(&waker)));
-        let left = std::mem::take(&mut self.inner.lock().tasks);
-        drop(left);
+        let result = self.run_loop(|| main.as_mut().poll(&mut Context::from_waker(&waker)));
+        let remaining = std::mem::take(&mut self.inner.lock().tasks);
+        drop(remaining);
         loop {
             let ended = std::mem::take(&mut self.inner.lock().ended);
             if ended.is_empty() {
@@ -156,19 +154,19 @@ impl Executor {
         }
     }
 
-    fn turns<T>(self: &Arc<Self>, mut main: impl FnMut() -> Poll<T>) -> Result<T, Stuck> {
+    fn run_loop<T>(self: &Arc<Self>, mut main: impl FnMut() -> Poll<T>) -> Result<T, Stuck> {
         let mut steps = 0;
         loop {
-            // Dropped without the lock: what they hold comes back here.
+            // Drop them without the lock, because their destructors call back into the executor.
             let ended = std::mem::take(&mut self.inner.lock().ended);
             drop(ended);
-            let Some((id, task, waker)) = self.next() else {
-                self.pass()?;
+            let Some((id, task, waker)) = self.next_ready() else {
+                self.advance_time()?;
                 steps = 0;
                 continue;
             };
             steps += 1;
-            if steps > STUCK {
+            if steps > LIVELOCK_POLLS {
                 return Err(Stuck::Livelock);
             }
             if id == 0 {
@@ -190,11 +188,11 @@ impl Executor {
         }
     }
 
-    /// One of those that can run.
-    fn next(&self) -> Option<(u64, Option<Task>, Waker)> {
+    /// Picks a random ready task.
+    fn next_ready(&self) -> Option<(u64, Option<Task>, Waker)> {
         let mut inner = self.inner.lock();
         while !inner.ready.is_empty() {
-            let at = (splitmix(&mut inner.chance) % inner.ready.len() as u64) as usize;
+            let at = (splitmix(&mut inner.rng_state) % inner.ready.len() as u64) as usize;
             let id = inner.ready.remove(at);
             if let Some(slot) = inner.tasks.get_mut(&id) {
                 slot.queued = false;
@@ -204,8 +202,8 @@ impl Executor {
         None
     }
 
-    /// Lets time pass until the next timer.
-    fn pass(&self) -> Result<(), Stuck> {
+    /// Advances time to the next timer.
+    fn advance_time(&self) -> Result<(), Stuck> {
         let due = {
             let mut inner = self.inner.lock();
             let Some((&(at, _), _)) = inner.timers.first_key_value() else {
@@ -220,14 +218,14 @@ impl Executor {
         Ok(())
     }
 
-    /// Has everything that waits for a time look again.
-    pub(crate) fn rouse(&self) {
+    /// Wakes all timers so that they recompute their deadlines.
+    pub(crate) fn wake_timers(&self) {
         let wakers: Vec<Waker> = self.inner.lock().timers.values().cloned().collect();
         wakers.iter().for_each(Waker::wake_by_ref);
     }
 }
 
-/// A moment of true time that a task waits for.
+/// A timer in true time.
 pub(crate) struct Timer {
     executor: Arc<Executor>,
     key: Option<(Duration, u64)>,
@@ -236,12 +234,12 @@ pub(crate) struct Timer {
 
 impl Timer {
     pub(crate) fn at(executor: Arc<Executor>, at: Instant) -> Self {
-        let at = at.saturating_duration_since(executor.began);
+        let at = at.saturating_duration_since(executor.start);
         Self { executor, key: None, at }
     }
 
     pub(crate) fn reset(&mut self, at: Instant) {
-        self.at = at.saturating_duration_since(self.executor.began);
+        self.at = at.saturating_duration_since(self.executor.start);
     }
 
     pub(crate) fn poll(&mut self, waker: &Waker) -> Poll<()> {
@@ -252,8 +250,8 @@ impl Timer {
         if inner.now >= self.at {
             return Poll::Ready(());
         }
-        inner.ids += 1;
-        let key = (self.at, inner.ids);
+        inner.last_id += 1;
+        let key = (self.at, inner.last_id);
         inner.timers.insert(key, waker.clone());
         self.key = Some(key);
         Poll::Pending

@@ -1,4 +1,4 @@
-//! Waiting for tasks.
+//! Join and abort handles for real and simulated tasks.
 
 use super::executor::Executor;
 use std::future::Future;
@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
 
-/// A task that was started; dropped, it goes on.
+/// Handle of a spawned task. Dropping it detaches the task.
 pub(crate) enum JoinHandle<T> {
     Tokio(tokio::task::JoinHandle<T>),
-    Simulated(Abort, oneshot::Receiver<T>),
+    Simulated(AbortHandle, oneshot::Receiver<T>),
 }
 
 impl<T> JoinHandle<T> {
-    /// What ends the task, in a simulation.
-    pub(crate) fn abort_handle(&self) -> Option<Abort> {
+    /// The abort handle of a simulated task.
+    pub(crate) fn abort_handle(&self) -> Option<AbortHandle> {
         match self {
             Self::Tokio(_) => None,
             Self::Simulated(abort, _) => Some(abort.clone()),
@@ -23,20 +23,20 @@ impl<T> JoinHandle<T> {
     }
 }
 
-/// What ends a simulated task.
+/// Aborts a simulated task.
 #[derive(Clone)]
-pub(crate) struct Abort {
+pub(crate) struct AbortHandle {
     executor: Arc<Executor>,
     id: u64,
 }
 
-impl Abort {
+impl AbortHandle {
     pub(crate) fn abort(&self) {
         self.executor.abort(self.id);
     }
 
     pub(crate) fn is_finished(&self) -> bool {
-        self.executor.finished(self.id)
+        self.executor.is_finished(self.id)
     }
 }
 
@@ -45,8 +45,8 @@ impl Abort {
 pub(crate) enum JoinError {
     #[error(transparent)]
     Tokio(#[from] tokio::task::JoinError),
-    #[error("the member of this task is no more")]
-    Ended,
+    #[error("the task's member was killed")]
+    Killed,
 }
 
 impl JoinError {
@@ -61,13 +61,13 @@ impl<T> Future for JoinHandle<T> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match self.get_mut() {
             Self::Tokio(handle) => Poll::Ready(ready!(Pin::new(handle).poll(cx)).map_err(JoinError::Tokio)),
-            Self::Simulated(_, result) => Poll::Ready(ready!(Pin::new(result).poll(cx)).map_err(|_| JoinError::Ended)),
+            Self::Simulated(_, result) => Poll::Ready(ready!(Pin::new(result).poll(cx)).map_err(|_| JoinError::Killed)),
         }
     }
 }
 
-/// Starts a task of a simulation.
-pub(crate) fn start<F>(executor: &Arc<Executor>, future: F) -> (Abort, JoinHandle<F::Output>)
+/// Spawns a simulated task.
+pub(crate) fn start<F>(executor: &Arc<Executor>, future: F) -> (AbortHandle, JoinHandle<F::Output>)
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
@@ -76,6 +76,6 @@ where
     let id = executor.spawn(Box::pin(async move {
         let _ = done.send(future.await);
     }));
-    let abort = Abort { executor: executor.clone(), id };
+    let abort = AbortHandle { executor: executor.clone(), id };
     (abort.clone(), JoinHandle::Simulated(abort, result))
 }

@@ -1,8 +1,9 @@
-//! Time, tasks, threads and chance, as the whole room uses them: tokio and the operating system in a running master; in a
-//! simulation ([`Executor`]) one member's own clock, seeded numbers, and tasks that can be frozen or ended with their member.
+//! Runtime abstraction for time, tasks, threads and randomness. A real master uses Tokio and the operating system. A
+//! simulation ([`Executor`]) uses a clock per member, seeded random numbers, and tasks that are frozen or killed with
+//! their member.
 //!
-//! Nothing else in this room calls `tokio::spawn`, `tokio::time`, `spawn_blocking`, `std::thread` or a clock of `std`, and
-//! every `select!` is `biased`: so a simulation of the true code depends on its seed alone.
+//! No other code in this crate calls `tokio::spawn`, `tokio::time`, `spawn_blocking`, `std::thread` or a `std` clock,
+//! and every `select!` is `biased`. So a simulation of the real code depends only on its seed.
 
 mod context;
 mod executor;
@@ -16,9 +17,11 @@ mod time;
 pub(crate) use context::Context;
 use context::current;
 pub use executor::Stuck;
-pub(crate) use executor::{Executor, here};
-pub(crate) use join::{Abort, JoinError, JoinHandle};
+pub(crate) use executor::{Executor, current_executor};
+pub(crate) use join::{AbortHandle, JoinError, JoinHandle};
 pub(crate) use random::{MemberRng, random, splitmix};
-pub(crate) use runner::{Runner, Worker, blocking, pause, spawn, spawn_in, spawn_plain, step};
-pub(crate) use suspended::suspended;
-pub(crate) use time::{Elapsed, Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at, truth, wall};
+pub(crate) use runner::{Runner, Worker, blocking, spawn, spawn_global, spawn_in, step, thread_sleep};
+pub(crate) use suspended::suspended_time;
+pub(crate) use time::{
+    Elapsed, Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at, true_time, unix_time,
+};

@@ -1,23 +1,23 @@
-//! Chance: the operating system's in a running master, seeded in a simulation.
+//! Random numbers: from the operating system in a real master, seeded in a simulation.
 
 use openraft::AsyncRuntime;
 use openraft::impls::TokioRuntime;
 use rand_core::{Infallible, Rng, TryRng};
 
-/// The numbers that Raft draws, for election timeouts.
+/// The generator that Raft uses for election timeouts.
 pub(crate) enum MemberRng {
     /// The thread's generator.
     Thread(<TokioRuntime as AsyncRuntime>::ThreadLocalRng),
-    /// A simulated member's.
+    /// The state of a simulated member's generator.
     Seeded(u64),
 }
 
 impl MemberRng {
-    /// The generator of the member that runs now.
-    pub(crate) fn here() -> Self {
+    /// Returns the generator of the current member.
+    pub(crate) fn current() -> Self {
         match super::current() {
             None => Self::Thread(TokioRuntime::thread_rng()),
-            Some(member) => Self::Seeded(member.chance()),
+            Some(member) => Self::Seeded(member.next_random()),
         }
     }
 }
@@ -52,9 +52,8 @@ impl TryRng for MemberRng {
     }
 }
 
-/// One random number.
 pub(crate) fn random() -> u64 {
-    MemberRng::here().next_u64()
+    MemberRng::current().next_u64()
 }
 
 /// SplitMix64 (Steele, Lea, Flood: Fast splittable pseudorandom number generators, 2014).

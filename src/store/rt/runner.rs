@@ -1,7 +1,7 @@
-//! Where a member's tasks, threads and blocking calls run.
+//! Spawns a member's tasks, threads and blocking calls.
 
 use super::context::{Context, current};
-use super::executor::here;
+use super::executor::current_executor;
 use super::join::{JoinHandle, start};
 use super::scoped::Scoped;
 use crate::member::RaftThread;
@@ -12,14 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// What starts and runs a task is compiled for each kind of result, not for each future: of those there are ten times as many.
+/// Boxed, so that the spawn code is instantiated per result type rather than per future; there are ten times as many
+/// futures.
 type Task<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// A member's own place to run.
+/// Where a member's tasks run.
 pub(crate) enum Runner {
-    /// A running master: its Raft thread, and threads of their own for what blocks.
+    /// A real master: the Raft thread, and dedicated threads for blocking work.
     Threads(RaftThread),
-    /// A simulation: everything is a task of it.
+    /// A simulation, in which everything is a task.
     Simulated(Arc<Context>),
 }
 
@@ -32,7 +33,7 @@ impl Runner {
         }
     }
 
-    /// Starts a task among the member's own.
+    /// Spawns a task of this member.
     pub(crate) fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -45,8 +46,9 @@ impl Runner {
         }
     }
 
-    /// Starts what may block on a disk: alone on a thread of this name. Around each operation it awaits [`step`].
-    pub(crate) fn thread<F>(&self, name: &str, future: F) -> io::Result<Worker>
+    /// Runs a future that may block on a disk, on a dedicated thread called `name`. It must await [`step`] around each
+    /// operation.
+    pub(crate) fn spawn_thread<F>(&self, name: &str, future: F) -> io::Result<Worker>
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -67,59 +69,59 @@ impl Runner {
         }
     }
 
-    /// Runs a job beside everything else; in a simulation at once. A job for which there is no thread is dropped.
-    pub(crate) fn beside(&self, name: &str, job: Box<dyn FnOnce() + Send>) {
+    /// Runs a job in the background, or inline in a simulation. The job is dropped if no thread can be started.
+    pub(crate) fn spawn_background(&self, name: &str, job: Box<dyn FnOnce() + Send>) {
         match self {
             Self::Threads(_) => {
                 if let Err(error) = std::thread::Builder::new().name(name.into()).spawn(job) {
-                    tracing::warn!(%error, name, "a thread could not be started");
+                    tracing::warn!(%error, name, "failed to start a thread");
                 }
             }
             Self::Simulated(member) => {
-                // Whoever asked for it waits for its own devices only.
-                let own = member.take_debt();
+                // The job's I/O time does not count for the caller.
+                let io_time = member.take_io_time();
                 job();
-                member.take_debt();
-                member.charge(own);
+                member.take_io_time();
+                member.add_io_time(io_time);
             }
         }
     }
 
-    /// What ends all tasks where they are and blocks until that is done.
+    /// Returns a function that cancels all tasks and blocks until they have stopped.
     pub(crate) fn stop(&self) -> impl FnOnce() + Send + 'static {
         let stop: Box<dyn FnOnce() + Send> = match self {
             Self::Threads(thread) => Box::new(thread.stop()),
-            // Whoever simulates ends the member's context.
+            // The simulation kills the member's context itself.
             Self::Simulated(_) => Box::new(|| {}),
         };
         stop
     }
 }
 
-/// What [`Runner::thread`] started.
+/// Handle of a [`Runner::spawn_thread`].
 pub(crate) enum Worker {
     Thread(std::thread::JoinHandle<()>),
     Task(oneshot::Receiver<()>),
 }
 
 impl Worker {
-    /// Blocks until the thread has ended, and says whether without a panic. A simulated one is not waited for.
+    /// Blocks until the thread exits; returns `false` if it panicked. Does not wait for a simulated one.
     pub(crate) fn join(self) -> bool {
-        let well = match self {
+        let succeeded = match self {
             Self::Thread(thread) => thread.join().is_ok(),
             Self::Task(_) => true,
         };
-        if !well {
+        if !succeeded {
             tracing::error!("a thread of the store panicked");
         }
-        well
+        succeeded
     }
 
-    /// Waits until it has ended.
-    pub(crate) async fn ended(self) {
+    /// Waits until the worker exits.
+    pub(crate) async fn wait(self) {
         match self {
             Self::Thread(_) => {
-                // On a thread of its own: no runtime must wait for one that a disk holds.
+                // Join on a separate thread: no runtime may wait for a thread that is blocked on a disk.
                 let (done, end) = oneshot::channel();
                 let join = move || {
                     self.join();
@@ -134,7 +136,7 @@ impl Worker {
     }
 }
 
-/// Starts a task as a part of a simulated member.
+/// Spawns a task of a simulated member.
 pub(crate) fn spawn_in<F>(member: &Arc<Context>, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -145,27 +147,27 @@ where
 
 fn start_in<T: Send + 'static>(member: &Arc<Context>, task: Task<T>) -> JoinHandle<T> {
     let (abort, task) = start(member.executor(), Scoped::new(member.clone(), task));
-    member.owns(abort);
+    member.register_task(abort);
     task
 }
 
-/// Starts a task of the simulation that belongs to no member.
-pub(crate) fn spawn_plain<F>(future: F) -> JoinHandle<F::Output>
+/// Spawns a task that belongs to no member.
+pub(crate) fn spawn_global<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    start_plain(Box::pin(future))
+    start_global(Box::pin(future))
 }
 
-fn start_plain<T: Send + 'static>(task: Task<T>) -> JoinHandle<T> {
-    match here() {
+fn start_global<T: Send + 'static>(task: Task<T>) -> JoinHandle<T> {
+    match current_executor() {
         None => JoinHandle::Tokio(tokio::spawn(task)),
         Some(simulation) => start(&simulation, task).1,
     }
 }
 
-/// Starts a task beside the one that runs, for the same member.
+/// Spawns a task of the current member.
 pub(crate) fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -173,21 +175,22 @@ where
 {
     let task: Task<F::Output> = Box::pin(future);
     match current() {
-        None => start_plain(task),
+        None => start_global(task),
         Some(member) => start_in(&member, task),
     }
 }
 
-/// Runs what may block on a disk without holding up tasks.
+/// Runs a closure that may block on a disk, without blocking other tasks.
 ///
 /// # Errors
-/// It panicked, or the runtime is ending.
+///
+/// The closure panicked, or the runtime is shutting down.
 pub(crate) async fn blocking<T, F>(run: F) -> io::Result<T>
 where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    if here().is_none() {
+    if current_executor().is_none() {
         return tokio::task::spawn_blocking(run).await.map_err(io::Error::other);
     }
     let result = run();
@@ -195,16 +198,16 @@ where
     Ok(result)
 }
 
-/// Between two operations on a disk: a simulation lets the time pass that they take, and others go on or crash meanwhile.
-/// In a running master the operations took that time themselves and this does nothing.
+/// A yield point between disk operations. In a simulation it waits for their I/O time, during which other tasks run or
+/// members crash. In a real master it does nothing.
 pub(crate) async fn step() {
     if let Some(member) = current() {
-        super::truth::sleep(member.take_debt() + Duration::from_nanos(1)).await;
+        super::true_time::sleep(member.take_io_time() + Duration::from_nanos(1)).await;
     }
 }
 
-/// Waits on a thread of [`Runner::thread`], which has no timers.
-pub(crate) async fn pause(duration: Duration) {
+/// Sleeps on a thread of [`Runner::spawn_thread`], which has no timers.
+pub(crate) async fn thread_sleep(duration: Duration) {
     match current() {
         Some(_) => super::sleep(duration).await,
         None => std::thread::sleep(duration),

@@ -1,6 +1,6 @@
 //! A future that belongs to a simulated member.
 
-use super::context::{Context, within};
+use super::context::{Context, enter};
 use pin_project_lite::pin_project;
 use std::future::Future;
 use std::pin::Pin;
@@ -27,9 +27,9 @@ impl<F: Future> Future for Scoped<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut std::task::Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        if !this.member.admits(cx.waker()) {
+        if !this.member.may_run(cx.waker()) {
             return Poll::Pending;
         }
-        within(this.member, || this.inner.poll(cx))
+        enter(this.member, || this.inner.poll(cx))
     }
 }

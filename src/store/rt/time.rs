@@ -1,7 +1,7 @@
-//! Time as the member that runs now measures it.
+//! Clocks, sleeps and timeouts in the current member's time.
 
 use super::context::{Context, current};
-use super::executor::{Timer, here};
+use super::executor::{Timer, current_executor};
 use pin_project_lite::pin_project;
 use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
@@ -16,7 +16,7 @@ pub(crate) struct Instant(tokio::time::Instant);
 
 impl Instant {
     pub(crate) fn now() -> Self {
-        Self(match (here(), current()) {
+        Self(match (current_executor(), current()) {
             (None, _) => tokio::time::Instant::now(),
             (Some(_), Some(member)) => member.now(),
             (Some(simulation), None) => simulation.now(),
@@ -28,9 +28,9 @@ impl Instant {
     }
 }
 
-/// The time since 1970 as this machine's clock shows it; a simulation begins at some moment.
-pub(crate) fn wall() -> Duration {
-    match here() {
+/// Wall-clock time since the Unix epoch. A simulation starts at a fixed date.
+pub(crate) fn unix_time() -> Duration {
+    match current_executor() {
         Some(simulation) => Duration::from_secs(1_750_000_000) + simulation.elapsed(),
         None => std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default(),
     }
@@ -83,7 +83,7 @@ impl openraft::Instant for Instant {
 }
 
 pin_project! {
-    /// Ends at a moment.
+    /// A future that completes at a deadline.
     #[project = Waiting]
     pub(crate) enum Sleep {
         Tokio {
@@ -106,7 +106,7 @@ impl Future for Sleep {
             Waiting::Tokio { inner } => inner.poll(cx),
             Waiting::Simulated { timer, member: None, .. } => timer.poll(cx.waker()),
             Waiting::Simulated { timer, member: Some(member), until } => {
-                // Its clock may have changed meanwhile.
+                // The member's clock may have been adjusted meanwhile.
                 if member.now() >= until.0 {
                     return Poll::Ready(());
                 }
@@ -117,9 +117,8 @@ impl Future for Sleep {
     }
 }
 
-/// Waits until a moment.
 pub(crate) fn sleep_until(until: Instant) -> Sleep {
-    let Some(simulation) = here() else {
+    let Some(simulation) = current_executor() else {
         return Sleep::Tokio { inner: tokio::time::sleep_until(until.0) };
     };
     let member = current();
@@ -127,18 +126,17 @@ pub(crate) fn sleep_until(until: Instant) -> Sleep {
     Sleep::Simulated { timer: Timer::at(simulation, at), member, until }
 }
 
-/// Waits for so long.
 pub(crate) fn sleep(duration: Duration) -> Sleep {
     sleep_until(Instant::now() + duration)
 }
 
-/// The time ran out.
+/// A timeout expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the time ran out")]
+#[error("timed out")]
 pub(crate) struct Elapsed;
 
 pin_project! {
-    /// A future with a limit.
+    /// A future with a deadline.
     pub(crate) struct Timeout<F> {
         #[pin]
         inner: F,
@@ -159,29 +157,27 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-/// Gives a future at most so long.
 pub(crate) fn timeout<F: Future>(duration: Duration, inner: F) -> Timeout<F> {
     Timeout { inner, sleep: sleep(duration) }
 }
 
-/// Gives a future until a moment.
 pub(crate) fn timeout_at<F: Future>(deadline: Instant, inner: F) -> Timeout<F> {
     Timeout { inner, sleep: sleep_until(deadline) }
 }
 
-/// True time, in a simulation: what no member's clock changes.
-pub(crate) mod truth {
-    use super::{Instant, Sleep, Timeout, here};
+/// A simulation's true time, which is independent of the members' clocks.
+pub(crate) mod true_time {
+    use super::{Instant, Sleep, Timeout, current_executor};
     use crate::rt::executor::Timer;
     use std::future::Future;
     use std::time::Duration;
 
     pub(crate) fn now() -> Instant {
-        Instant(here().map_or_else(tokio::time::Instant::now, |simulation| simulation.now()))
+        Instant(current_executor().map_or_else(tokio::time::Instant::now, |simulation| simulation.now()))
     }
 
     pub(crate) fn sleep_until(until: Instant) -> Sleep {
-        match here() {
+        match current_executor() {
             None => Sleep::Tokio { inner: tokio::time::sleep_until(until.0) },
             Some(simulation) => Sleep::Simulated { timer: Timer::at(simulation, until.0), member: None, until },
         }

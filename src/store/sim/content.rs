@@ -1,42 +1,41 @@
-//! The bytes of a simulated file: what programs see, and what a power cut leaves.
+//! The contents of a simulated file: what reads see, and what survives a power loss.
 
 use crate::files::SECTOR;
-use crate::sim::{Chance, Loss};
+use crate::sim::{Loss, SimRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
 type Sector = Arc<[u8; SECTOR]>;
 
-/// Sectors that were written, and a length. Absent ones are zeroes.
+/// The written sectors and the length. Absent sectors are zeroes.
 #[derive(Debug, Clone, Default)]
 struct Image {
     sectors: BTreeMap<u64, Sector>,
     len: u64,
 }
 
-/// See the module.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Content {
-    now: Image,
+    current: Image,
     durable: Image,
     /// Sectors written since the last sync.
     dirty: BTreeSet<u64>,
-    /// All of them: the file was made anew.
-    renewed: bool,
+    /// The file was reset, so all sectors count as dirty.
+    was_reset: bool,
 }
 
 impl Content {
     pub(crate) fn len(&self) -> u64 {
-        self.now.len
+        self.current.len
     }
 
     pub(crate) fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
-        if offset + into.len() as u64 > self.now.len {
+        if offset + into.len() as u64 > self.current.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        for (sector, start, from, to) in pieces(offset, into.len()) {
-            match self.now.sectors.get(&sector) {
+        for (sector, start, from, to) in sector_ranges(offset, into.len()) {
+            match self.current.sectors.get(&sector) {
                 Some(bytes) => into[from..to].copy_from_slice(&bytes[start..start + to - from]),
                 None => into[from..to].fill(0),
             }
@@ -45,64 +44,64 @@ impl Content {
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8], offset: u64) {
-        for (sector, start, from, to) in pieces(offset, bytes.len()) {
-            let held = self.now.sectors.entry(sector).or_insert_with(|| Arc::new([0; SECTOR]));
-            Arc::make_mut(held)[start..start + to - from].copy_from_slice(&bytes[from..to]);
+        for (sector, start, from, to) in sector_ranges(offset, bytes.len()) {
+            let data = self.current.sectors.entry(sector).or_insert_with(|| Arc::new([0; SECTOR]));
+            Arc::make_mut(data)[start..start + to - from].copy_from_slice(&bytes[from..to]);
             self.dirty.insert(sector);
         }
-        self.now.len = self.now.len.max(offset + bytes.len() as u64);
+        self.current.len = self.current.len.max(offset + bytes.len() as u64);
     }
 
-    /// This long, and all zeroes.
-    pub(crate) fn renew(&mut self, len: u64) {
-        self.now = Image { sectors: BTreeMap::new(), len };
-        self.renewed = true;
+    /// Resets the file to `len` zero bytes.
+    pub(crate) fn reset(&mut self, len: u64) {
+        self.current = Image { sectors: BTreeMap::new(), len };
+        self.was_reset = true;
     }
 
     pub(crate) fn sync(&mut self) {
-        if self.renewed {
-            self.durable = self.now.clone();
+        if self.was_reset {
+            self.durable = self.current.clone();
         }
         for sector in std::mem::take(&mut self.dirty) {
-            if let Some(bytes) = self.now.sectors.get(&sector) {
+            if let Some(bytes) = self.current.sectors.get(&sector) {
                 self.durable.sectors.insert(sector, bytes.clone());
             }
         }
-        self.durable.len = self.now.len;
-        self.renewed = false;
+        self.durable.len = self.current.len;
+        self.was_reset = false;
     }
 
-    /// What the power cut leaves: each sector that was not synced is old or new.
-    pub(crate) fn cut(&mut self, chance: &mut Chance, loss: Loss) {
-        let mut open = std::mem::take(&mut self.dirty);
-        if std::mem::take(&mut self.renewed) {
-            open.extend(self.now.sectors.keys().chain(self.durable.sectors.keys()));
+    /// Simulates a power loss: each unsynced sector keeps either its old or its new contents.
+    pub(crate) fn power_loss(&mut self, rng: &mut SimRng, loss: Loss) {
+        let mut unsynced = std::mem::take(&mut self.dirty);
+        if std::mem::take(&mut self.was_reset) {
+            unsynced.extend(self.current.sectors.keys().chain(self.durable.sectors.keys()));
         }
-        for sector in open {
-            if !chance.percent(loss.stays()) {
+        for sector in unsynced {
+            if !rng.percent(loss.survival_percent()) {
                 continue;
             }
-            match self.now.sectors.get(&sector) {
+            match self.current.sectors.get(&sector) {
                 Some(bytes) => self.durable.sectors.insert(sector, bytes.clone()),
                 None => self.durable.sectors.remove(&sector),
             };
         }
-        if self.durable.len != self.now.len && chance.percent(loss.stays()) {
-            self.durable.len = self.now.len;
+        if self.durable.len != self.current.len && rng.percent(loss.survival_percent()) {
+            self.durable.len = self.current.len;
         }
         let end = self.durable.len;
         self.durable.sectors.retain(|sector, _| sector * (SECTOR as u64) < end);
-        self.now = self.durable.clone();
+        self.current = self.durable.clone();
     }
 
-    /// Turns one bit around, on the disk itself. False if there is none.
-    pub(crate) fn flip(&mut self, chance: &mut Chance) -> bool {
+    /// Flips a random bit on the medium. Returns `false` if nothing is stored.
+    pub(crate) fn flip_bit(&mut self, rng: &mut SimRng) -> bool {
         let written: Vec<u64> = self.durable.sectors.keys().copied().collect();
-        let Some(sector) = chance.pick(&written).copied() else {
+        let Some(sector) = rng.pick(&written).copied() else {
             return false;
         };
-        let (byte, bit) = (chance.range(0..SECTOR as u64) as usize, chance.range(0..8));
-        for image in [&mut self.now, &mut self.durable] {
+        let (byte, bit) = (rng.range(0..SECTOR as u64) as usize, rng.range(0..8));
+        for image in [&mut self.current, &mut self.durable] {
             if let Some(bytes) = image.sectors.get_mut(&sector) {
                 Arc::make_mut(bytes)[byte] ^= 1 << bit;
             }
@@ -111,8 +110,8 @@ impl Content {
     }
 }
 
-/// Sector, offset within it, and the range of the buffer that belongs there.
-fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize, usize)> {
+/// Splits a byte range by sector: yields the sector, the offset in it, and the start and end in the buffer.
+fn sector_ranges(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize, usize)> {
     let mut at = 0;
     std::iter::from_fn(move || {
         if at == len {
@@ -139,15 +138,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_stays_and_the_rest_is_old_or_new_by_sectors() {
+    fn power_loss_keeps_synced_data_and_tears_the_rest_by_sector() {
         let mut outcomes = BTreeSet::new();
         for seed in 0..64 {
             let mut content = Content::default();
-            content.renew(3 * SECTOR as u64);
+            content.reset(3 * SECTOR as u64);
             content.write(&[1; 700], 100);
             content.sync();
             content.write(&[2; 600], 200);
-            content.cut(&mut Chance::new(seed), Loss::Torn);
+            content.power_loss(&mut SimRng::new(seed), Loss::Torn);
             let found = bytes(&content);
             assert_eq!(found.len(), 3 * SECTOR);
             assert!(found[..100].iter().all(|b| *b == 0) && found[100..200].iter().all(|b| *b == 1));

@@ -1,6 +1,6 @@
-//! The disk of a simulated machine: what outlives processes and power cuts.
+//! The disk of a simulated machine, which outlives processes and power losses.
 
-use crate::sim::Chance;
+use crate::sim::SimRng;
 use crate::sim::content::Content;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -11,27 +11,27 @@ use std::time::Duration;
 /// How a machine goes down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Crash {
-    /// The process ends: nothing that it wrote is lost.
+    /// The process exits; nothing that it wrote is lost.
     Process,
-    /// The power goes: what was not synced is lost, torn or kept.
+    /// Power loss; unsynced data is lost, torn or kept.
     Power,
 }
 
-/// What a power cut leaves of what was not synced.
+/// How much unsynced data a power loss destroys.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Loss {
-    /// Nothing.
+    /// All of it is lost.
     All,
-    /// Everything.
+    /// All of it is kept.
     Nothing,
-    /// Of sectors, names and directories some.
+    /// A random subset of sectors, file names and directories is lost.
     #[default]
     Torn,
 }
 
 impl Loss {
-    /// So many of a hundred stay.
-    pub(crate) fn stays(self) -> u64 {
+    /// The percentage of unsynced changes that survives.
+    pub(crate) fn survival_percent(self) -> u64 {
         match self {
             Self::All => 0,
             Self::Nothing => 100,
@@ -40,7 +40,7 @@ impl Loss {
     }
 }
 
-/// What a disk does wrong, and how slowly.
+/// The latencies and injected faults of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskFaults {
     /// How long a sync takes.
@@ -49,34 +49,34 @@ pub struct DiskFaults {
     pub write: Duration,
     /// How long a read takes.
     pub read: Duration,
-    /// There is no space for anything new: what has its space can be written.
+    /// The disk is full: only space that is already allocated can be written.
     pub full: bool,
-    /// So many of a million operations fail.
-    pub errors: u64,
-    /// The operation of this number fails, and no other; reads are not counted.
+    /// Probability, in millionths, that an operation fails.
+    pub error_ppm: u64,
+    /// Only the operation with this number fails; reads are not counted.
     pub error_at: Option<u64>,
-    /// So many of a million operations are the last: the power goes in the middle of it.
-    pub cuts: u64,
-    /// The operation of this number is the last; reads are not counted.
-    pub cut_at: Option<u64>,
-    /// What a power cut leaves.
+    /// Probability, in millionths, of a power loss during an operation.
+    pub power_loss_ppm: u64,
+    /// The power fails during the operation with this number; reads are not counted.
+    pub power_loss_at: Option<u64>,
+    /// What a power loss destroys.
     pub loss: Loss,
 }
 
-/// What an operation costs that does not wait for the disk.
-const TOUCH: Duration = Duration::from_micros(5);
+/// Latency of an operation that does not wait for the medium.
+const CACHED_IO_DELAY: Duration = Duration::from_micros(5);
 
 impl Default for DiskFaults {
     fn default() -> Self {
         Self {
             sync: Duration::from_micros(200),
-            write: TOUCH,
-            read: TOUCH,
+            write: CACHED_IO_DELAY,
+            read: CACHED_IO_DELAY,
             full: false,
-            errors: 0,
+            error_ppm: 0,
             error_at: None,
-            cuts: 0,
-            cut_at: None,
+            power_loss_ppm: 0,
+            power_loss_at: None,
             loss: Loss::Torn,
         }
     }
@@ -84,141 +84,138 @@ impl Default for DiskFaults {
 
 pub(crate) type Inode = Arc<Mutex<Content>>;
 
-/// The files of one directory: by name now, and what must be synced to stay so.
+/// The entries of one directory: current, durable, and the unsynced changes between them.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
-    pub(crate) now: BTreeMap<String, Inode>,
+pub(crate) struct DirEntries {
+    pub(crate) current: BTreeMap<String, Inode>,
     durable: BTreeMap<String, Inode>,
-    pending: Vec<NameChange>,
+    pending: Vec<DirChange>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum NameChange {
+pub(crate) enum DirChange {
     Added(String, Inode),
     Renamed(String, String),
     Removed(String),
 }
 
-impl Names {
-    pub(crate) fn change(&mut self, change: NameChange) {
-        apply(&mut self.now, &change);
+impl DirEntries {
+    pub(crate) fn change(&mut self, change: DirChange) {
+        apply(&mut self.current, &change);
         self.pending.push(change);
     }
 
     pub(crate) fn sync(&mut self) {
-        self.durable = self.now.clone();
+        self.durable = self.current.clone();
         self.pending.clear();
     }
 
-    fn cut(&mut self, chance: &mut Chance, loss: Loss) {
+    fn power_loss(&mut self, rng: &mut SimRng, loss: Loss) {
         for change in std::mem::take(&mut self.pending) {
-            if chance.percent(loss.stays()) {
+            if rng.percent(loss.survival_percent()) {
                 apply(&mut self.durable, &change);
             }
         }
         for content in self.durable.values() {
-            content.lock().cut(chance, loss);
+            content.lock().power_loss(rng, loss);
         }
-        self.now = self.durable.clone();
+        self.current = self.durable.clone();
     }
 }
 
-fn apply(names: &mut BTreeMap<String, Inode>, change: &NameChange) {
+fn apply(names: &mut BTreeMap<String, Inode>, change: &DirChange) {
     match change {
-        NameChange::Added(name, inode) => drop(names.insert(name.clone(), inode.clone())),
+        DirChange::Added(name, inode) => drop(names.insert(name.clone(), inode.clone())),
         // If its creation was undone there is nothing to rename.
-        NameChange::Renamed(from, to) => {
+        DirChange::Renamed(from, to) => {
             if let Some(inode) = names.remove(from) {
                 names.insert(to.clone(), inode);
             }
         }
-        NameChange::Removed(name) => drop(names.remove(name)),
+        DirChange::Removed(name) => drop(names.remove(name)),
     }
 }
 
-pub(crate) type Directories = BTreeMap<String, Arc<Mutex<Names>>>;
+pub(crate) type Directories = BTreeMap<String, Arc<Mutex<DirEntries>>>;
 
-/// See the module.
 pub(crate) struct SimDisk {
     pub(crate) directories: Directories,
-    /// Earlier moments to which a power cut may go back, oldest first.
-    before: Vec<Directories>,
+    /// Earlier directory sets that a power loss may revert to, oldest first.
+    checkpoints: Vec<Directories>,
     pub(crate) faults: DiskFaults,
-    pub(crate) chance: Chance,
-    /// Counts all operations that are no reads.
+    pub(crate) chance: SimRng,
+    /// Number of operations other than reads.
     pub(crate) operations: u64,
 }
 
 impl SimDisk {
-    pub(crate) fn new(chance: Chance) -> Arc<Mutex<Self>> {
+    pub(crate) fn new(rng: SimRng) -> Arc<Mutex<Self>> {
         Arc::new(Mutex::new(Self {
             directories: BTreeMap::new(),
-            before: Vec::new(),
+            checkpoints: Vec::new(),
             faults: DiskFaults::default(),
-            chance,
+            chance: rng,
             operations: 0,
         }))
     }
 
-    /// Whether there is space for something new.
-    pub(crate) fn space(&self, what: &str) -> io::Result<()> {
+    /// Fails if the disk is full.
+    pub(crate) fn check_space(&self, path: &str) -> io::Result<()> {
         if self.faults.full {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, format!("{what}: no space left on the disk")));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, format!("{path}: no space left on the disk")));
         }
         Ok(())
     }
 
-    /// A new directory, which no crash undoes.
-    pub(crate) fn add(&mut self, name: &str) -> Arc<Mutex<Names>> {
-        let names: Arc<Mutex<Names>> = Arc::default();
-        for moment in self.before.iter_mut().chain([&mut self.directories]) {
-            moment.insert(name.to_owned(), names.clone());
+    /// Creates a directory that survives any crash.
+    pub(crate) fn add_directory(&mut self, name: &str) -> Arc<Mutex<DirEntries>> {
+        let names: Arc<Mutex<DirEntries>> = Arc::default();
+        for snapshot in self.checkpoints.iter_mut().chain([&mut self.directories]) {
+            snapshot.insert(name.to_owned(), names.clone());
         }
         names
     }
 
-    /// To be called before directories change.
-    pub(crate) fn remember(&mut self) {
-        self.before.push(self.directories.clone());
+    /// Must be called before the set of directories changes.
+    pub(crate) fn checkpoint(&mut self) {
+        self.checkpoints.push(self.directories.clone());
     }
 
-    /// Which directories there are is durable now.
-    pub(crate) fn forget(&mut self) {
-        self.before.clear();
+    /// Makes the current set of directories durable.
+    pub(crate) fn sync_directories(&mut self) {
+        self.checkpoints.clear();
     }
 
-    /// Goes through a crash.
     pub(crate) fn crash(&mut self, crash: Crash) {
         if crash == Crash::Process {
             return;
         }
-        let mut before = std::mem::take(&mut self.before);
+        let mut checkpoints = std::mem::take(&mut self.checkpoints);
         let loss = self.faults.loss;
-        let back = match loss {
+        let restored = match loss {
             Loss::All => 0,
-            Loss::Nothing => before.len(),
-            Loss::Torn => self.chance.range(0..before.len() as u64 + 1) as usize,
+            Loss::Nothing => checkpoints.len(),
+            Loss::Torn => self.chance.range(0..checkpoints.len() as u64 + 1) as usize,
         };
-        if back < before.len() {
-            self.directories = before.swap_remove(back);
+        if restored < checkpoints.len() {
+            self.directories = checkpoints.swap_remove(restored);
         }
         for names in self.directories.values() {
-            names.lock().cut(&mut self.chance, loss);
+            names.lock().power_loss(&mut self.chance, loss);
         }
     }
 
-    /// Everything is gone.
     pub(crate) fn wipe(&mut self) {
         self.directories.clear();
-        self.before.clear();
+        self.checkpoints.clear();
     }
 
-    /// The files that hold these bytes.
-    pub(crate) fn holding(&self, bytes: &[u8]) -> Vec<String> {
+    /// Lists the files that contain `bytes`.
+    pub(crate) fn files_containing(&self, bytes: &[u8]) -> Vec<String> {
         let finder = memchr::memmem::Finder::new(bytes);
         let mut found = Vec::new();
         for (directory, names) in &self.directories {
-            for (name, inode) in &names.lock().now {
+            for (name, inode) in &names.lock().current {
                 let content = inode.lock();
                 let mut all = vec![0; usize::try_from(content.len()).unwrap_or(0)];
                 if content.read(&mut all, 0).is_ok() && finder.find(&all).is_some() {
@@ -229,16 +226,16 @@ impl SimDisk {
         found
     }
 
-    /// Turns a bit around in some file of a directory; false if it holds no bytes.
-    pub(crate) fn flip(&mut self, directory: &str) -> bool {
+    /// Flips a bit in a random file of `directory`. Returns `false` if there is no data.
+    pub(crate) fn flip_bit(&mut self, directory: &str) -> bool {
         let Some(names) = self.directories.get(directory) else {
             return false;
         };
-        let inodes: Vec<Inode> = names.lock().now.values().cloned().collect();
+        let inodes: Vec<Inode> = names.lock().current.values().cloned().collect();
         match self.chance.pick(&inodes) {
             Some(inode) => {
                 let inode = inode.clone();
-                inode.lock().flip(&mut self.chance)
+                inode.lock().flip_bit(&mut self.chance)
             }
             None => false,
         }

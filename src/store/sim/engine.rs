@@ -1,10 +1,10 @@
-//! A key-value engine on simulated files: a map in memory, of which a flush writes a table.
+//! A key-value engine on simulated files: an in-memory map that a flush writes as one table.
 //!
-//! Like the true one it keeps batches whole, loses what was not flushed, may flush by itself at any write, and knows its files
-//! by checksums.
+//! Like RocksDB, it applies batches atomically, loses unflushed writes, may flush on any write, and checksums its
+//! files.
 
 use crate::codec::{decode, encode};
-use crate::disk::{Batch, Copier, Each, Engine, Engines};
+use crate::disk::{Batch, Engine, EngineFactory, Maintenance, ScanVisitor};
 use crate::files::{Files, Tree};
 use crate::rt::Context;
 use parking_lot::Mutex;
@@ -12,46 +12,47 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// So many of a million writes flush.
-const FLUSHES: u64 = 5_000;
+/// Probability, in millionths, that a write triggers a flush.
+const FLUSH_PPM: u64 = 5_000;
 
-/// The name of the table that counts.
+/// The file that names the current table.
 const CURRENT: &str = "CURRENT";
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
-pub(crate) struct SimEngines {
+pub(crate) struct SimEngineFactory {
     pub(crate) tree: Arc<dyn Tree>,
-    pub(crate) life: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
-impl Engines for SimEngines {
+impl EngineFactory for SimEngineFactory {
     fn open(&self, name: &str) -> io::Result<Box<dyn Engine>> {
         let files = self.tree.directory(name)?;
         let mut map = Map::new();
         let mut number = 0;
-        let held = files.list()?;
-        if held.iter().any(|held| held == CURRENT) {
-            number = decode(&whole(&*files, CURRENT)?)?;
-            map = decode(&whole(&*files, &table(number))?)?;
-            // Their removal may have been undone by a power cut.
-            for old in held.iter().filter(|held| held.ends_with(".sst") && **held != table(number)) {
+        let existing = files.list()?;
+        if existing.iter().any(|existing| existing == CURRENT) {
+            number = decode(&read_checksummed(&*files, CURRENT)?)?;
+            map = decode(&read_checksummed(&*files, &table_name(number))?)?;
+            // A power loss may have undone their removal.
+            for old in existing.iter().filter(|existing| existing.ends_with(".sst") && **existing != table_name(number))
+            {
                 files.remove(old)?;
             }
         }
         let (tree, name) = (self.tree.clone(), name.to_owned());
         let database = Database { tree, name, files, map, number };
-        Ok(Box::new(SimEngine { database: Arc::new(Mutex::new(database)), life: self.life.clone() }))
+        Ok(Box::new(SimEngine { database: Arc::new(Mutex::new(database)), context: self.context.clone() }))
     }
 
-    fn read(&self, name: &str) -> io::Result<Box<dyn Engine>> {
+    fn open_read_only(&self, name: &str) -> io::Result<Box<dyn Engine>> {
         self.open(name)
     }
 }
 
 struct SimEngine {
     database: Arc<Mutex<Database>>,
-    life: Arc<Context>,
+    context: Arc<Context>,
 }
 
 struct Database {
@@ -59,19 +60,19 @@ struct Database {
     name: String,
     files: Arc<dyn Files>,
     map: Map,
-    /// Of the newest table.
+    /// Number of the newest table.
     number: u64,
 }
 
-fn table(number: u64) -> String {
+fn table_name(number: u64) -> String {
     format!("{number:06}.sst")
 }
 
-fn whole(files: &dyn Files, name: &str) -> io::Result<Vec<u8>> {
+fn read_checksummed(files: &dyn Files, name: &str) -> io::Result<Vec<u8>> {
     let file = files.open(name)?;
     let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
     file.read_at(&mut bytes, 0)?;
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("{}/{name} is damaged", files.place()));
+    let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("{}/{name} is damaged", files.display_path()));
     let (content, sum) = bytes.split_last_chunk::<4>().ok_or_else(damaged)?;
     if crc32fast::hash(content).to_le_bytes() != *sum {
         return Err(damaged());
@@ -81,8 +82,8 @@ fn whole(files: &dyn Files, name: &str) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn put(files: &dyn Files, name: &str, bytes: &[u8]) -> io::Result<()> {
-    if files.list()?.iter().any(|held| held == name) {
+fn write_checksummed(files: &dyn Files, name: &str, bytes: &[u8]) -> io::Result<()> {
+    if files.list()?.iter().any(|existing| existing == name) {
         files.remove(name)?;
     }
     let file = files.create(name)?;
@@ -90,8 +91,8 @@ fn put(files: &dyn Files, name: &str, bytes: &[u8]) -> io::Result<()> {
     file.sync_data()
 }
 
-fn point(files: &dyn Files, number: u64) -> io::Result<()> {
-    put(files, "CURRENT.new", &encode(&number)?)?;
+fn set_current(files: &dyn Files, number: u64) -> io::Result<()> {
+    write_checksummed(files, "CURRENT.new", &encode(&number)?)?;
     files.sync_dir()?;
     files.rename("CURRENT.new", CURRENT)?;
     files.sync_dir()
@@ -101,16 +102,16 @@ impl Database {
     fn flush(&mut self) -> io::Result<()> {
         let old = self.number;
         self.number += 1;
-        put(&*self.files, &table(self.number), &encode(&self.map)?)?;
-        point(&*self.files, self.number)?;
-        if old > 0 { self.files.remove(&table(old)) } else { Ok(()) }
+        write_checksummed(&*self.files, &table_name(self.number), &encode(&self.map)?)?;
+        set_current(&*self.files, self.number)?;
+        if old > 0 { self.files.remove(&table_name(old)) } else { Ok(()) }
     }
 
-    fn copy(&mut self, name: &str) -> io::Result<()> {
+    fn checkpoint(&mut self, name: &str) -> io::Result<()> {
         self.flush()?;
         let copy = self.tree.directory(name)?;
-        self.tree.link(&table(self.number), &self.name, name)?;
-        point(&*copy, self.number)
+        self.tree.link(&table_name(self.number), &self.name, name)?;
+        set_current(&*copy, self.number)
     }
 }
 
@@ -119,7 +120,7 @@ impl Engine for SimEngine {
         Ok(self.database.lock().map.get(key).cloned())
     }
 
-    fn scan(&self, prefix: &[u8], from: &[u8], each: Each<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], from: &[u8], each: ScanVisitor<'_>) -> io::Result<()> {
         let database = self.database.lock();
         for (key, value) in database.map.range(from.to_vec()..).take_while(|(key, _)| key.starts_with(prefix)) {
             if !each(key, value)? {
@@ -130,7 +131,7 @@ impl Engine for SimEngine {
     }
 
     fn write(&mut self, fill: &mut dyn FnMut(&mut dyn Batch) -> io::Result<()>) -> io::Result<()> {
-        let mut batch = Pending::default();
+        let mut batch = SimBatch::default();
         fill(&mut batch)?;
         let mut database = self.database.lock();
         for change in batch.0 {
@@ -140,26 +141,26 @@ impl Engine for SimEngine {
                 Change::DeleteRange(from, to) => database.map.retain(|key, _| *key < from || *key >= to),
             }
         }
-        if self.life.chance() % 1_000_000 < FLUSHES { database.flush() } else { Ok(()) }
+        if self.context.next_random() % 1_000_000 < FLUSH_PPM { database.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         self.database.lock().flush()
     }
 
-    fn copier(&self) -> Copier {
+    fn maintenance(&self) -> Maintenance {
         let weak = Arc::downgrade(&self.database);
         let open = move || weak.upgrade().ok_or_else(|| io::Error::other("the database is closed"));
         let copied = open.clone();
-        let copy = move |name: &str| copied()?.lock().copy(name);
-        // A table holds what counts, and the one before goes.
+        let copy = move |name: &str| copied()?.lock().checkpoint(name);
+        // A flush writes only live data and removes the previous table.
         let compact = move || open()?.lock().flush();
-        Copier { copy: Box::new(copy), compact: Box::new(compact.clone()), defragment: Box::new(compact) }
+        Maintenance { checkpoint: Box::new(copy), compact: Box::new(compact.clone()), defragment: Box::new(compact) }
     }
 }
 
 #[derive(Default)]
-struct Pending(Vec<Change>);
+struct SimBatch(Vec<Change>);
 
 enum Change {
     Put(Vec<u8>, Vec<u8>),
@@ -167,7 +168,7 @@ enum Change {
     DeleteRange(Vec<u8>, Vec<u8>),
 }
 
-impl Batch for Pending {
+impl Batch for SimBatch {
     fn put(&mut self, key: &[u8], value: &[u8]) {
         self.0.push(Change::Put(key.to_vec(), value.to_vec()));
     }

@@ -1,7 +1,7 @@
-//! A member's log, for comparison with others.
+//! Digests of a member's log entries, for comparing members.
 
-use crate::border::{Store, StoreError};
 use crate::codec::encode;
+use crate::interface::{Store, StoreError};
 use crate::raft::types::term_of;
 use crate::store::RaftStore;
 use openraft::RaftLogReader;
@@ -9,10 +9,10 @@ use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
 use std::io;
 
-/// Index, term and a digest (FNV-1a) of every entry from this index on that is held and applied.
+/// Returns the index, term and FNV-1a digest of each applied entry in the log, starting at `from`.
 pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<(u64, u64, u64)>, StoreError> {
     let failed = |error: io::Error| StoreError::Storage(error.to_string());
-    let mut log = store.door().log().ok_or(StoreError::Closed)?;
+    let mut log = store.peer_handler().log().ok_or(StoreError::Closed)?;
     let purged = log.get_log_state().await.map_err(failed)?.last_purged_log_id;
     let first = purged.map_or(0, |purged| purged.index() + 1).max(from);
     let end = store.status().applied + 1;
@@ -25,6 +25,6 @@ pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<(u64, 
             .iter()
             .fold(0xcbf2_9ce4_8422_2325, |digest: u64, byte| (digest ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
     };
-    let told = entries.iter().map(|entry| Ok((entry.index(), term_of(&entry.log_id()), digest(encode(entry)?))));
-    told.collect::<io::Result<_>>().map_err(failed)
+    let digests = entries.iter().map(|entry| Ok((entry.index(), term_of(&entry.log_id()), digest(encode(entry)?))));
+    digests.collect::<io::Result<_>>().map_err(failed)
 }

@@ -1,89 +1,88 @@
-//! Simulated files as one life of a machine sees them.
+//! Simulated files, as seen by one process of a machine.
 
 use crate::files::{File, Files, Lock};
-use crate::sim::disk::{Inode, NameChange, Names};
-use crate::sim::tree::Access;
+use crate::sim::disk::{DirChange, DirEntries, Inode};
+use crate::sim::tree::DiskAccess;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 
-/// One directory.
 pub(crate) struct SimFiles {
-    pub(crate) access: Access,
-    pub(crate) place: String,
-    pub(crate) names: Arc<Mutex<Names>>,
+    pub(crate) access: DiskAccess,
+    pub(crate) path: String,
+    pub(crate) names: Arc<Mutex<DirEntries>>,
 }
 
 impl SimFiles {
     fn file(&self, name: &str, inode: Inode) -> Arc<dyn File> {
-        Arc::new(SimFile { access: self.access.clone(), path: format!("{}/{name}", self.place), inode })
+        Arc::new(SimFile { access: self.access.clone(), path: format!("{}/{name}", self.path), inode })
     }
 
-    fn absent(&self, name: &str) -> io::Error {
-        io::Error::new(io::ErrorKind::NotFound, format!("{}/{name} does not exist", self.place))
+    fn not_found(&self, name: &str) -> io::Error {
+        io::Error::new(io::ErrorKind::NotFound, format!("{}/{name} does not exist", self.path))
     }
 }
 
 impl Files for SimFiles {
-    fn place(&self) -> String {
-        self.place.clone()
+    fn display_path(&self) -> String {
+        self.path.clone()
     }
 
     fn lock(&self) -> io::Result<Lock> {
-        // A machine has one life at a time.
-        self.access.read(&self.place)?;
+        // A machine runs only one process at a time.
+        self.access.read(&self.path)?;
         Ok(Box::new(()))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.access.read(&self.place)?;
-        Ok(self.names.lock().now.keys().cloned().collect())
+        self.access.read(&self.path)?;
+        Ok(self.names.lock().current.keys().cloned().collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        self.access.read(&self.place)?;
-        let inode = self.names.lock().now.get(name).cloned().ok_or_else(|| self.absent(name))?;
+        self.access.read(&self.path)?;
+        let inode = self.names.lock().current.get(name).cloned().ok_or_else(|| self.not_found(name))?;
         Ok(self.file(name, inode))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        self.access.write(&self.place, || {
+        self.access.write(&self.path, || {
             let mut names = self.names.lock();
-            if names.now.contains_key(name) {
-                let message = format!("{}/{name} exists already", self.place);
+            if names.current.contains_key(name) {
+                let message = format!("{}/{name} exists already", self.path);
                 return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
             }
-            self.access.space(&self.place)?;
+            self.access.check_space(&self.path)?;
             let inode = Inode::default();
-            names.change(NameChange::Added(name.to_owned(), inode.clone()));
+            names.change(DirChange::Added(name.to_owned(), inode.clone()));
             Ok(self.file(name, inode))
         })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.access.write(&self.place, || {
+        self.access.write(&self.path, || {
             let mut names = self.names.lock();
-            if !names.now.contains_key(from) {
-                return Err(self.absent(from));
+            if !names.current.contains_key(from) {
+                return Err(self.not_found(from));
             }
-            names.change(NameChange::Renamed(from.to_owned(), to.to_owned()));
+            names.change(DirChange::Renamed(from.to_owned(), to.to_owned()));
             Ok(())
         })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.access.write(&self.place, || {
+        self.access.write(&self.path, || {
             let mut names = self.names.lock();
-            if !names.now.contains_key(name) {
-                return Err(self.absent(name));
+            if !names.current.contains_key(name) {
+                return Err(self.not_found(name));
             }
-            names.change(NameChange::Removed(name.to_owned()));
+            names.change(DirChange::Removed(name.to_owned()));
             Ok(())
         })
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        self.access.sync(&self.place, || {
+        self.access.sync(&self.path, || {
             self.names.lock().sync();
             Ok(())
         })
@@ -91,7 +90,7 @@ impl Files for SimFiles {
 }
 
 struct SimFile {
-    access: Access,
+    access: DiskAccess,
     path: String,
     inode: Inode,
 }
@@ -105,14 +104,19 @@ impl File for SimFile {
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
         self.access.read(&self.path)?;
         let read = self.inode.lock().read(into, offset);
-        read.map_err(|error| io::Error::new(error.kind(), format!("{}: ends before {offset} and on", self.path)))
+        read.map_err(|error| {
+            io::Error::new(
+                error.kind(),
+                format!("{}: read at offset {offset} goes past the end of the file", self.path),
+            )
+        })
     }
 
     fn write_at(&self, from: &[u8], offset: u64) -> io::Result<()> {
         self.access.write(&self.path, || {
             let mut content = self.inode.lock();
             if offset + from.len() as u64 > content.len() {
-                self.access.space(&self.path)?;
+                self.access.check_space(&self.path)?;
             }
             content.write(from, offset);
             Ok(())
@@ -121,8 +125,8 @@ impl File for SimFile {
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
         self.access.write(&self.path, || {
-            self.access.space(&self.path)?;
-            self.inode.lock().renew(bytes);
+            self.access.check_space(&self.path)?;
+            self.inode.lock().reset(bytes);
             Ok(())
         })
     }

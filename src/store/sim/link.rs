@@ -1,43 +1,43 @@
-//! What the simulated network does to messages.
+//! Latencies and faults of the simulated network.
 
-use crate::sim::Chance;
+use crate::sim::SimRng;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The state of the whole network.
+/// The conditions on all links.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Weather {
-    /// A message takes from so many milliseconds …
-    pub least: u64,
-    /// … to below so many.
-    pub most: u64,
-    /// So many of a million messages are lost (a message of a stream: sent again later).
-    pub loss: u64,
-    /// So many of a million requests arrive twice.
-    pub twice: u64,
-    /// So many of a million messages of a stream break its connection.
-    pub breaks: u64,
+pub struct NetworkFaults {
+    /// Minimum message delay.
+    pub min_delay_ms: u64,
+    /// Maximum message delay, exclusive.
+    pub max_delay_ms: u64,
+    /// Probability, in millionths, that a message is lost. Stream messages are retransmitted.
+    pub loss_ppm: u64,
+    /// Probability, in millionths, that a request is delivered twice.
+    pub duplicate_ppm: u64,
+    /// Probability, in millionths, that a stream message resets its connection.
+    pub reset_ppm: u64,
 }
 
-impl Default for Weather {
+impl Default for NetworkFaults {
     fn default() -> Self {
-        Self { least: 0, most: 2, loss: 0, twice: 0, breaks: 0 }
+        Self { min_delay_ms: 0, max_delay_ms: 2, loss_ppm: 0, duplicate_ppm: 0, reset_ppm: 0 }
     }
 }
 
-/// Which ways are cut, and the weather on all others.
+/// The partitioned links, and the faults on all others.
 #[derive(Default)]
 pub(crate) struct Links {
     pub(crate) cut: BTreeSet<(u64, u64)>,
-    pub(crate) weather: Weather,
+    pub(crate) faults: NetworkFaults,
 }
 
 impl Links {
-    pub(crate) fn open(&self, from: u64, to: u64) -> bool {
+    pub(crate) fn is_open(&self, from: u64, to: u64) -> bool {
         !self.cut.contains(&(from, to))
     }
 
-    pub(crate) fn delay(&self, chance: &mut Chance) -> Duration {
-        Duration::from_millis(chance.range(self.weather.least..self.weather.most))
+    pub(crate) fn delay(&self, rng: &mut SimRng) -> Duration {
+        Duration::from_millis(rng.range(self.faults.min_delay_ms..self.faults.max_delay_ms))
     }
 }

@@ -1,10 +1,11 @@
-//! The store's true members on simulated machines: disks, network, clocks and chance, all from one seed.
+//! Deterministic simulation: real store members on simulated disks, network, clocks and random numbers, all derived
+//! from one seed.
 //!
-//! A [`World`] lives in an executor of its own ([`run`]): one thread, tasks in an order that the seed chooses, and time that
-//! jumps from event to event. The same seed gives the same run. What is simulated is what [`crate::environment`] names; everything above it
-//! (Raft, log, state machine, forwarding, reads, bootstrap, duties) is what a master runs. Never part of a running master.
+//! A [`World`] runs on its own executor ([`run`]): one thread, a task order chosen by the seed, and time that jumps
+//! from event to event. The same seed gives the same run. Only [`crate::environment`] is simulated; everything above it
+//! (Raft, log, state machine, forwarding, reads, bootstrap, background tasks) is production code. This module is never
+//! part of a real master.
 
-mod chance;
 mod content;
 mod disk;
 mod engine;
@@ -13,15 +14,16 @@ mod file;
 mod link;
 mod network;
 mod peer;
+mod rng;
 mod task;
 mod trace;
 mod tree;
 mod world;
 
-pub use chance::Chance;
 pub use disk::{Crash, DiskFaults, Loss};
-pub use link::Weather;
+pub use link::NetworkFaults;
+pub use rng::SimRng;
 pub use task::{Task, elapsed, run, sleep, spawn, timeout};
-pub use world::{Client, Clock, World};
+pub use world::{Client, ClockSkew, World};
 
 pub use crate::rt::Stuck;

@@ -1,9 +1,9 @@
-//! The simulated network: who is there, and how messages go between them.
+//! The simulated network: listeners and message delivery.
 
-use crate::peers::{Caller, Door, Peer, PeerError, Transport};
+use crate::peers::{Caller, Peer, PeerError, PeerHandler, Transport};
 use crate::raft::types::Member;
-use crate::rt::{Context, Instant, truth};
-use crate::sim::Chance;
+use crate::rt::{Context, Instant, true_time};
+use crate::sim::SimRng;
 use crate::sim::link::Links;
 use crate::sim::peer::SimPeer;
 use crate::sim::trace::Trace;
@@ -13,34 +13,32 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How long a stream waits for a cut way to heal before its connection breaks.
-const HOLD: Duration = Duration::from_secs(2);
+/// How long a stream waits for a partition to heal before its connection breaks.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// When a lost message of a stream is sent again.
-const AGAIN: Duration = Duration::from_millis(200);
+/// Delay before a lost stream message is retransmitted.
+const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
 
-/// A member that listens.
 #[derive(Clone)]
 pub(crate) struct Listener {
-    pub(crate) door: Arc<Door>,
-    pub(crate) life: Arc<Context>,
+    pub(crate) handler: Arc<PeerHandler>,
+    pub(crate) context: Arc<Context>,
 }
 
-/// See the module.
 pub(crate) struct SimNetwork {
     pub(crate) links: Mutex<Links>,
     pub(crate) trace: Mutex<Trace>,
     listeners: Mutex<BTreeMap<u64, Listener>>,
-    chance: Mutex<Chance>,
+    chance: Mutex<SimRng>,
 }
 
 impl SimNetwork {
-    pub(crate) fn new(chance: Chance) -> Arc<Self> {
+    pub(crate) fn new(rng: SimRng) -> Arc<Self> {
         Arc::new(Self {
             links: Mutex::default(),
             trace: Mutex::new(Trace::new()),
             listeners: Mutex::default(),
-            chance: Mutex::new(chance),
+            chance: Mutex::new(rng),
         })
     }
 
@@ -52,51 +50,51 @@ impl SimNetwork {
         self.listeners.lock().remove(&id);
     }
 
-    /// Who listens there now.
+    /// Returns the current listener of member `id`.
     pub(crate) fn listener(&self, id: u64) -> Result<Listener, PeerError> {
-        let found = self.listeners.lock().get(&id).filter(|listener| !listener.life.dead()).cloned();
+        let found = self.listeners.lock().get(&id).filter(|listener| !listener.context.is_dead()).cloned();
         found.ok_or_else(|| PeerError::Unreachable(format!("member {id}: connection refused")))
     }
 
-    /// Carries one message, or never returns because it is lost.
-    pub(crate) async fn carry(&self, from: u64, to: u64, what: &str) {
+    /// Delivers one message; never returns if it is lost.
+    pub(crate) async fn deliver(&self, from: u64, to: u64, label: &str) {
         let (lost, delay) = {
-            let (links, mut chance) = (self.links.lock(), self.chance.lock());
-            (!links.open(from, to) || chance.millionths(links.weather.loss), links.delay(&mut chance))
+            let (links, mut rng) = (self.links.lock(), self.chance.lock());
+            (!links.is_open(from, to) || rng.millionths(links.faults.loss_ppm), links.delay(&mut rng))
         };
-        self.trace.lock().note(what, &[from, to, u64::from(lost), delay.as_millis() as u64]);
+        self.trace.lock().record(label, &[from, to, u64::from(lost), delay.as_millis() as u64]);
         if !lost {
-            truth::sleep(delay).await;
-            if self.links.lock().open(from, to) {
+            true_time::sleep(delay).await;
+            if self.links.lock().is_open(from, to) {
                 return;
             }
         }
         std::future::pending().await
     }
 
-    pub(crate) fn twice(&self) -> bool {
-        self.chance.lock().millionths(self.links.lock().weather.twice)
+    pub(crate) fn should_duplicate(&self) -> bool {
+        self.chance.lock().millionths(self.links.lock().faults.duplicate_ppm)
     }
 
-    /// When a message of a stream arrives, if its connection holds.
-    pub(crate) fn arrival(&self, from: u64, to: u64, what: &str) -> Option<Instant> {
-        let (links, mut chance) = (self.links.lock(), self.chance.lock());
-        let broken = chance.millionths(links.weather.breaks);
-        let again = if chance.millionths(links.weather.loss) { AGAIN } else { Duration::ZERO };
-        let delay = links.delay(&mut chance) + again;
-        self.trace.lock().note(what, &[from, to, u64::from(broken), delay.as_millis() as u64]);
-        (!broken).then(|| truth::now() + delay)
+    /// Returns when a stream message arrives, or `None` if its connection breaks.
+    pub(crate) fn arrival_time(&self, from: u64, to: u64, label: &str) -> Option<Instant> {
+        let (links, mut rng) = (self.links.lock(), self.chance.lock());
+        let broken = rng.millionths(links.faults.reset_ppm);
+        let retransmit = if rng.millionths(links.faults.loss_ppm) { RETRANSMIT_DELAY } else { Duration::ZERO };
+        let delay = links.delay(&mut rng) + retransmit;
+        self.trace.lock().record(label, &[from, to, u64::from(broken), delay.as_millis() as u64]);
+        (!broken).then(|| true_time::now() + delay)
     }
 
-    /// Waits for a message of a stream; false if its connection broke meanwhile.
-    pub(crate) async fn arrived(&self, from: u64, to: u64, at: Instant) -> bool {
-        truth::sleep_until(at).await;
-        let patience = truth::now() + HOLD;
-        while !self.links.lock().open(from, to) {
-            if truth::now() >= patience {
+    /// Waits for a stream message. Returns `false` if its connection broke meanwhile.
+    pub(crate) async fn wait_for_arrival(&self, from: u64, to: u64, at: Instant) -> bool {
+        true_time::sleep_until(at).await;
+        let deadline = true_time::now() + STREAM_TIMEOUT;
+        while !self.links.lock().is_open(from, to) {
+            if true_time::now() >= deadline {
                 return false;
             }
-            truth::sleep(AGAIN).await;
+            true_time::sleep(RETRANSMIT_DELAY).await;
         }
         true
     }
@@ -110,7 +108,7 @@ pub(crate) struct SimTransport {
 }
 
 impl SimTransport {
-    /// Of a member whose certificate carries this name.
+    /// Creates the transport of a member whose certificate has `name`.
     pub(crate) fn new(network: Arc<SimNetwork>, member: u64, name: String) -> Self {
         Self { network, caller: Caller { member, names: vec![name], host: None }, lineage: Arc::default() }
     }

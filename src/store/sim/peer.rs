@@ -1,8 +1,10 @@
-//! The simulated way to one member.
+//! The simulated client for one member.
 
-use crate::peers::{Append, AppendAnswer, Asked, BoxedStream, Caller, Door, Identity, Peer, PeerError, Refusal};
+use crate::peers::{
+    Append, AppendResponse, BoxedStream, Caller, HandlerError, Peer, PeerError, PeerHandler, PeerIdentity, RequestKind,
+};
 use crate::raft::types::TypeConfig;
-use crate::rt::{self, Abort, Instant, spawn_in, truth};
+use crate::rt::{self, AbortHandle, Instant, spawn_in, true_time};
 use crate::sim::network::{Listener, SimNetwork};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -16,14 +18,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// A connection on which nothing arrives is given up after so long.
-const SILENCE: Duration = Duration::from_secs(2);
+/// A connection on which nothing arrives breaks after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A snapshot may take so long.
-const SNAPSHOT: Duration = Duration::from_secs(30);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Messages of a stream that may be under way.
-const PIPE: usize = 256;
+/// Maximum number of stream messages in flight.
+const STREAM_CAPACITY: usize = 256;
 
 #[derive(Clone)]
 pub(crate) struct SimPeer {
@@ -31,136 +32,139 @@ pub(crate) struct SimPeer {
     pub(crate) me: u64,
     pub(crate) to: u64,
     pub(crate) caller: Caller,
-    /// Of the caller's data, as it is when it asks.
+    /// The caller's lineage, read at the time of each request.
     pub(crate) lineage: Arc<AtomicU64>,
 }
 
-/// How a request is admitted at the other end.
+/// How the receiver admits a request.
 #[derive(Clone, Copy)]
-enum As {
-    /// One of Raft's, of one lineage.
+enum AdmissionKind {
+    /// A Raft RPC; the lineages must match.
     Raft,
-    /// Who does not know the lineage yet.
-    Stranger,
-    /// What only the leader answers.
-    Client,
+    /// From a member that does not know the lineage yet.
+    Bootstrap,
+    /// A request that only the leader serves.
+    LeaderOnly,
 }
 
-/// Takes a request to the door that one over gRPC meets.
-struct Knock {
+/// Passes a request through the same admission checks as the gRPC transport.
+struct Credentials {
     caller: Caller,
     lineage: u64,
-    as_: As,
+    kind: AdmissionKind,
 }
 
-impl Knock {
-    fn admitted(&self, door: &Door) -> Result<(), Refusal> {
-        match self.as_ {
-            As::Raft => door.enter(&self.caller, Some(self.lineage)),
-            As::Stranger => door.admit(&self.caller, Asked::ByRaft),
-            As::Client => door.admit(&self.caller, Asked::OfLeader),
+impl Credentials {
+    fn admit(&self, handler: &PeerHandler) -> Result<(), HandlerError> {
+        match self.kind {
+            AdmissionKind::Raft => handler.admit_raft(&self.caller, Some(self.lineage)),
+            AdmissionKind::Bootstrap => handler.admit(&self.caller, RequestKind::Raft),
+            AdmissionKind::LeaderOnly => handler.admit(&self.caller, RequestKind::LeaderOnly),
         }
     }
 }
 
-fn refused(refusal: Refusal) -> PeerError {
-    match refusal {
-        Refusal::Removed(why) => PeerError::Removed(why),
-        Refusal::Damaged(what) => PeerError::Damaged(what),
+fn to_peer_error(error: HandlerError) -> PeerError {
+    match error {
+        HandlerError::Removed(reason) => PeerError::Removed(reason),
+        HandlerError::Corrupt(message) => PeerError::Corrupt(message),
         other => PeerError::Unreachable(other.to_string()),
     }
 }
 
 impl SimPeer {
-    fn knock(&self, as_: As) -> Knock {
-        Knock { caller: self.caller.clone(), lineage: self.lineage.load(Ordering::Acquire), as_ }
+    fn credentials(&self, kind: AdmissionKind) -> Credentials {
+        Credentials { caller: self.caller.clone(), lineage: self.lineage.load(Ordering::Acquire), kind }
     }
 
     async fn exchange<Q, A, F, R>(
         &self,
-        what: &str,
-        as_: As,
-        patience: Duration,
+        label: &str,
+        kind: AdmissionKind,
+        timeout: Duration,
         request: Q,
         serve: F,
     ) -> Result<A, PeerError>
     where
         Q: Clone + Send + 'static,
         A: Send + 'static,
-        F: Fn(Arc<Door>, Q) -> R + Clone + Send + 'static,
-        R: Future<Output = Result<A, Refusal>> + Send + 'static,
+        F: Fn(Arc<PeerHandler>, Q) -> R + Clone + Send + 'static,
+        R: Future<Output = Result<A, HandlerError>> + Send + 'static,
     {
-        let knock = self.knock(as_);
+        let credentials = self.credentials(kind);
         let exchanged = async {
-            self.carry(self.me, self.to, what).await?;
-            let Listener { door, life } = self.network.listener(self.to)?;
-            let twice = self.network.twice();
-            let own = life.clone();
+            self.deliver(self.me, self.to, label).await?;
+            let Listener { handler, context } = self.network.listener(self.to)?;
+            let duplicate = self.network.should_duplicate();
+            let duplicate_context = context.clone();
             let served = async move {
-                // Both copies at once: a caller that is refused has had nothing carried out.
-                knock.admitted(&door)?;
-                if twice {
-                    spawn_in(&own, serve(door.clone(), request.clone()));
+                // Admit both copies at once, so that nothing is executed for a rejected caller.
+                credentials.admit(&handler)?;
+                if duplicate {
+                    spawn_in(&duplicate_context, serve(handler.clone(), request.clone()));
                 }
-                serve(door, request).await
+                serve(handler, request).await
             };
-            let answer = spawn_in(&life, served).await.map_err(|_| self.broken())?;
-            self.carry(self.to, self.me, what).await?;
-            answer.map_err(refused)
+            let response = spawn_in(&context, served).await.map_err(|_| self.connection_error())?;
+            self.deliver(self.to, self.me, label).await?;
+            response.map_err(to_peer_error)
         };
-        match truth::timeout(patience, exchanged).await {
-            Ok(answer) => answer,
-            Err(_) => Err(PeerError::Unreachable(format!("member {}: no answer", self.to))),
+        match true_time::timeout(timeout, exchanged).await {
+            Ok(response) => response,
+            Err(_) => Err(PeerError::Unreachable(format!("member {}: no response", self.to))),
         }
     }
 
-    /// Carries one message. A lost one is a silent connection, however long the caller would wait for the answer.
-    async fn carry(&self, from: u64, to: u64, what: &str) -> Result<(), PeerError> {
-        truth::timeout(SILENCE, self.network.carry(from, to, what)).await.map_err(|_| self.broken())
+    /// Delivers one message. A lost one breaks the connection after the idle timeout, regardless of the caller's
+    /// timeout.
+    async fn deliver(&self, from: u64, to: u64, label: &str) -> Result<(), PeerError> {
+        true_time::timeout(IDLE_TIMEOUT, self.network.deliver(from, to, label))
+            .await
+            .map_err(|_| self.connection_error())
     }
 
-    fn broken(&self) -> PeerError {
+    fn connection_error(&self) -> PeerError {
         PeerError::Unreachable(format!("member {}: the connection broke", self.to))
     }
 
     /// Sends a stream. The task ends with the stream, when the connection breaks, or when the handle is dropped.
     fn send<T: Send + 'static>(
         &self,
-        what: &'static str,
+        label: &'static str,
         mut items: BoxedStream<T>,
-    ) -> (mpsc::Receiver<(Instant, T)>, Sending) {
-        let (pipe, arriving) = mpsc::channel(PIPE);
+    ) -> (mpsc::Receiver<(Instant, T)>, SenderGuard) {
+        let (pipe, arriving) = mpsc::channel(STREAM_CAPACITY);
         let (network, from, to) = (self.network.clone(), self.me, self.to);
-        let mut last = truth::now();
+        let mut last = true_time::now();
         let task = rt::spawn(async move {
             while let Some(item) = items.next().await {
-                let Some(at) = network.arrival(from, to, what) else { break };
+                let Some(at) = network.arrival_time(from, to, label) else { break };
                 last = last.max(at);
                 if pipe.send((last, item)).await.is_err() {
                     break;
                 }
             }
         });
-        (arriving, Sending(task.abort_handle()))
+        (arriving, SenderGuard(task.abort_handle()))
     }
 
-    /// What arrives of a stream at the other end.
+    /// The receiving end of a stream.
     fn receive<T: Send + 'static>(&self, arriving: mpsc::Receiver<(Instant, T)>) -> BoxedStream<T> {
         let (network, from, to) = (self.network.clone(), self.me, self.to);
         Box::pin(futures::stream::unfold(arriving, move |mut arriving| {
             let network = network.clone();
             async move {
                 let (at, item) = arriving.recv().await?;
-                network.arrived(from, to, at).await.then_some((item, arriving))
+                network.wait_for_arrival(from, to, at).await.then_some((item, arriving))
             }
         }))
     }
 }
 
-/// Ends a sending task when dropped.
-struct Sending(Option<Abort>);
+/// Aborts a sending task on drop.
+struct SenderGuard(Option<AbortHandle>);
 
-impl Drop for Sending {
+impl Drop for SenderGuard {
     fn drop(&mut self) {
         if let Some(task) = &self.0 {
             task.abort();
@@ -168,8 +172,8 @@ impl Drop for Sending {
     }
 }
 
-enum Answer {
-    One(Instant, Result<AppendAnswer, Refusal>),
+enum StreamEvent {
+    Response(Instant, Result<AppendResponse, HandlerError>),
     End,
 }
 
@@ -178,48 +182,48 @@ impl Peer for SimPeer {
     async fn append(
         &self,
         requests: BoxedStream<Append>,
-    ) -> Result<BoxedStream<Result<AppendAnswer, PeerError>>, PeerError> {
-        let knock = self.knock(As::Raft);
-        self.carry(self.me, self.to, "connect").await?;
-        let Listener { door, life } = self.network.listener(self.to)?;
-        let (arriving, sending) = self.send("append", requests);
+    ) -> Result<BoxedStream<Result<AppendResponse, PeerError>>, PeerError> {
+        let credentials = self.credentials(AdmissionKind::Raft);
+        self.deliver(self.me, self.to, "connect").await?;
+        let Listener { handler, context } = self.network.listener(self.to)?;
+        let (arriving, guard) = self.send("append", requests);
         let input = self.receive(arriving);
-        let (pipe, answers) = mpsc::channel(PIPE);
+        let (pipe, responses) = mpsc::channel(STREAM_CAPACITY);
         let (network, from, to) = (self.network.clone(), self.to, self.me);
-        spawn_in(&life, async move {
-            let mut last = truth::now();
-            let mut answered = match knock.admitted(&door).and_then(|()| door.append(input)) {
-                Ok(answered) => answered,
-                Err(refusal) => {
-                    let _ = pipe.send(Answer::One(last, Err(refusal))).await;
+        spawn_in(&context, async move {
+            let mut last = true_time::now();
+            let mut outgoing = match credentials.admit(&handler).and_then(|()| handler.append(input)) {
+                Ok(outgoing) => outgoing,
+                Err(error) => {
+                    let _ = pipe.send(StreamEvent::Response(last, Err(error))).await;
                     return;
                 }
             };
-            while let Some(answer) = answered.next().await {
-                let Some(at) = network.arrival(from, to, "answer") else { return };
+            while let Some(response) = outgoing.next().await {
+                let Some(at) = network.arrival_time(from, to, "answer") else { return };
                 last = last.max(at);
-                if pipe.send(Answer::One(last, answer)).await.is_err() {
+                if pipe.send(StreamEvent::Response(last, response)).await.is_err() {
                     return;
                 }
             }
-            let _ = pipe.send(Answer::End).await;
+            let _ = pipe.send(StreamEvent::End).await;
         });
         let this = self.clone();
-        Ok(Box::pin(futures::stream::unfold(Some((answers, sending)), move |open| {
+        Ok(Box::pin(futures::stream::unfold(Some((responses, guard)), move |open| {
             let this = this.clone();
             async move {
-                let (mut answers, sending) = open?;
-                let (at, answer) = match answers.recv().await {
-                    Some(Answer::One(at, answer)) => (at, answer),
-                    Some(Answer::End) => return None,
-                    None => return Some((Err(this.broken()), None)),
+                let (mut responses, guard) = open?;
+                let (at, response) = match responses.recv().await {
+                    Some(StreamEvent::Response(at, response)) => (at, response),
+                    Some(StreamEvent::End) => return None,
+                    None => return Some((Err(this.connection_error()), None)),
                 };
-                if !this.network.arrived(this.to, this.me, at).await {
-                    return Some((Err(this.broken()), None));
+                if !this.network.wait_for_arrival(this.to, this.me, at).await {
+                    return Some((Err(this.connection_error()), None));
                 }
-                let answer = answer.map_err(refused);
-                let open = answer.is_ok().then_some((answers, sending));
-                Some((answer, open))
+                let response = response.map_err(to_peer_error);
+                let open = response.is_ok().then_some((responses, guard));
+                Some((response, open))
             }
         })))
     }
@@ -227,10 +231,10 @@ impl Peer for SimPeer {
     async fn append_once(
         &self,
         request: Append,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError> {
-        self.exchange("append once", As::Raft, patience, request, |door, request| async move {
-            door.append_once(request).await
+        self.exchange("append once", AdmissionKind::Raft, timeout, request, |handler, request| async move {
+            handler.append_once(request).await
         })
         .await
     }
@@ -238,45 +242,43 @@ impl Peer for SimPeer {
     async fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, PeerError> {
-        self.exchange("vote", As::Raft, patience, request, |door, request| async move { door.vote(request).await })
-            .await
+        self.exchange("vote", AdmissionKind::Raft, timeout, request, |handler, request| async move {
+            handler.vote(request).await
+        })
+        .await
     }
 
     async fn pre_vote(
         &self,
         request: VoteRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, PeerError> {
-        self.exchange(
-            "pre-vote",
-            As::Raft,
-            patience,
-            request,
-            |door, request| async move { door.pre_vote(request).await },
-        )
+        self.exchange("pre-vote", AdmissionKind::Raft, timeout, request, |handler, request| async move {
+            handler.pre_vote(request).await
+        })
         .await
     }
 
     async fn transfer_leader(
         &self,
         request: TransferLeaderRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<TransferLeaderResponse<TypeConfig>, PeerError> {
-        self.exchange("transfer", As::Raft, patience, request, |door, request| async move {
-            door.transfer_leader(request).await
+        self.exchange("transfer", AdmissionKind::Raft, timeout, request, |handler, request| async move {
+            handler.transfer_leader(request).await
         })
         .await
     }
 
-    async fn snapshot_held(
+    async fn received_snapshot_files(
         &self,
         files: Vec<SnapshotFile>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<SnapshotFile>, PeerError> {
-        self.exchange("snapshot held", As::Raft, patience, files, |door, files| async move {
-            door.snapshot_held(files).await
+        self.exchange("snapshot held", AdmissionKind::Raft, timeout, files, |handler, files| async move {
+            handler.received_snapshot_files(files).await
         })
         .await
     }
@@ -286,36 +288,51 @@ impl Peer for SimPeer {
         chunks: BoxedStream<SnapshotChunk>,
     ) -> Result<SnapshotResponse<TypeConfig>, PeerError> {
         let installed = async {
-            self.carry(self.me, self.to, "snapshot").await?;
-            let Listener { door, life } = self.network.listener(self.to)?;
-            let (arriving, _sending) = self.send("chunk", chunks);
+            self.deliver(self.me, self.to, "snapshot").await?;
+            let Listener { handler, context } = self.network.listener(self.to)?;
+            let (arriving, _guard) = self.send("chunk", chunks);
             let input = self.receive(arriving);
-            let knock = self.knock(As::Raft);
-            let task = spawn_in(&life, async move {
-                knock.admitted(&door)?;
-                door.install_snapshot(input).await
+            let credentials = self.credentials(AdmissionKind::Raft);
+            let task = spawn_in(&context, async move {
+                credentials.admit(&handler)?;
+                handler.install_snapshot(input).await
             });
-            let answer = task.await.map_err(|_| self.broken())?;
-            self.carry(self.to, self.me, "snapshot").await?;
-            answer.map_err(refused)
+            let response = task.await.map_err(|_| self.connection_error())?;
+            self.deliver(self.to, self.me, "snapshot").await?;
+            response.map_err(to_peer_error)
         };
-        truth::timeout(SNAPSHOT, installed).await.map_err(|_| self.broken())?
+        true_time::timeout(SNAPSHOT_TIMEOUT, installed).await.map_err(|_| self.connection_error())?
     }
 
-    async fn identity(&self, member: u64, patience: Duration) -> Result<Identity, PeerError> {
-        self.exchange("identity", As::Stranger, patience, member, |door, _| async move { door.identity() }).await
+    async fn identity(&self, member: u64, timeout: Duration) -> Result<PeerIdentity, PeerError> {
+        self.exchange(
+            "identity",
+            AdmissionKind::Bootstrap,
+            timeout,
+            member,
+            |handler, _| async move { handler.identity() },
+        )
+        .await
     }
 
-    async fn propose(&self, txns: Vec<Bytes>, patience: Duration) -> Result<Vec<Proposed>, PeerError> {
-        self.exchange("propose", As::Client, patience, txns, |door, txns| async move { door.propose(txns).await }).await
+    async fn propose(&self, txns: Vec<Bytes>, timeout: Duration) -> Result<Vec<Proposed>, PeerError> {
+        self.exchange("propose", AdmissionKind::LeaderOnly, timeout, txns, |handler, txns| async move {
+            handler.propose(txns).await
+        })
+        .await
     }
 
-    async fn drain(&self, recorded: u64, patience: Duration) -> Result<(), PeerError> {
-        self.exchange("drain", As::Raft, patience, recorded, |door, recorded| async move { door.drain(recorded).await })
-            .await
+    async fn drain(&self, removal_index: u64, timeout: Duration) -> Result<(), PeerError> {
+        self.exchange("drain", AdmissionKind::Raft, timeout, removal_index, |handler, removal_index| async move {
+            handler.drain(removal_index).await
+        })
+        .await
     }
 
-    async fn read_index(&self, patience: Duration) -> Result<ReadIndexResponse, PeerError> {
-        self.exchange("read index", As::Client, patience, (), |door, ()| async move { door.read_index().await }).await
+    async fn read_index(&self, timeout: Duration) -> Result<ReadIndexResponse, PeerError> {
+        self.exchange("read index", AdmissionKind::LeaderOnly, timeout, (), |handler, ()| async move {
+            handler.read_index().await
+        })
+        .await
     }
 }

@@ -1,47 +1,48 @@
-//! Running a simulation, and its tasks beside the members.
+//! Runs a simulation, and spawns tasks that belong to no member.
 
-use crate::rt::{Executor, JoinHandle, Stuck, spawn_plain, truth};
+use crate::rt::{Executor, JoinHandle, Stuck, spawn_global, true_time};
 use std::future::Future;
 use std::time::Duration;
 
-/// Runs a simulation to the end of this future, then ends everything else in it.
+/// Runs a simulation until this future completes, then cancels all other tasks.
 ///
 /// # Errors
-/// It cannot go on.
+///
+/// The simulation deadlocks or livelocks.
 pub fn run<T>(seed: u64, simulation: impl Future<Output = T>) -> Result<T, Stuck> {
     Executor::new(seed).run(simulation)
 }
 
 /// True time since the simulation began; zero outside of one.
 pub fn elapsed() -> Duration {
-    crate::rt::here().map_or(Duration::ZERO, |simulation| simulation.elapsed())
+    crate::rt::current_executor().map_or(Duration::ZERO, |simulation| simulation.elapsed())
 }
 
-/// Waits, in true time.
+/// Sleeps in true time.
 pub async fn sleep(duration: Duration) {
-    truth::sleep(duration).await;
+    true_time::sleep(duration).await;
 }
 
-/// Gives a future at most so long, in true time.
+/// Runs a future with a timeout in true time.
 pub async fn timeout<F: Future>(duration: Duration, future: F) -> Option<F::Output> {
-    truth::timeout(duration, future).await.ok()
+    true_time::timeout(duration, future).await.ok()
 }
 
-/// A task beside the members.
+/// A task that belongs to no member.
 pub struct Task<T>(JoinHandle<T>);
 
 impl<T> Task<T> {
-    /// Waits for its end; `None` if it was ended before.
-    pub async fn done(self) -> Option<T> {
+    /// Waits for the task; `None` if it was aborted.
+    pub async fn join(self) -> Option<T> {
         self.0.await.ok()
     }
 }
 
-/// Starts a task; dropped, it goes on.
+/// Spawns a task. Dropping the handle detaches it.
 pub fn spawn<F>(future: F) -> Task<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    Task(spawn_plain(future))
+    Task(spawn_global(future))
 }

@@ -1,35 +1,35 @@
-//! A digest of everything that happened, so that two runs can be compared.
+//! A digest of all simulation events, for comparing two runs.
 
-use crate::rt::{Instant, truth};
+use crate::rt::{Instant, true_time};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Happenings that are kept to be shown.
-const LAST: usize = 60;
+/// Number of recent events kept for display.
+const MAX_RECENT: usize = 60;
 
-/// One happening: when, what, with which numbers.
-type Happening = (Duration, String, Vec<u64>);
+/// An event's time, label and arguments.
+type Event = (Duration, String, Vec<u64>);
 
 /// FNV-1a over events and their times.
 pub(crate) struct Trace {
-    began: Instant,
+    start: Instant,
     digest: u64,
     pub(crate) events: u64,
-    last: VecDeque<Happening>,
+    recent: VecDeque<Event>,
 }
 
 impl Trace {
     pub(crate) fn new() -> Self {
-        Self { began: truth::now(), digest: 0xcbf2_9ce4_8422_2325, events: 0, last: VecDeque::new() }
+        Self { start: true_time::now(), digest: 0xcbf2_9ce4_8422_2325, events: 0, recent: VecDeque::new() }
     }
 
-    pub(crate) fn note(&mut self, what: &str, numbers: &[u64]) {
-        let at = truth::now() - self.began;
+    pub(crate) fn record(&mut self, what: &str, numbers: &[u64]) {
+        let at = true_time::now() - self.start;
         tracing::debug!(target: "happening", ms = at.as_secs_f64() * 1e3, what, ?numbers);
-        if self.last.len() == LAST {
-            self.last.pop_front();
+        if self.recent.len() == MAX_RECENT {
+            self.recent.pop_front();
         }
-        self.last.push_back((at, what.to_owned(), numbers.to_vec()));
+        self.recent.push_back((at, what.to_owned(), numbers.to_vec()));
         let now = at.as_nanos();
         let numbers = numbers.iter().flat_map(|number| number.to_le_bytes());
         for byte in what.bytes().chain(now.to_le_bytes()).chain(numbers) {
@@ -38,10 +38,11 @@ impl Trace {
         self.events += 1;
     }
 
-    /// The newest happenings, oldest first.
-    pub(crate) fn last(&self) -> Vec<String> {
-        let tell = |(at, what, numbers): &Happening| format!("{:>12.3} ms  {what} {numbers:?}", at.as_secs_f64() * 1e3);
-        self.last.iter().map(tell).collect()
+    /// The most recent events, oldest first.
+    pub(crate) fn recent(&self) -> Vec<String> {
+        let format_event =
+            |(at, what, numbers): &Event| format!("{:>12.3} ms  {what} {numbers:?}", at.as_secs_f64() * 1e3);
+        self.recent.iter().map(format_event).collect()
     }
 
     pub(crate) fn digest(&self) -> u64 {

@@ -1,165 +1,166 @@
-//! A data directory on a simulated disk, as one life of a machine sees it.
+//! A data directory on a simulated disk, as seen by one process.
 
 use crate::files::{Files, Tree};
 use crate::rt::Context;
 use crate::sim::Crash;
-use crate::sim::disk::{NameChange, Names, SimDisk};
+use crate::sim::disk::{DirChange, DirEntries, SimDisk};
 use crate::sim::file::SimFiles;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A process's access to its disk; it ends with the process.
+/// A process's access to its disk, valid until the process is killed.
 #[derive(Clone)]
-pub(crate) struct Access {
+pub(crate) struct DiskAccess {
     pub(crate) disk: Arc<Mutex<SimDisk>>,
-    pub(crate) life: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
-impl Access {
-    pub(crate) fn read(&self, what: &str) -> io::Result<()> {
-        if self.life.dead() {
-            return Err(off(what));
+impl DiskAccess {
+    pub(crate) fn read(&self, path: &str) -> io::Result<()> {
+        if self.context.is_dead() {
+            return Err(machine_off(path));
         }
         let cost = self.disk.lock().faults.read;
-        self.life.charge(cost);
+        self.context.add_io_time(cost);
         Ok(())
     }
 
-    /// Whether there is space for something new.
-    pub(crate) fn space(&self, what: &str) -> io::Result<()> {
-        self.disk.lock().space(what)
+    /// Fails if the disk is full.
+    pub(crate) fn check_space(&self, path: &str) -> io::Result<()> {
+        self.disk.lock().check_space(path)
     }
 
-    /// Something that a power cut in the middle of it may undo.
-    pub(crate) fn write<T>(&self, what: &str, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    /// Performs a write, which a power loss during it may undo.
+    pub(crate) fn write<T>(&self, path: &str, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let cost = self.disk.lock().faults.write;
-        let last = self.begin(what, cost)?;
+        let power_fails = self.begin(path, cost)?;
         let written = write();
-        if last { self.cut(what) } else { written }
+        if power_fails { self.power_loss(path) } else { written }
     }
 
-    /// Something that a power cut in the middle of it prevents.
-    pub(crate) fn sync<T>(&self, what: &str, sync: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    /// Performs a sync, which a power loss during it prevents.
+    pub(crate) fn sync<T>(&self, path: &str, sync: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let cost = self.disk.lock().faults.sync;
-        if self.begin(what, cost)? { self.cut(what) } else { sync() }
+        if self.begin(path, cost)? { self.power_loss(path) } else { sync() }
     }
 
-    /// Whether the power goes now.
-    fn begin(&self, what: &str, cost: Duration) -> io::Result<bool> {
-        if self.life.dead() {
-            return Err(off(what));
+    /// Counts an operation and injects faults. Returns whether the power fails now.
+    fn begin(&self, path: &str, cost: Duration) -> io::Result<bool> {
+        if self.context.is_dead() {
+            return Err(machine_off(path));
         }
-        self.life.charge(cost);
+        self.context.add_io_time(cost);
         let mut disk = self.disk.lock();
         disk.operations += 1;
         let faults = disk.faults;
-        let by_chance = faults.errors > 0 && disk.chance.millionths(faults.errors);
-        if by_chance || faults.error_at == Some(disk.operations) {
-            return Err(io::Error::other(format!("{what}: input/output error")));
+        let random = faults.error_ppm > 0 && disk.chance.millionths(faults.error_ppm);
+        if random || faults.error_at == Some(disk.operations) {
+            return Err(io::Error::other(format!("{path}: input/output error")));
         }
-        let by_chance = faults.cuts > 0 && disk.chance.millionths(faults.cuts);
-        Ok(by_chance || faults.cut_at == Some(disk.operations))
+        let random = faults.power_loss_ppm > 0 && disk.chance.millionths(faults.power_loss_ppm);
+        Ok(random || faults.power_loss_at == Some(disk.operations))
     }
 
-    fn cut<T>(&self, what: &str) -> io::Result<T> {
-        self.life.kill();
+    fn power_loss<T>(&self, path: &str) -> io::Result<T> {
+        self.context.kill();
         self.disk.lock().crash(Crash::Power);
-        Err(io::Error::other(format!("{what}: the power goes")))
+        Err(io::Error::other(format!("{path}: power loss")))
     }
 }
 
-fn off(what: &str) -> io::Error {
-    io::Error::other(format!("{what}: the machine is off"))
+fn machine_off(path: &str) -> io::Error {
+    io::Error::other(format!("{path}: the machine is off"))
 }
 
-/// See the module.
 pub(crate) struct SimTree {
-    pub(crate) access: Access,
+    pub(crate) access: DiskAccess,
     pub(crate) root: String,
 }
 
 impl SimTree {
-    fn names(&self, name: &str) -> io::Result<Arc<Mutex<Names>>> {
-        self.access.disk.lock().directories.get(name).cloned().ok_or_else(|| self.wrong(name, "does not exist"))
+    fn entries(&self, name: &str) -> io::Result<Arc<Mutex<DirEntries>>> {
+        self.access.disk.lock().directories.get(name).cloned().ok_or_else(|| self.not_found(name, "does not exist"))
     }
 
-    fn wrong(&self, name: &str, what: &str) -> io::Error {
-        io::Error::new(io::ErrorKind::NotFound, format!("{}/{name} {what}", self.root))
+    fn not_found(&self, name: &str, problem: &str) -> io::Error {
+        io::Error::new(io::ErrorKind::NotFound, format!("{}/{name} {problem}", self.root))
     }
 }
 
 impl Tree for SimTree {
-    fn place(&self) -> String {
+    fn display_path(&self) -> String {
         self.root.clone()
     }
 
     fn directory(&self, name: &str) -> io::Result<Arc<dyn Files>> {
-        let place = format!("{}/{name}", self.root);
-        let names = self.access.write(&place, || {
+        let path = format!("{}/{name}", self.root);
+        let entries = self.access.write(&path, || {
             let mut disk = self.access.disk.lock();
-            if let Some(held) = disk.directories.get(name) {
-                return Ok(held.clone());
+            if let Some(existing) = disk.directories.get(name) {
+                return Ok(existing.clone());
             }
-            disk.space(&place)?;
-            Ok(disk.add(name))
+            disk.check_space(&path)?;
+            Ok(disk.add_directory(name))
         })?;
-        Ok(Arc::new(SimFiles { access: self.access.clone(), place, names }))
+        Ok(Arc::new(SimFiles { access: self.access.clone(), path, names: entries }))
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {
         self.access.read(name)?;
-        let below = format!("{name}/");
+        let prefix = format!("{name}/");
         let disk = self.access.disk.lock();
-        Ok(disk.directories.keys().any(|held| held == name || held.starts_with(&below)))
+        Ok(disk.directories.keys().any(|existing| existing == name || existing.starts_with(&prefix)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.access.write(from, || {
             let mut disk = self.access.disk.lock();
             if disk.directories.contains_key(to) {
-                return Err(self.wrong(to, "exists already"));
+                return Err(self.not_found(to, "exists already"));
             }
-            disk.remember();
-            let held = disk.directories.remove(from).ok_or_else(|| self.wrong(from, "does not exist"))?;
-            disk.directories.insert(to.to_owned(), held);
+            disk.checkpoint();
+            let existing = disk.directories.remove(from).ok_or_else(|| self.not_found(from, "does not exist"))?;
+            disk.directories.insert(to.to_owned(), existing);
             Ok(())
         })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.access.write(name, || {
-            let below = format!("{name}/");
+            let prefix = format!("{name}/");
             let mut disk = self.access.disk.lock();
-            disk.remember();
-            disk.directories.retain(|held, _| held != name && !held.starts_with(&below));
+            disk.checkpoint();
+            disk.directories.retain(|existing, _| existing != name && !existing.starts_with(&prefix));
             Ok(())
         })
     }
 
     fn link(&self, file: &str, from: &str, to: &str) -> io::Result<()> {
         self.access.write(from, || {
-            let (source, target) = (self.names(from)?, self.names(to)?);
-            let inode = source.lock().now.get(file).cloned();
-            let inode = inode.ok_or_else(|| self.wrong(&format!("{from}/{file}"), "does not exist"))?;
-            target.lock().change(NameChange::Added(file.to_owned(), inode));
+            let (source, target) = (self.entries(from)?, self.entries(to)?);
+            let inode = source.lock().current.get(file).cloned();
+            let inode = inode.ok_or_else(|| self.not_found(&format!("{from}/{file}"), "does not exist"))?;
+            target.lock().change(DirChange::Added(file.to_owned(), inode));
             Ok(())
         })
     }
 
-    fn bytes(&self, name: &str) -> io::Result<u64> {
+    fn total_bytes(&self, name: &str) -> io::Result<u64> {
         self.access.read(name)?;
-        let below = format!("{name}/");
+        let prefix = format!("{name}/");
         let disk = self.access.disk.lock();
-        let directories = disk.directories.iter().filter(|(held, _)| *held == name || held.starts_with(&below));
-        let bytes = directories.map(|(_, names)| names.lock().now.values().map(|file| file.lock().len()).sum::<u64>());
+        let directories =
+            disk.directories.iter().filter(|(existing, _)| *existing == name || existing.starts_with(&prefix));
+        let bytes =
+            directories.map(|(_, entries)| entries.lock().current.values().map(|file| file.lock().len()).sum::<u64>());
         Ok(bytes.sum())
     }
 
     fn sync(&self, name: &str) -> io::Result<()> {
         self.access.sync(name, || {
-            self.access.disk.lock().forget();
+            self.access.disk.lock().sync_directories();
             Ok(())
         })
     }

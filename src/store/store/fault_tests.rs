@@ -1,12 +1,12 @@
-//! A whole member on the true state database, whose log's disk fails at a write or a sync.
+//! Tests of a complete member with the real state database and a log whose writes or syncs fail.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::parts::Parts;
-use crate::border::{Change, ChangeError, Store, StoreError};
+use super::critical_tasks::CriticalTasks;
 use crate::config::{MemberAddress, PeerTls, StoreConfig};
 use crate::environment::Environment;
-use crate::files::faulty::{Dice, Fault, FaultyFiles, Loss};
+use crate::files::faulty::{Fault, FaultyFiles, Loss, Rng};
 use crate::files::{Files, RealTree, Tree};
+use crate::interface::{ChangeError, MemberChange, Store, StoreError};
 use crate::store::RaftStore;
 use raftsman_state::{Body, Key, Meta, Op, Outcome, Resource, Txn};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -15,15 +15,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A true directory, but for the log in it.
-struct Mixed {
+/// A real directory, except for the log in it.
+struct FaultyLogTree {
     tree: RealTree,
     log: FaultyFiles,
 }
 
-impl Tree for Mixed {
-    fn place(&self) -> String {
-        self.tree.place()
+impl Tree for FaultyLogTree {
+    fn display_path(&self) -> String {
+        self.tree.display_path()
     }
 
     fn directory(&self, name: &str) -> io::Result<Arc<dyn Files>> {
@@ -46,9 +46,9 @@ impl Tree for Mixed {
         self.tree.link(file, from, to)
     }
 
-    fn bytes(&self, name: &str) -> io::Result<u64> {
-        // What is in memory takes none.
-        self.tree.bytes(name)
+    fn total_bytes(&self, name: &str) -> io::Result<u64> {
+        // The in-memory log takes no space.
+        self.tree.total_bytes(name)
     }
 
     fn sync(&self, name: &str) -> io::Result<()> {
@@ -68,10 +68,10 @@ fn tls() -> PeerTls {
 }
 
 async fn open(directory: &Path, log: &FaultyFiles) -> Arc<RaftStore> {
-    let alone = MemberAddress { id: 1, name: "m1".into(), address: "127.0.0.1:1".parse().unwrap() };
-    let config = StoreConfig::new("faults", 1, vec![alone], directory, tls());
+    let member = MemberAddress { id: 1, name: "m1".into(), address: "127.0.0.1:1".parse().unwrap() };
+    let config = StoreConfig::new("faults", 1, vec![member], directory, tls());
     let mut environment = Environment::real(&config).unwrap();
-    environment.tree = Arc::new(Mixed { tree: RealTree::open(directory).unwrap(), log: log.clone() });
+    environment.tree = Arc::new(FaultyLogTree { tree: RealTree::open(directory).unwrap(), log: log.clone() });
     // The files are in memory.
     environment.segment_bytes = 256 << 10;
     RaftStore::open_in(config, environment).await.unwrap()
@@ -94,7 +94,7 @@ async fn crash(store: Arc<RaftStore>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_cannot_be_written_or_synced_ends_the_member_and_loses_nothing_acknowledged() {
+async fn log_write_error_stops_member_and_loses_no_acknowledged_write() {
     for (after, loss) in (1..=6).zip([Loss::All, Loss::Torn, Loss::Nothing].into_iter().cycle()) {
         let directory = tempfile::tempdir().unwrap();
         let log = FaultyFiles::default();
@@ -110,7 +110,7 @@ async fn a_log_that_cannot_be_written_or_synced_ends_the_member_and_loses_nothin
         }
         let mut ended = store.ended();
         let reason = tokio::time::timeout(Duration::from_secs(10), ended.wait_for(Option::is_some)).await;
-        let reason = reason.expect("the member goes on").unwrap().clone();
+        let reason = reason.expect("the member did not stop").unwrap().clone();
         assert!(matches!(reason, Some(StoreError::Storage(_))), "{reason:?}");
         let health = store.health().borrow().clone();
         assert!(!health.ready && !health.reason.is_empty(), "{health:?}");
@@ -118,7 +118,7 @@ async fn a_log_that_cannot_be_written_or_synced_ends_the_member_and_loses_nothin
         assert!(matches!(write(&store, acknowledged).await, Err(StoreError::Storage(_))));
         crash(store).await;
 
-        let log = log.after_crash(loss, &mut Dice(after));
+        let log = log.after_crash(loss, &mut Rng(after));
         let store = open(directory.path(), &log).await;
         let view = store.read().await.unwrap();
         for n in 0..acknowledged {
@@ -129,30 +129,30 @@ async fn a_log_that_cannot_be_written_or_synced_ends_the_member_and_loses_nothin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_part_that_ends_before_its_member_ends_it() {
+async fn exiting_task_stops_member() {
     for panics in [true, false] {
         let directory = tempfile::tempdir().unwrap();
         let store = open(directory.path(), &FaultyFiles::default()).await;
         write(&store, 0).await.unwrap();
-        let parts = Parts { runner: &store.runner, core: &store.core };
-        parts.start("this part", async move { assert!(!panics, "on purpose") });
+        let tasks = CriticalTasks { runner: &store.runner, core: &store.core };
+        tasks.spawn("this part", async move { assert!(!panics, "on purpose") });
         let mut ended = store.ended();
         let reason = tokio::time::timeout(Duration::from_secs(10), ended.wait_for(Option::is_some)).await;
-        let reason = reason.expect("the member goes on").unwrap().clone();
+        let reason = reason.expect("the member did not stop").unwrap().clone();
         assert!(matches!(&reason, Some(StoreError::Storage(why)) if why.starts_with("this part ended")), "{reason:?}");
         crash(store).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_fails_has_the_members_looked_after() {
+async fn failed_change_wakes_membership_reconciler() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path(), &FaultyFiles::default()).await;
     write(&store, 0).await.unwrap();
-    let mut seen = store.core.seen.subscribe();
-    seen.borrow_and_update();
-    let refused = store.change_members(Change::Remove { member: 9 }).await;
-    assert!(matches!(refused, Err(ChangeError::Unknown(_))), "{refused:?}");
-    assert!(seen.has_changed().unwrap());
+    let mut states = store.core.raft_state.subscribe();
+    states.borrow_and_update();
+    let result = store.change_members(MemberChange::Remove { member: 9 }).await;
+    assert!(matches!(result, Err(ChangeError::Unknown(_))), "{result:?}");
+    assert!(states.has_changed().unwrap());
     crash(store).await;
 }

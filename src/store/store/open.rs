@@ -1,20 +1,19 @@
-//! The data directory, opened: log and state, whether they belong together, and whether this program can read them.
+//! Opens the data directory, and checks that log and state are consistent and that this binary can read them.
 
-use super::storage;
+use super::storage_error;
 use crate::alarm::Alarm;
-use crate::border::StoreError;
 use crate::config::StoreConfig;
-use crate::disk::{self, Directory, Disk, Engines};
-use crate::files::{MEND, Tree};
+use crate::disk::{self, DataDir, Disk, EngineFactory};
+use crate::encryption::Encryptor;
+use crate::files::{REPAIR_HINT, Tree};
+use crate::interface::StoreError;
 use crate::log::{LogOptions, LogStorage, OpenLog};
 use crate::rt::{Runner, Worker};
-use crate::sealing::Sealer;
 use raftsman_state::level;
 use std::sync::Arc;
 
-/// What opening the data directory gives.
-pub(crate) struct Opened {
-    pub(crate) directory: Arc<Directory>,
+pub(crate) struct OpenedStorage {
+    pub(crate) directory: Arc<DataDir>,
     pub(crate) log: LogStorage,
     pub(crate) log_thread: Worker,
     pub(crate) disk: Disk,
@@ -22,29 +21,32 @@ pub(crate) struct Opened {
     pub(crate) disk_thread: Worker,
 }
 
-impl Opened {
+impl OpenedStorage {
     pub(crate) fn open(
         config: &StoreConfig,
         tree: Arc<dyn Tree>,
-        engines: Arc<dyn Engines>,
+        engines: Arc<dyn EngineFactory>,
         runner: &Arc<Runner>,
         segment_bytes: u64,
         alarm: &Alarm,
     ) -> Result<Self, StoreError> {
-        let sealer = Sealer::open(tree.clone(), config.sealing.as_ref()).map_err(storage)?;
-        let directory = Directory::open(tree.clone(), engines).map_err(storage)?.sealed_by(sealer.clone());
+        let encryptor = Encryptor::open(tree.clone(), config.encryption.as_ref()).map_err(storage_error)?;
+        let directory = DataDir::open(tree.clone(), engines).map_err(storage_error)?.with_encryptor(encryptor.clone());
         let directory = Arc::new(directory);
-        let files = tree.directory("log").map_err(storage)?;
-        let options = LogOptions::new(runner.clone(), segment_bytes, sealer.clone());
-        let opened = OpenLog::open(files, &config.cluster_id, config.member, options).map_err(storage)?;
-        let (log, log_thread) = LogStorage::start(opened, config.log_cache_bytes, runner, alarm).map_err(storage)?;
-        if log.is_new() && !tree.exists("state").map_err(storage)? {
-            sealer.set_new();
+        let files = tree.directory("log").map_err(storage_error)?;
+        let options = LogOptions::new(runner.clone(), segment_bytes, encryptor.clone());
+        let opened = OpenLog::open(files, &config.cluster_id, config.member, options).map_err(storage_error)?;
+        let (log, log_thread) =
+            LogStorage::start(opened, config.log_cache_bytes, runner, alarm).map_err(storage_error)?;
+        if log.is_new() && !tree.exists("state").map_err(storage_error)? {
+            encryptor.mark_new();
         }
-        let (disk, loaded, disk_thread) = disk::start(directory.clone(), runner, alarm).map_err(storage)?;
-        let refused = fit(&tree.place(), &log, &loaded).and_then(|()| understood(&loaded, config.level));
-        if let Err(error) = refused {
-            // Whoever reads of it may mend it, or start the right program, at once: nothing is held or written there any more.
+        let (disk, loaded, disk_thread) = disk::start(directory.clone(), runner, alarm).map_err(storage_error)?;
+        let checked =
+            check_consistent(&tree.display_path(), &log, &loaded).and_then(|()| check_level(&loaded, config.level));
+        if let Err(error) = checked {
+            // Release everything first, so that the operator can repair the directory or start the right binary at
+            // once.
             drop((log, disk, loaded));
             disk_thread.join();
             log_thread.join();
@@ -54,10 +56,10 @@ impl Opened {
     }
 }
 
-/// Whether log and state belong together: from the state on, the log must have everything.
-fn fit(place: &str, log: &LogStorage, loaded: &disk::Loaded) -> Result<(), StoreError> {
+/// Checks that the log has every entry after the state.
+fn check_consistent(path: &str, log: &LogStorage, loaded: &disk::Loaded) -> Result<(), StoreError> {
     let applied = loaded.progress.applied.map(|applied| applied.index());
-    let what = match (log.purged(), applied) {
+    let problem = match (log.purged(), applied) {
         (_, Some(applied)) if log.is_new() => {
             format!("the state is there up to log entry {applied} and the log is gone")
         }
@@ -68,11 +70,11 @@ fn fit(place: &str, log: &LogStorage, loaded: &disk::Loaded) -> Result<(), Store
         }
         _ => return Ok(()),
     };
-    Err(StoreError::Storage(format!("{place} is damaged: {what}. {MEND}")))
+    Err(StoreError::Storage(format!("{path} is damaged: {problem}. {REPAIR_HINT}")))
 }
 
 /// Whether this program can read what others of its cluster have stored.
-fn understood(loaded: &disk::Loaded, own: u32) -> Result<(), StoreError> {
-    let needed = level::cluster_level(&loaded.state.view());
-    if needed > own { Err(StoreError::TooOld { needed, own }) } else { Ok(()) }
+fn check_level(loaded: &disk::Loaded, supported: u32) -> Result<(), StoreError> {
+    let required = level::cluster_level(&loaded.state.view());
+    if required > supported { Err(StoreError::TooOld { required, supported }) } else { Ok(()) }
 }

@@ -1,7 +1,7 @@
 //! Returns disk space to the file system sooner than routine compaction would.
 
-use super::{RaftStore, storage};
-use crate::border::StoreError;
+use super::{RaftStore, storage_error};
+use crate::interface::StoreError;
 use crate::member::Sizes;
 use crate::rt;
 use futures::FutureExt;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Between checks for a requested snapshot. Raft does not report one that ends at the same entry as the last.
+/// Interval for polling a requested snapshot. Raft does not report one that ends at the same entry as the last.
 const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl RaftStore {
@@ -40,7 +40,7 @@ impl RaftStore {
     /// The member has stopped, or its disk fails.
     pub fn take_snapshot(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         async move {
-            let wanted = self.disk.lock().as_ref().ok_or(StoreError::Closed)?.next_snapshot();
+            let wanted = self.disk.lock().as_ref().ok_or(StoreError::Closed)?.next_snapshot_number();
             while self.snapshot_number() < Some(wanted) {
                 // Raft ignores the request while it builds an earlier snapshot.
                 let requested = self.core.raft()?.trigger().snapshot().await;
@@ -70,8 +70,8 @@ impl RaftStore {
         async move {
             self.core.raft()?;
             let disk = self.disk.lock().clone().ok_or(StoreError::Closed)?;
-            disk.written().await.map_err(storage)?;
-            disk.defragment().await.map_err(storage)?;
+            disk.wait_written().await.map_err(storage_error)?;
+            disk.defragment().await.map_err(storage_error)?;
             drop(disk);
             // The current snapshot holds hard links to the old files.
             self.take_snapshot().await

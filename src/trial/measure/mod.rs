@@ -1,17 +1,16 @@
-//! What a record tells: who led when, which fault excuses which failure, and how long things took.
+//! Measurements on a run record: leader terms, the windows in which faults excuse failures, and recovery times.
 
-pub mod excuses;
-mod reigns;
+pub mod fault_windows;
+mod leader_terms;
 pub mod times;
 
-pub use excuses::Excuses;
-pub use reigns::{Reign, reigns};
+pub use fault_windows::FaultWindows;
+pub use leader_terms::{LeaderTerm, leader_terms};
 
-/// A property of a run, judged.
+/// The result of an invariant check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Judged {
-    /// Which.
+pub struct CheckResult {
     pub name: String,
-    /// What it rests on, or what broke it.
+    /// `Ok` holds the evidence, `Err` the violation.
     pub outcome: Result<String, String>,
 }

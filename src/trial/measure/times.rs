@@ -1,195 +1,204 @@
-//! How long things took after a fault, measured from what was seen. Verdicts judge these, and the report shows them.
+//! Recovery times after faults, measured from the record. Invariant checks bound them, and the report shows them.
 
-use super::excuses::{Excuses, moves_pods};
-use crate::record::{PodChange, Record, Span, Stream};
+use super::fault_windows::{FaultWindows, may_move_pods};
+use crate::record::{FaultSpan, PodChange, RunRecord, Stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// After these the machine or the process is gone, and with it whoever could still answer at the virtual address.
-const GONE: [&str; 3] = ["kill", "host-loss", "power-cut"];
-/// A fault that began so short a time before, or ended, may still show.
-const SETTLE: Duration = Duration::from_secs(5);
-/// The whole effect of losing a leader shows within this after it was done.
-const EFFECT: Duration = Duration::from_secs(1);
-/// The virtual address and the connections of those who use it are looked at for so long.
-const ALONE: Duration = Duration::from_secs(6);
-/// That of losing a node.
-const NODE_EFFECT: Duration = Duration::from_secs(15);
+/// Faults that remove the machine or process, so that the old leader no longer responds at the virtual IP.
+const TERMINATING_FAULTS: [&str; 3] = ["kill", "host-loss", "power-cut"];
+/// A fault may still have effects this long after it ended.
+const SETTLE_PERIOD: Duration = Duration::from_secs(5);
+/// The full effect of losing a leader is visible within this period after injection.
+const LEADER_LOSS_PERIOD: Duration = Duration::from_secs(1);
+/// How long the virtual IP and its clients' connections are observed.
+const VIP_OBSERVATION_PERIOD: Duration = Duration::from_secs(6);
+/// The full effect of losing a node is visible within this period.
+const NODE_LOSS_PERIOD: Duration = Duration::from_secs(15);
 
-/// What became of something that was waited for.
+/// How long an awaited event took.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// There was nothing to wait for.
-    Nothing,
+    NotApplicable,
     /// It did not happen.
     Never,
-    /// After so long.
     After(Duration),
 }
 
 impl Outcome {
-    /// The time, if there is one.
     pub fn time(self) -> Option<Duration> {
         if let Self::After(time) = self { Some(time) } else { None }
     }
 
-    /// It is worse than that.
+    /// Whether the event took longer than `bound`, or never happened.
     pub fn exceeds(self, bound: Duration) -> bool {
         match self {
-            Self::Nothing => false,
+            Self::NotApplicable => false,
             Self::Never => true,
             Self::After(time) => time > bound,
         }
     }
 }
 
-/// Nothing else was done in that time.
-fn only(record: &Record, span: &Span, from: Duration, to: Duration, counts: impl Fn(&Span) -> bool) -> bool {
-    let others = record.spans.iter().filter(|other| !std::ptr::eq(*other, span) && other.skipped.is_none());
-    !others.filter(|other| counts(other)).any(|other| other.begun <= to && from <= other.over().saturating_add(SETTLE))
+/// Whether no other fault selected by `counts` overlaps the period.
+fn is_isolated(
+    record: &RunRecord,
+    span: &FaultSpan,
+    from: Duration,
+    to: Duration,
+    counts: impl Fn(&FaultSpan) -> bool,
+) -> bool {
+    let others = record.faults.iter().filter(|other| !std::ptr::eq(*other, span) && other.skipped.is_none());
+    !others
+        .filter(|other| counts(other))
+        .any(|other| other.started <= to && from <= other.recovered_at().saturating_add(SETTLE_PERIOD))
 }
 
-/// The leader was hit by a fault that silences it at once, and nothing else was going on.
-pub fn leader_alone(record: &Record, span: &Span) -> bool {
-    let masters = span.touch.hosts.iter().filter(|host| host.starts_with('m')).count();
-    let fits = span.leader && span.silences && span.error.is_none() && masters == 1;
-    fits && only(record, span, span.begun, span.from + EFFECT * 2, |_| true)
+/// Whether the fault silenced the leader at once, with no other fault overlapping.
+pub fn is_isolated_leader_loss(record: &RunRecord, span: &FaultSpan) -> bool {
+    let masters = span.impact.hosts.iter().filter(|host| host.starts_with('m')).count();
+    let is_leader_loss = span.hit_leader && span.silences && span.error.is_none() && masters == 1;
+    is_leader_loss && is_isolated(record, span, span.started, span.injected + LEADER_LOSS_PERIOD * 2, |_| true)
 }
 
-/// As long as what a leader's loss costs shows, and nothing else that was done.
-pub fn alone_until(record: &Record, span: &Span) -> Duration {
-    let later = record.spans.iter().filter(|other| other.skipped.is_none() && other.begun > span.begun);
-    let next = later.map(|other| other.begun).min().unwrap_or(Duration::MAX);
-    (span.from + ALONE).min(next).min(span.until.unwrap_or(Duration::MAX))
+/// The end of the period that shows the cost of this leader loss and of no other fault.
+pub fn isolated_until(record: &RunRecord, span: &FaultSpan) -> Duration {
+    let later = record.faults.iter().filter(|other| other.skipped.is_none() && other.started > span.started);
+    let next = later.map(|other| other.started).min().unwrap_or(Duration::MAX);
+    (span.injected + VIP_OBSERVATION_PERIOD).min(next).min(span.healed.unwrap_or(Duration::MAX))
 }
 
-/// Whoever begins later to ask at the virtual address is answered: after a leader that is gone as soon as there is another,
-/// after one that still believes it leads when its address has ended in the kernel (its lifetime of 2 s, what a confirmed
-/// leadership is worth, 1 s, and the kernel's own second).
-pub fn address_bound(kind: &str) -> Duration {
-    Duration::from_secs(if GONE.contains(&kind) { 1 } else { 4 })
+/// Requests to the virtual IP that start later than this must succeed. If the old leader is gone, that is as soon as
+/// there is a new one. If it still believes that it leads, its address must first expire in the kernel: a lifetime of 2
+/// s, 1 s for which confirmed leadership is valid, and the kernel's 1 s granularity.
+pub fn vip_failover_bound(kind: &str) -> Duration {
+    Duration::from_secs(if TERMINATING_FAULTS.contains(&kind) { 1 } else { 4 })
 }
 
-/// The last request through the virtual address that failed after a leader was hit alone: how long after that it began.
-pub fn address(record: &Record, span: &Span) -> Outcome {
-    let until = alone_until(record, span);
-    let asked = || record.requests.iter().filter(|r| r.stream == Stream::Vip && r.at >= span.from && r.at < until);
-    let failed = asked().filter(|r| r.error.is_some()).map(|r| r.at - span.from).max();
-    match asked().next() {
+/// Time from an isolated leader loss to the start of the last failed request to the virtual IP.
+pub fn vip_failover(record: &RunRecord, span: &FaultSpan) -> Outcome {
+    let until = isolated_until(record, span);
+    let requests =
+        || record.requests.iter().filter(|r| r.stream == Stream::Vip && r.at >= span.injected && r.at < until);
+    let failed = requests().filter(|r| r.error.is_some()).map(|r| r.at - span.injected).max();
+    match requests().next() {
         Some(_) => Outcome::After(failed.unwrap_or_default()),
-        None => Outcome::Nothing,
+        None => Outcome::NotApplicable,
     }
 }
 
-/// One node was lost for long enough, its masters being well and the other nodes, too.
-pub fn node_alone<'a>(record: &Record, span: &'a Span) -> Option<&'a str> {
-    let node = span.hit.iter().find(|host| host.starts_with('n'))?;
-    let lost = ["host-loss", "unplug"].contains(&span.kind.as_str()) && span.hit.len() == 1 && span.error.is_none();
-    let long = span.until.is_some_and(|until| until >= span.from + NODE_EFFECT);
-    let disturbs = |other: &Span| other.touch.api || moves_pods(other);
-    // Whatever was before has settled; what it may still cost requests through other nodes is over when this is judged.
-    let alone = only(record, span, span.begun, span.from + NODE_EFFECT, disturbs);
-    (lost && long && alone).then_some(node.as_str())
+/// Returns the node if the fault lost exactly one for long enough, while the masters and other nodes were healthy.
+pub fn isolated_node_loss<'a>(record: &RunRecord, span: &'a FaultSpan) -> Option<&'a str> {
+    let node = span.targets.iter().find(|host| host.starts_with('n'))?;
+    let lost = ["host-loss", "unplug"].contains(&span.kind.as_str()) && span.targets.len() == 1 && span.error.is_none();
+    let long = span.healed.is_some_and(|until| until >= span.injected + NODE_LOSS_PERIOD);
+    let disturbs = |other: &FaultSpan| other.impact.api || may_move_pods(other);
+    // Earlier faults have settled, so they no longer affect requests through other nodes.
+    let isolated = is_isolated(record, span, span.started, span.injected + NODE_LOSS_PERIOD, disturbs);
+    (lost && long && isolated).then_some(node.as_str())
 }
 
 /// The longest time without an acknowledged write around the beginning of a fault.
-pub fn outage(record: &Record, span: &Span) -> Outcome {
+pub fn write_outage(record: &RunRecord, span: &FaultSpan) -> Outcome {
     let mut acknowledged: Vec<Duration> = record
         .requests
         .iter()
         .filter(|request| request.stream == Stream::Write && request.error.is_none())
-        .map(crate::record::Request::ended)
-        .filter(|at| *at >= span.begun)
+        .map(crate::record::Request::end)
+        .filter(|at| *at >= span.started)
         .collect();
     acknowledged.sort_unstable();
-    let (mut last, mut longest) = (span.begun, None);
+    let (mut last, mut longest) = (span.started, None);
     for at in acknowledged {
-        if last > span.from + EFFECT {
+        if last > span.injected + LEADER_LOSS_PERIOD {
             break;
         }
         longest = longest.max(Some(at - last));
         last = at;
     }
     match longest {
-        Some(time) if last > span.from => Outcome::After(time),
+        Some(time) if last > span.injected => Outcome::After(time),
         _ => Outcome::Never,
     }
 }
 
-/// All pods of an application that had to go are replaced: the first moment after which so many are ready as before.
-pub fn replaced(record: &Record, app: &str, node: &str, span: &Span) -> Outcome {
-    let mut now: BTreeMap<&str, &PodChange> = BTreeMap::new();
-    // What there was when it began, once that is known.
+/// Time until an application has as many ready pods on other nodes as it had in total before the fault.
+pub fn pods_replaced(record: &RunRecord, app: &str, node: &str, span: &FaultSpan) -> Outcome {
+    let mut pods: BTreeMap<&str, &PodChange> = BTreeMap::new();
+    // The ready count when the fault began, and whether any of those pods was on the node.
     let mut before: Option<(usize, bool)> = None;
     let mut missing = false;
-    let elsewhere = |now: &BTreeMap<&str, &PodChange>| {
-        now.values().filter(|pod| pod.ready && !pod.deleting && pod.node != node).count()
+    let elsewhere = |pods: &BTreeMap<&str, &PodChange>| {
+        pods.values().filter(|pod| pod.ready && !pod.deleting && pod.node != node).count()
     };
     for change in record.pods.iter().filter(|pod| pod.app == app) {
-        if change.at >= span.begun && before.is_none() {
-            let had = |pod: &&PodChange| pod.ready && !pod.deleting;
+        if change.at >= span.started && before.is_none() {
+            let is_available = |pod: &&PodChange| pod.ready && !pod.deleting;
             before = Some((
-                now.values().copied().filter(had).count(),
-                now.values().copied().filter(had).any(|pod| pod.node == node),
+                pods.values().copied().filter(is_available).count(),
+                pods.values().copied().filter(is_available).any(|pod| pod.node == node),
             ));
         }
-        match change.gone {
-            true => drop(now.remove(change.name.as_str())),
-            false => drop(now.insert(&change.name, change)),
+        match change.deleted {
+            true => drop(pods.remove(change.name.as_str())),
+            false => drop(pods.insert(&change.name, change)),
         }
         if let Some((before, true)) = before {
-            let count = elsewhere(&now);
+            let count = elsewhere(&pods);
             missing |= count < before;
             if missing && count >= before {
-                return Outcome::After(change.at - span.begun);
+                return Outcome::After(change.at - span.started);
             }
         }
     }
     match before {
         Some((_, true)) => Outcome::Never,
-        // It had none, or nothing was heard of any after that.
-        Some((_, false)) => Outcome::Nothing,
-        None if now.values().any(|pod| pod.ready && pod.node == node) => Outcome::Never,
-        None => Outcome::Nothing,
+        // The node had no pod of the application.
+        Some((_, false)) => Outcome::NotApplicable,
+        None if pods.values().any(|pod| pod.ready && pod.node == node) => Outcome::Never,
+        None => Outcome::NotApplicable,
     }
 }
 
-/// The last request through another node that failed because of it: when that began; at once, if none failed.
-pub fn last_failure(record: &Record, span: &Span) -> Outcome {
-    let until = span.until.unwrap_or(Duration::MAX);
-    let meanwhile = record.requests.iter().filter(|r| !r.stream.is_api() && r.at >= span.begun && r.at < until);
-    let mut elsewhere = meanwhile.filter(|r| !span.touch.hosts.contains(&r.through)).peekable();
+/// Time from the fault to the start of the last failed request through another node; zero if none failed.
+pub fn last_failure(record: &RunRecord, span: &FaultSpan) -> Outcome {
+    let until = span.healed.unwrap_or(Duration::MAX);
+    let during_fault = record.requests.iter().filter(|r| !r.stream.is_api() && r.at >= span.started && r.at < until);
+    let mut elsewhere = during_fault.filter(|r| !span.impact.hosts.contains(&r.through)).peekable();
     if elsewhere.peek().is_none() {
-        return Outcome::Nothing;
+        return Outcome::NotApplicable;
     }
-    let failed = elsewhere.filter(|r| r.error.is_some()).map(|r| r.at - span.begun).max();
+    let failed = elsewhere.filter(|r| r.error.is_some()).map(|r| r.at - span.started).max();
     Outcome::After(failed.unwrap_or_default())
 }
 
-/// Until a pod that was asked for when the leader was hit had a node.
-pub fn at_work(record: &Record, number: usize, span: &Span) -> Outcome {
-    let Some(beat) = record.beats.iter().find(|beat| beat.fault == number) else { return Outcome::Nothing };
-    beat.bound.map_or(Outcome::Never, |bound| Outcome::After(bound.saturating_sub(span.from)))
+/// Time from the leader fault until the probe pod was bound to a node.
+pub fn time_to_schedule(record: &RunRecord, fault_index: usize, span: &FaultSpan) -> Outcome {
+    let Some(probe) = record.scheduling_probes.iter().find(|probe| probe.fault == fault_index) else {
+        return Outcome::NotApplicable;
+    };
+    probe.bound.map_or(Outcome::Never, |bound| Outcome::After(bound.saturating_sub(span.injected)))
 }
 
-/// The longest time in which nobody was answered, and nothing excuses it: from when, and how long.
+/// The longest unexcused period without a successful response, as start and duration.
 pub fn unexcused_gap(
-    excuses: &Excuses<'_>,
-    answered: &[(Duration, Duration)],
-    excused: impl Fn(&Excuses<'_>, Duration) -> bool,
+    windows: &FaultWindows<'_>,
+    successes: &[(Duration, Duration)],
+    excused: impl Fn(&FaultWindows<'_>, Duration) -> bool,
     end: Duration,
 ) -> (Duration, Duration) {
-    const STEP: Duration = Duration::from_millis(250);
+    const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
     let mut longest = (Duration::ZERO, Duration::ZERO);
-    let mut last = answered.first().map_or(end, |first| first.0);
-    let ends = answered.iter().map(|(_, ended)| *ended).filter(|ended| *ended < end).chain([end]);
+    let mut last = successes.first().map_or(end, |first| first.0);
+    let ends = successes.iter().map(|(_, ended)| *ended).filter(|ended| *ended < end).chain([end]);
     for ended in ends {
-        // Short ones need no look at the faults.
+        // Shorter gaps cannot be the longest, so skip the fault lookup.
         if ended.saturating_sub(last) > longest.1 {
             let (mut at, mut from) = (last, last);
             while at < ended {
-                at = (at + STEP).min(ended);
-                if excused(excuses, at) {
+                at = (at + SAMPLE_INTERVAL).min(ended);
+                if excused(windows, at) {
                     from = at;
                 } else if at - from > longest.1 {
                     longest = (from, at - from);

@@ -1,7 +1,7 @@
-//! The page.
+//! The HTML report.
 
 use super::chart::{escape, svg};
-use super::model::Model;
+use super::model::ReportModel;
 use crate::record::Stream;
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ white-space:nowrap;font-variant-numeric:tabular-nums}th.s{width:4.5rem}.ok{color
 padding:.15rem .35rem;border-radius:4px}pre{padding:.7rem;overflow:auto}.chart{overflow-x:auto}.key span{display:inline-block;\
 width:.8em;height:.8em;margin:0 .3em 0 1em;border-radius:2px}p.sub{color:#475569;margin:.2rem 0 1rem}p.key{margin:0}summary{cursor:pointer}";
 
-/// Seconds or milliseconds, whichever reads better.
-pub(super) fn time(time: Duration) -> String {
+/// Formats in seconds or milliseconds, whichever reads better.
+pub(super) fn format_duration(time: Duration) -> String {
     if time < Duration::from_secs(1) {
         format!("{} ms", time.as_millis())
     } else {
@@ -21,55 +21,55 @@ pub(super) fn time(time: Duration) -> String {
     }
 }
 
-/// What can be said in one line.
-pub(super) fn headline(model: &Model<'_>) -> String {
-    let broken = model.judged.iter().filter(|one| one.outcome.is_err()).count();
-    let verdict = match broken {
-        0 => format!("all {} invariants hold", model.judged.len()),
-        _ => format!("{broken} of {} invariants do not hold", model.judged.len()),
+/// A one-line summary of the run.
+pub(super) fn headline(model: &ReportModel<'_>) -> String {
+    let failed = model.checks.iter().filter(|check| check.outcome.is_err()).count();
+    let result = match failed {
+        0 => format!("all {} invariants hold", model.checks.len()),
+        _ => format!("{failed} of {} invariants do not hold", model.checks.len()),
     };
-    let (requests, faults) = (model.record.requests.len(), model.record.spans.len());
-    format!("{verdict}; {faults} faults, {requests} requests, {:.0} s", model.end.as_secs_f64())
+    let (requests, faults) = (model.record.requests.len(), model.record.faults.len());
+    format!("{result}; {faults} faults, {requests} requests, {:.0} s", model.end.as_secs_f64())
 }
 
-fn verdicts(model: &Model<'_>) -> String {
-    let row = |one: &crate::measure::Judged| {
-        let (class, word, why) = match &one.outcome {
+fn check_rows(model: &ReportModel<'_>) -> String {
+    let row = |check: &crate::measure::CheckResult| {
+        let (class, label, detail) = match &check.outcome {
             Ok(basis) => ("ok", "holds", basis),
-            Err(why) => ("no", "BROKEN", why),
+            Err(detail) => ("no", "BROKEN", detail),
         };
         format!(
-            "<tr><td class={class}>{word}</td><td>{}</td><td>{}</td></tr>\n",
-            escape(&one.name),
-            escape(why).replace('\n', "<br>")
+            "<tr><td class={class}>{label}</td><td>{}</td><td>{}</td></tr>\n",
+            escape(&check.name),
+            escape(detail).replace('\n', "<br>")
         )
     };
-    // Whoever looks at this wants to know first what is broken.
-    let (good, bad): (Vec<_>, Vec<_>) = model.judged.iter().partition(|one| one.outcome.is_ok());
+    // Violations first.
+    let (good, bad): (Vec<_>, Vec<_>) = model.checks.iter().partition(|check| check.outcome.is_ok());
     bad.into_iter().chain(good).map(row).collect()
 }
 
-fn recoveries(model: &Model<'_>) -> String {
-    let row = |one: &super::Recovery| {
+fn recoveries(model: &ReportModel<'_>) -> String {
+    let row = |recovery: &super::Recovery| {
         format!(
             "<tr><td>{}</td><td class=n>{}</td><td class=n>{}</td><td class=n>{}</td><td class=n>{}</td></tr>\n",
-            escape(&one.what),
-            one.times.len(),
-            time(one.percentile(50)),
-            time(one.percentile(99)),
-            time(one.percentile(100))
+            escape(&recovery.name),
+            recovery.times.len(),
+            format_duration(recovery.percentile(50)),
+            format_duration(recovery.percentile(99)),
+            format_duration(recovery.percentile(100))
         )
     };
     model.recoveries.iter().map(row).collect()
 }
 
-fn requests(model: &Model<'_>) -> String {
+fn requests(model: &ReportModel<'_>) -> String {
     let row = |stream: Stream| {
         let (all, excused, failed) = model.counts(stream);
-        let gap = model.gaps.iter().filter(|((of, _), _)| *of == stream).max_by_key(|(_, gap)| **gap);
+        let gap = model.gaps.iter().filter(|((gap_stream, _), _)| *gap_stream == stream).max_by_key(|(_, gap)| **gap);
         let gap = gap.map_or(String::new(), |((_, through), gap)| {
             let through = if through.is_empty() { String::new() } else { format!(" (through {through})") };
-            format!("{}{through}", time(*gap))
+            format!("{}{through}", format_duration(*gap))
         });
         let class = if failed > 0 { "n no" } else { "n" };
         format!(
@@ -80,8 +80,8 @@ fn requests(model: &Model<'_>) -> String {
     model.streams().map(row).collect()
 }
 
-/// What failed requests said, the most frequent first.
-fn reasons(model: &Model<'_>) -> String {
+/// The errors of failed requests, most frequent first.
+fn reasons(model: &ReportModel<'_>) -> String {
     let mut counts: std::collections::BTreeMap<(Stream, String), (usize, Duration)> = std::collections::BTreeMap::new();
     for request in &model.record.requests {
         if let Some(error) = &request.error {
@@ -91,47 +91,47 @@ fn reasons(model: &Model<'_>) -> String {
     }
     let mut all: Vec<_> = counts.into_iter().collect();
     all.sort_by_key(|(_, (count, _))| std::cmp::Reverse(*count));
-    let row = |((stream, why), (count, at)): &((Stream, String), (usize, Duration))| {
+    let row = |((stream, reason), (count, at)): &((Stream, String), (usize, Duration))| {
         let (name, at) = (stream.name(), at.as_secs_f64());
-        format!("<tr><td class=n>{count}</td><td>{name}</td><td>{}</td><td class=n>{at:.1}</td></tr>\n", escape(why))
+        format!("<tr><td class=n>{count}</td><td>{name}</td><td>{}</td><td class=n>{at:.1}</td></tr>\n", escape(reason))
     };
     all.iter().take(25).map(row).collect()
 }
 
-fn faults(model: &Model<'_>) -> String {
-    let row = |span: &crate::record::Span| {
-        let until = span.until.map_or("never".to_owned(), |until| format!("{:.1}", until.as_secs_f64()));
-        let became = match (&span.error, &span.skipped) {
+fn faults(model: &ReportModel<'_>) -> String {
+    let row = |span: &crate::record::FaultSpan| {
+        let until = span.healed.map_or("never".to_owned(), |until| format!("{:.1}", until.as_secs_f64()));
+        let result = match (&span.error, &span.skipped) {
             (Some(error), _) => format!("<span class=no>failed: {}</span>", escape(error)),
-            (None, Some(why)) => format!("not done: {}", escape(why)),
-            (None, None) if span.leader => "it hit the leader".to_owned(),
+            (None, Some(reason)) => format!("skipped: {}", escape(reason)),
+            (None, None) if span.hit_leader => "hit the leader".to_owned(),
             (None, None) => String::new(),
         };
         format!(
-            "<tr><td class=n>{:.1}</td><td class=n>{until}</td><td><code>{}</code> {}</td><td>{became}</td></tr>\n",
-            span.begun.as_secs_f64(),
+            "<tr><td class=n>{:.1}</td><td class=n>{until}</td><td><code>{}</code> {}</td><td>{result}</td></tr>\n",
+            span.started.as_secs_f64(),
             escape(span.name()),
-            escape(&span.what)
+            escape(&span.description)
         )
     };
-    model.record.spans.iter().map(row).collect()
+    model.record.faults.iter().map(row).collect()
 }
 
-/// What workloads had to say, if anything.
-fn notes(model: &Model<'_>) -> String {
+/// Notes from the workloads, if any.
+fn notes(model: &ReportModel<'_>) -> String {
     let all: String = model.record.notes.iter().map(|note| format!("<li>{}</li>\n", escape(note))).collect();
     if all.is_empty() { all } else { format!("<h2>Notes</h2><ul>{all}</ul>\n") }
 }
 
-/// What colours mean.
-fn key(what: &str, colours: &[(&str, &str)], more: &str) -> String {
-    let one = |(colour, word): &(&str, &str)| format!("<span style=\"background:{colour}\"></span>{word}");
-    format!("<p class=key><b>{what}</b>{}{more}</p>\n", colours.iter().map(one).collect::<String>())
+/// One line of the chart's legend.
+fn legend_line(title: &str, colours: &[(&str, &str)], suffix: &str) -> String {
+    let entry = |(colour, label): &(&str, &str)| format!("<span style=\"background:{colour}\"></span>{label}");
+    format!("<p class=key><b>{title}</b>{}{suffix}</p>\n", colours.iter().map(entry).collect::<String>())
 }
 
-fn keys() -> String {
+fn legend() -> String {
     let faults = [
-        ("#c2410c", "killed, ended, lost, unplugged"),
+        ("#c2410c", "killed, terminated, lost, unplugged"),
         ("#a16207", "stopped, starved, clock, certificate"),
         ("#1d4ed8", "links"),
         ("#7e22ce", "disks"),
@@ -139,47 +139,37 @@ fn keys() -> String {
         ("#0f766e", "membership"),
     ];
     let requests =
-        [("#4ade80", "answered"), ("#fbbf24", "failed because of a fault"), ("#dc2626", "failed at another time")];
+        [("#4ade80", "succeeded"), ("#fbbf24", "failed because of a fault"), ("#dc2626", "failed at another time")];
     let latency = [("#1e40af", "median"), ("#94a3b8", "99th percentile")];
-    let star = "; \u{2605} it hit the leader";
+    let star = "; \u{2605} hit the leader";
     let all = [
-        key("Faults", &faults, star),
-        key("Requests", &requests, "; white: none was begun"),
-        key("Latency", &latency, ""),
+        legend_line("Faults", &faults, star),
+        legend_line("Requests", &requests, "; white: no requests started"),
+        legend_line("Latency", &latency, ""),
     ];
-    all.concat() + "<p class=sub>Grey bands: while a fault was there. Point at anything for details.</p>\n"
+    all.concat() + "<p class=sub>Grey bands: a fault was active. Hover for details.</p>\n"
 }
 
-/// The whole page; it needs nothing else.
-pub fn page(model: &Model<'_>) -> String {
+/// Renders the self-contained HTML page.
+pub fn page(model: &ReportModel<'_>) -> String {
     let seed = model.schedule.seed.map_or("written by hand".to_owned(), |seed| format!("seed {seed}"));
     // `raftsman chaos run` has no `--replay`, and excuses no failed request.
     let (schedule, counted) = if model.streams().any(|stream| stream == Stream::Probe) {
         (String::new(), "<p class=sub>Every failed request counts against <code>--answered</code>.</p>")
     } else {
         let yaml = escape(&serde_yaml::to_string(model.schedule).unwrap_or_default());
-        let summary = "<summary>as <code>--replay</code> takes it</summary>";
+        let summary = "<summary>input for <code>--replay</code></summary>";
         (format!("<h2>The schedule</h2><details>{summary}<pre>{yaml}</pre></details>"), "")
     };
     format!(
-        "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\">\
-<title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n\
-<h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Again: <code>{again}</code></p>\n\
-{keys}<div class=chart>{chart}</div>\n\
-<h2>Invariants</h2><table><tr><th>verdict<th>invariant<th>basis, or what broke it</tr>\n{verdicts}</table>\n\
-<h2>Recovery</h2><p class=sub>\"Alone\" means that no other fault overlapped. 0 ms to the last failed request \
-means that none failed.</p><table><tr><th>from what to what<th class=n>times<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n\
-<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest without an answer</tr>\n{requests}</table>\n\
-<h2>What failed requests said</h2><table><tr><th class=\"n s\">times<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n\
-<h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>what became of it</tr>\n{faults}</table>\n\
-{notes}{schedule}</html>\n",
+        "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\"><title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n<h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Rerun: <code>{again}</code></p>\n{keys}<div class=chart>{chart}</div>\n<h2>Invariants</h2><table><tr><th>result<th>invariant<th>evidence or violation</tr>\n{verdicts}</table>\n<h2>Recovery</h2><p class=sub>\"Alone\" means that no other fault overlapped. 0 ms to the last failed request means that none failed.</p><table><tr><th>measurement<th class=n>count<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest outage</tr>\n{requests}</table>\n<h2>Request errors</h2><table><tr><th class=\"n s\">count<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n<h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>result</tr>\n{faults}</table>\n{notes}{schedule}</html>\n",
         scenario = escape(&model.schedule.scenario),
         class = if model.passed() { "ok" } else { "no" },
         headline = escape(&headline(model)),
-        again = escape(&model.again),
-        keys = keys(),
+        again = escape(&model.rerun_command),
+        keys = legend(),
         chart = svg(model),
-        verdicts = verdicts(model),
+        verdicts = check_rows(model),
         recoveries = recoveries(model),
         requests = requests(model),
         reasons = reasons(model),

@@ -1,17 +1,17 @@
-//! What a person reads of a run: a page that needs nothing else, and a summary for a terminal. Pure: a record and its
-//! verdicts go in, text comes out.
+//! Renders a run as a self-contained HTML page and as a terminal summary. Pure: turns a record and its check results
+//! into text.
 
 mod chart;
 mod html;
-mod kept;
 mod model;
 mod overall;
 mod recovery;
+mod saved;
 mod terminal;
 
 pub use html::page;
-pub use kept::{FILE, KeptRequests, KeptTimes, KeptVerdict, Run};
-pub use model::{Model, Second};
+pub use model::{ReportModel, SecondStats};
 pub use overall::overall;
 pub use recovery::{Recovery, recoveries};
+pub use saved::{RECORD_FILE, SavedCheck, SavedRequests, SavedRun, SavedTimes};
 pub use terminal::summary;

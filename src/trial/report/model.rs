@@ -1,121 +1,120 @@
-//! A run, second by second.
+//! The report's data model: a run aggregated by second.
 
 use super::recovery::{Recovery, recoveries};
-use crate::measure::{Excuses, Judged, Reign, reigns};
-use crate::record::{Record, Stream};
+use crate::measure::{CheckResult, FaultWindows, LeaderTerm, leader_terms};
+use crate::record::{RunRecord, Stream};
 use crate::schedule::Schedule;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What became of the requests that began in one second.
+/// Results of the requests that started in one second.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Second {
-    /// Answered well.
-    pub good: usize,
-    /// Failed, with a fault that excuses it.
+pub struct SecondStats {
+    pub succeeded: usize,
+    /// Failures excused by a fault.
     pub excused: usize,
-    /// Failed without one.
+    /// Unexcused failures.
     pub failed: usize,
-    /// How long the good ones took, in order.
-    pub took: Vec<Duration>,
+    /// Latencies of the successful requests, sorted.
+    pub latencies: Vec<Duration>,
 }
 
-impl Second {
-    /// However they ended.
-    pub fn all(&self) -> usize {
-        self.good + self.excused + self.failed
+impl SecondStats {
+    pub fn total(&self) -> usize {
+        self.succeeded + self.excused + self.failed
     }
 
-    /// The time below which so many of a hundred were.
+    /// Nearest-rank latency percentile.
     pub fn percentile(&self, percent: usize) -> Option<Duration> {
-        self.took.get(((self.took.len() * percent).div_ceil(100)).max(1) - 1).copied()
+        self.latencies.get(((self.latencies.len() * percent).div_ceil(100)).max(1) - 1).copied()
     }
 }
 
-/// Everything that is drawn.
-pub struct Model<'a> {
-    /// The run.
-    pub record: &'a Record,
-    /// What was to be done.
+/// Everything that a report shows.
+pub struct ReportModel<'a> {
+    pub record: &'a RunRecord,
     pub schedule: &'a Schedule,
-    /// Verdicts.
-    pub judged: &'a [Judged],
-    /// The command that repeats it.
-    pub again: String,
-    /// How long it took.
+    pub checks: &'a [CheckResult],
+    /// The command that repeats the run.
+    pub rerun_command: String,
+    /// Duration of the run.
     pub end: Duration,
-    /// Requests by second.
-    pub seconds: BTreeMap<Stream, Vec<Second>>,
-    /// Leadership.
-    pub reigns: Vec<Reign>,
-    /// Recovery times.
+    pub seconds: BTreeMap<Stream, Vec<SecondStats>>,
+    pub leader_terms: Vec<LeaderTerm>,
     pub recoveries: Vec<Recovery>,
-    /// The longest time without a good answer, by stream and host.
+    /// The longest time without a successful response, by stream and host.
     pub gaps: BTreeMap<(Stream, String), Duration>,
 }
 
-impl<'a> Model<'a> {
-    /// Of a run.
-    pub fn new(record: &'a Record, schedule: &'a Schedule, judged: &'a [Judged], again: String) -> Self {
-        let last_request = record.requests.iter().map(crate::record::Request::ended).max().unwrap_or_default();
-        let service = record.service.iter().filter_map(|one| one.after).max().unwrap_or_default();
+impl<'a> ReportModel<'a> {
+    pub fn new(
+        record: &'a RunRecord,
+        schedule: &'a Schedule,
+        checks: &'a [CheckResult],
+        rerun_command: String,
+    ) -> Self {
+        let last_request = record.requests.iter().map(crate::record::Request::end).max().unwrap_or_default();
+        let service = record.recovery_checks.iter().filter_map(|item| item.after).max().unwrap_or_default();
         let end = last_request.max(record.healed.unwrap_or_default() + service);
         Self {
             record,
             schedule,
-            judged,
-            again,
+            checks,
+            rerun_command,
             end,
             seconds: seconds(record, end),
-            reigns: reigns(record, end),
+            leader_terms: leader_terms(record, end),
             recoveries: recoveries(record),
             gaps: gaps(record),
         }
     }
 
-    /// Everything holds.
+    /// Whether all invariants hold.
     pub fn passed(&self) -> bool {
-        self.judged.iter().all(|one| one.outcome.is_ok())
+        self.checks.iter().all(|item| item.outcome.is_ok())
     }
 
-    /// The kinds of requests that there were.
+    /// The streams that have any requests.
     pub fn streams(&self) -> impl Iterator<Item = Stream> + '_ {
         let any = |stream: &Stream| self.counts(*stream).0 > 0;
         Stream::ALL.into_iter().chain([Stream::Probe]).filter(any)
     }
 
-    /// Requests of a stream: all, excused failures, failures without an excuse.
+    /// Returns a stream's total requests, excused failures and unexcused failures.
     pub fn counts(&self, stream: Stream) -> (usize, usize, usize) {
         let all = self.seconds.get(&stream).into_iter().flatten();
-        all.fold((0, 0, 0), |sum, one| (sum.0 + one.all(), sum.1 + one.excused, sum.2 + one.failed))
+        all.fold((0, 0, 0), |sum, item| (sum.0 + item.total(), sum.1 + item.excused, sum.2 + item.failed))
     }
 }
 
-fn seconds(record: &Record, end: Duration) -> BTreeMap<Stream, Vec<Second>> {
-    let excuses = Excuses::of(record);
+fn seconds(record: &RunRecord, end: Duration) -> BTreeMap<Stream, Vec<SecondStats>> {
+    let windows = FaultWindows::new(record);
     let length = end.as_secs() as usize + 1;
-    let mut all: BTreeMap<Stream, Vec<Second>> =
-        Stream::ALL.into_iter().chain([Stream::Probe]).map(|one| (one, vec![Second::default(); length])).collect();
+    let mut all: BTreeMap<Stream, Vec<SecondStats>> = Stream::ALL
+        .into_iter()
+        .chain([Stream::Probe])
+        .map(|item| (item, vec![SecondStats::default(); length]))
+        .collect();
     for request in &record.requests {
         let second = all.get_mut(&request.stream).and_then(|list| list.get_mut(request.at.as_secs() as usize));
         let Some(second) = second else { continue };
-        match (&request.error, excuses.excuse(request)) {
+        match (&request.error, windows.excusing_fault(request)) {
             (None, _) => {
-                second.good += 1;
-                second.took.push(request.took);
+                second.succeeded += 1;
+                second.latencies.push(request.duration);
             }
             (Some(_), Some(_)) => second.excused += 1,
             (Some(_), None) => second.failed += 1,
         }
     }
-    all.values_mut().flatten().for_each(|second| second.took.sort_unstable());
+    all.values_mut().flatten().for_each(|second| second.latencies.sort_unstable());
     all
 }
 
-fn gaps(record: &Record) -> BTreeMap<(Stream, String), Duration> {
-    let mut good: BTreeMap<(Stream, String), Vec<(Duration, Duration)>> = BTreeMap::new();
+fn gaps(record: &RunRecord) -> BTreeMap<(Stream, String), Duration> {
+    let mut succeeded: BTreeMap<(Stream, String), Vec<(Duration, Duration)>> = BTreeMap::new();
     for request in record.requests.iter().filter(|request| request.error.is_none()) {
-        good.entry((request.stream, request.through.clone())).or_default().push((request.at, request.ended()));
+        succeeded.entry((request.stream, request.through.clone())).or_default().push((request.at, request.end()));
     }
     let gap = |mut all: Vec<(Duration, Duration)>| {
         all.sort_unstable();
@@ -127,5 +126,5 @@ fn gaps(record: &Record) -> BTreeMap<(Stream, String), Duration> {
         }
         longest
     };
-    good.into_iter().map(|(key, all)| (key, gap(all))).collect()
+    succeeded.into_iter().map(|(key, all)| (key, gap(all))).collect()
 }

@@ -1,55 +1,55 @@
-//! Many runs in one table.
+//! Aggregates many runs into one table.
 
 use super::Recovery;
-use super::html::time;
-use super::kept::Run;
-use super::recovery::in_order;
+use super::html::format_duration;
+use super::recovery::sort_series;
+use super::saved::SavedRun;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-fn scenarios(runs: &[Run]) -> Vec<String> {
-    let mut all: BTreeMap<&str, Vec<&Run>> = BTreeMap::new();
+fn scenarios(runs: &[SavedRun]) -> Vec<String> {
+    let mut all: BTreeMap<&str, Vec<&SavedRun>> = BTreeMap::new();
     for run in runs {
         all.entry(&run.scenario).or_default().push(run);
     }
-    let row = |(scenario, runs): (&str, Vec<&Run>)| {
+    let row = |(scenario, runs): (&str, Vec<&SavedRun>)| {
         let minutes: f64 = runs.iter().map(|run| run.minutes).sum();
         let faults: usize = runs.iter().map(|run| run.faults).sum();
         let broken: Vec<String> = runs
             .iter()
-            .flat_map(|run| run.verdicts.iter().filter(|one| !one.holds).map(move |one| (run, one)))
-            .map(|(run, one)| {
+            .flat_map(|run| run.verdicts.iter().filter(|check| !check.holds).map(move |check| (run, check)))
+            .map(|(run, check)| {
                 let seed = run.seed.map_or(String::new(), |seed| format!(" (seed {seed})"));
-                format!("BROKEN{seed} {}: {}", one.name, one.basis.lines().next().unwrap_or_default())
+                format!("BROKEN{seed} {}: {}", check.name, check.basis.lines().next().unwrap_or_default())
             })
             .collect();
-        let verdict = match broken.is_empty() {
+        let result = match broken.is_empty() {
             true => format!("all {} hold", runs.iter().map(|run| run.verdicts.len()).max().unwrap_or(0)),
             false => broken.join("\n    "),
         };
-        format!("{scenario:<14} {:>5} {minutes:>8.1} {faults:>7}  {verdict}", runs.len())
+        format!("{scenario:<14} {:>5} {minutes:>8.1} {faults:>7}  {result}", runs.len())
     };
     all.into_iter().map(row).collect()
 }
 
-/// All times of each kind.
-fn recoveries(runs: &[Run]) -> Vec<Recovery> {
+/// Merges the samples of each measurement across runs.
+fn recoveries(runs: &[SavedRun]) -> Vec<Recovery> {
     let mut all: BTreeMap<String, Vec<Duration>> = BTreeMap::new();
-    for one in runs.iter().flat_map(|run| &run.recoveries) {
-        let times = one.micros.iter().map(|micros| Duration::from_micros(*micros));
-        all.entry(one.what.clone()).or_default().extend(times);
+    for saved in runs.iter().flat_map(|run| &run.recoveries) {
+        let times = saved.micros.iter().map(|micros| Duration::from_micros(*micros));
+        all.entry(saved.what.clone()).or_default().extend(times);
     }
-    in_order(all)
+    sort_series(all)
 }
 
-/// For a terminal.
-pub fn overall(runs: &[Run]) -> String {
+/// Renders the table for a terminal.
+pub fn overall(runs: &[SavedRun]) -> String {
     let mut lines = vec![format!("{:<14} {:>5} {:>8} {:>7}  verdicts", "scenario", "runs", "minutes", "faults")];
     lines.extend(scenarios(runs));
     let minutes: f64 = runs.iter().map(|run| run.minutes).sum();
-    let good = runs.iter().filter(|run| run.passed()).count();
-    let sum = |count: fn(&Run) -> usize| runs.iter().map(count).sum::<usize>();
-    lines.push(format!("{good} of {} runs hold, {minutes:.1} minutes, {} faults", runs.len(), sum(|run| run.faults)));
+    let passed = runs.iter().filter(|run| run.passed()).count();
+    let sum = |count: fn(&SavedRun) -> usize| runs.iter().map(count).sum::<usize>();
+    lines.push(format!("{passed} of {} runs hold, {minutes:.1} minutes, {} faults", runs.len(), sum(|run| run.faults)));
     lines.push(format!(
         "{} leaders hit, {} of them killed; {} nodes lost",
         sum(|run| run.leader_hits),
@@ -57,13 +57,13 @@ pub fn overall(runs: &[Run]) -> String {
         sum(|run| run.node_losses)
     ));
     lines.push(String::new());
-    let row = |what: &str, cells: [String; 4]| {
-        format!("{what:<84} {:>6} {:>9} {:>9} {:>9}", cells[0], cells[1], cells[2], cells[3])
+    let row = |name: &str, cells: [String; 4]| {
+        format!("{name:<84} {:>6} {:>9} {:>9} {:>9}", cells[0], cells[1], cells[2], cells[3])
     };
     lines.push(row("recovery", ["times", "p50", "p99", "worst"].map(str::to_owned)));
-    for one in recoveries(runs) {
-        let [p50, p99, worst] = [50, 99, 100].map(|percent| time(one.percentile(percent)));
-        lines.push(row(&one.what, [one.times.len().to_string(), p50, p99, worst]));
+    for item in recoveries(runs) {
+        let [p50, p99, worst] = [50, 99, 100].map(|percent| format_duration(item.percentile(percent)));
+        lines.push(row(&item.name, [item.times.len().to_string(), p50, p99, worst]));
     }
     lines.push(String::new());
     lines.push(row(
@@ -71,9 +71,9 @@ pub fn overall(runs: &[Run]) -> String {
         ["all", "by fault", "otherwise", ""].map(str::to_owned),
     ));
     let mut requests: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
-    for one in runs.iter().flat_map(|run| &run.requests) {
-        let sum = requests.entry(&one.stream).or_default();
-        *sum = (sum.0 + one.all, sum.1 + one.excused, sum.2 + one.failed);
+    for item in runs.iter().flat_map(|run| &run.requests) {
+        let sum = requests.entry(&item.stream).or_default();
+        *sum = (sum.0 + item.all, sum.1 + item.excused, sum.2 + item.failed);
     }
     for (stream, (all, excused, failed)) in requests {
         lines.push(row(stream, [all.to_string(), excused.to_string(), failed.to_string(), String::new()]));

@@ -1,9 +1,9 @@
-//! What will be done to a cluster, and when: plain values, read from a file or made by others.
+//! Fault schedules: which faults are injected, and when. Plain values, read from a file or generated.
 
-mod alone;
+mod isolated;
 mod spec;
-mod who;
+mod target;
 
-pub use alone::Alone;
-pub use spec::{Schedule, Spec, Step};
-pub use who::{Who, resolve};
+pub use isolated::IsolatedFault;
+pub use spec::{FaultSpec, Schedule, Step};
+pub use target::{HostSelector, resolve};

@@ -1,134 +1,132 @@
-//! A schedule, as it is written down.
+//! The file format of a fault schedule.
 
-use super::Who;
+use super::HostSelector;
 use serde::{Deserialize, Serialize};
 
-/// Steps against a cluster.
+/// A sequence of faults to inject into a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Schedule {
-    /// The scenario's name.
     pub scenario: String,
-    /// What it was made from; absent in one written by hand.
+    /// The seed that generated the schedule; absent if it was written by hand.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
-    /// Faults are over by then; then everything is healed.
+    /// Duration of the run. All faults are healed at its end.
     pub seconds: u64,
-    /// In the order in which they begin.
+    /// Ordered by start time.
     pub steps: Vec<Step>,
 }
 
-/// One fault: when, and for how long.
+/// One fault, with its start time and duration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Step {
-    /// Milliseconds after the beginning.
+    /// Milliseconds after the start of the run.
     pub at_ms: u64,
-    /// Healed after so many milliseconds.
+    /// Milliseconds until the fault is healed.
     pub for_ms: u64,
-    /// What.
     #[serde(flatten)]
-    pub fault: Spec,
+    pub fault: FaultSpec,
 }
 
-/// A fault. `who` is hit; `pick` chooses among those that there are.
+/// A fault. `who` is the target host; `pick` selects one of the candidates, such as a node's pods.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "fault", rename_all = "kebab-case", rename_all_fields = "camelCase")]
 #[allow(missing_docs, reason = "fields are named for what they hold")]
-pub enum Spec {
-    /// SIGKILL to a host's own process; started again to heal.
-    Kill { who: Who },
-    /// SIGTERM to it, likewise.
-    Terminate { who: Who },
-    /// SIGSTOP, and SIGCONT to heal.
-    Pause { who: Who },
+pub enum FaultSpec {
+    /// SIGKILL to a host's raftsman process. Healing restarts it.
+    Kill { who: HostSelector },
+    /// SIGTERM to a host's raftsman process. Healing restarts it.
+    Terminate { who: HostSelector },
+    /// SIGSTOP to a host's raftsman process. Healing sends SIGCONT.
+    Pause { who: HostSelector },
     /// SIGKILL to the supervisor of one of a node's pods.
-    KillSupervisor { who: Who, pick: u64 },
-    /// SIGTERM to it.
-    TerminateSupervisor { who: Who, pick: u64 },
-    /// SIGSTOP to it.
-    PauseSupervisor { who: Who, pick: u64 },
+    KillSupervisor { who: HostSelector, pick: u64 },
+    /// SIGTERM to a pod's supervisor.
+    TerminateSupervisor { who: HostSelector, pick: u64 },
+    /// SIGSTOP to a pod's supervisor.
+    PauseSupervisor { who: HostSelector, pick: u64 },
     /// SIGKILL to the guard of one of a node's fenced pods.
-    KillGuard { who: Who, pick: u64 },
-    /// SIGTERM to it.
-    TerminateGuard { who: Who, pick: u64 },
-    /// SIGSTOP to it.
-    PauseGuard { who: Who, pick: u64 },
-    /// SIGKILL to the first process of one of a node's containers.
-    KillContainer { who: Who, pick: u64 },
-    /// SIGTERM to it, which one without a handler does not hear.
-    TerminateContainer { who: Who, pick: u64 },
-    /// SIGSTOP to it.
-    PauseContainer { who: Who, pick: u64 },
-    /// Everything on a host is gone, network and all; started again to heal.
-    HostLoss { who: Who },
-    /// The same to some hosts at once, and their disks forget what was not synced.
-    PowerCut { who: Vec<Who> },
-    /// Nothing passes from one side to the other.
-    Partition { from: Vec<Who>, to: Vec<Who>, one_way: bool },
-    /// A partition that comes and goes.
-    Flap { from: Vec<Who>, to: Vec<Who>, period_ms: u64 },
-    /// The host is taken off the network altogether, from the tests' own clients too.
-    Unplug { who: Who },
-    /// Packets from a host are lost.
-    Loss { who: Who, percent: u32 },
-    /// Packets to a host come twice.
-    Duplicate { who: Who, percent: u32 },
-    /// Packets to and from a host are late, both ways together by so much.
-    Delay { who: Who, ms: u64 },
-    /// A host hears so much and no more.
-    SlowLink { who: Who, kbit: u32 },
-    /// A host's disk does so many writes a second.
-    SlowDisk { who: Who, iops: u32 },
-    /// Nothing fits on a host's disk any more.
-    FullDisk { who: Who },
-    /// A host's disk has become read-only.
-    ReadOnlyDisk { who: Who },
+    KillGuard { who: HostSelector, pick: u64 },
+    /// SIGTERM to a fenced pod's guard.
+    TerminateGuard { who: HostSelector, pick: u64 },
+    /// SIGSTOP to a fenced pod's guard.
+    PauseGuard { who: HostSelector, pick: u64 },
+    /// SIGKILL to the init process of one of a node's containers.
+    KillContainer { who: HostSelector, pick: u64 },
+    /// SIGTERM to a container's init process, which ignores it unless it has a handler.
+    TerminateContainer { who: HostSelector, pick: u64 },
+    /// SIGSTOP to a container's init process.
+    PauseContainer { who: HostSelector, pick: u64 },
+    /// The whole host goes down, including its network. Healing restarts it.
+    HostLoss { who: HostSelector },
+    /// Several hosts go down at once, and their disks lose unsynced writes.
+    PowerCut { who: Vec<HostSelector> },
+    /// A network partition between two groups of hosts.
+    Partition { from: Vec<HostSelector>, to: Vec<HostSelector>, one_way: bool },
+    /// An intermittent partition.
+    Flap { from: Vec<HostSelector>, to: Vec<HostSelector>, period_ms: u64 },
+    /// The host is disconnected from the whole network, including the test clients.
+    Unplug { who: HostSelector },
+    /// Drops packets from a host.
+    Loss { who: HostSelector, percent: u32 },
+    /// Duplicates packets to a host.
+    Duplicate { who: HostSelector, percent: u32 },
+    /// Delays a host's packets; `ms` is the total for both directions.
+    Delay { who: HostSelector, ms: u64 },
+    /// Limits a host's inbound bandwidth.
+    SlowLink { who: HostSelector, kbit: u32 },
+    /// Limits a host's disk writes per second.
+    SlowDisk { who: HostSelector, iops: u32 },
+    /// A host's disk is full.
+    FullDisk { who: HostSelector },
+    /// A host's disk becomes read-only.
+    ReadOnlyDisk { who: HostSelector },
     /// Every write to a host's disk hangs.
-    HungDisk { who: Who },
-    /// Every call to a host's disk fails (EIO).
-    FailedDisk { who: Who },
-    /// A host's process gets so much of one processor.
-    Starve { who: Who, percent: u32 },
-    /// Everything on a host gets so much of one processor, its pods and their supervisors, too.
-    StarveHost { who: Who, percent: u32 },
-    /// A host's wall clock is wrong by so many seconds.
-    ClockJump { who: Who, seconds: i64 },
-    /// A host starts with a certificate of yesterday.
-    ExpiredCertificate { who: Who },
-    /// All hosts are started again, one after the other.
+    HungDisk { who: HostSelector },
+    /// Every operation on a host's disk fails with EIO.
+    FailedDisk { who: HostSelector },
+    /// Limits a host's raftsman process to a percentage of one CPU.
+    Starve { who: HostSelector, percent: u32 },
+    /// Limits the whole host, including its pods and their supervisors, to a percentage of one CPU.
+    StarveHost { who: HostSelector, percent: u32 },
+    /// Offsets a host's wall clock.
+    ClockJump { who: HostSelector, seconds: i64 },
+    /// A host starts with an expired certificate.
+    ExpiredCertificate { who: HostSelector },
+    /// Restarts all hosts, one at a time.
     RollingRestart,
-    /// Leadership is handed over.
-    Transfer { who: Who },
-    /// A master joins; it leaves to heal.
+    /// Transfers leadership.
+    Transfer { who: HostSelector },
+    /// A master joins. Healing removes it.
     AddMaster,
     /// A master's machine is replaced by an empty one.
-    ReplaceMaster { who: Who },
-    /// A node joins; it leaves to heal.
+    ReplaceMaster { who: HostSelector },
+    /// A node joins. Healing removes it.
     AddNode,
     /// These masters, at least a majority, are down together.
-    QuorumLoss { who: Vec<Who> },
+    QuorumLoss { who: Vec<HostSelector> },
     /// A backup is taken; healing restores the masters from it.
     Restore,
     /// All masters are lost; healing recovers the cluster from this one's disk alone.
-    Recover { who: Who },
+    Recover { who: HostSelector },
     /// All masters' disks are copied; healing puts the copies back.
     RollBackDisks,
-    /// A pod is deleted without grace, one that somebody will replace. Only in people's own runs.
+    /// Force-deletes a pod that a controller will replace. Only used by `raftsman chaos run`.
     DeletePod { pick: u64 },
 }
 
-impl Spec {
-    /// Its word, as in a file.
+impl FaultSpec {
+    /// The fault kind, as written in a schedule file.
     pub fn kind(&self) -> String {
         let value = serde_json::to_value(self).unwrap_or_default();
         value["fault"].as_str().unwrap_or_default().to_owned()
     }
 }
 
-impl Spec {
-    /// Whom it hits says nothing more to any other host, from its beginning on: what is promised of a leader that is lost
-    /// is promised after these.
+impl FaultSpec {
+    /// Whether the target stops communicating with all other hosts as soon as the fault begins. The leader failover
+    /// guarantees apply to these faults.
     pub fn silences(&self) -> bool {
         match self {
             Self::Kill { .. }
@@ -143,38 +141,43 @@ impl Spec {
 }
 
 impl Schedule {
-    /// A node is away for so long that its identities must be given away: longer than the fencing deadline and what its
-    /// leader waits beyond that, on a machine that has too much to do.
+    /// Whether a node is down for so long that its pod identities must move: longer than the fencing deadline plus the
+    /// leader's safety margin, even on an overloaded machine.
     pub fn must_move(&self) -> bool {
-        let one_node = |from: &[Who]| matches!(from, [Who(name)] if name.starts_with('n'));
+        let one_node = |from: &[HostSelector]| matches!(from, [HostSelector(name)] if name.starts_with('n'));
         self.steps.iter().filter(|step| step.for_ms >= 50_000).any(|step| match &step.fault {
-            Spec::HostLoss { who } | Spec::Unplug { who } | Spec::Pause { who } => who.0.starts_with('n'),
-            Spec::Partition { from, .. } => one_node(from),
+            FaultSpec::HostLoss { who } | FaultSpec::Unplug { who } | FaultSpec::Pause { who } => {
+                who.0.starts_with('n')
+            }
+            FaultSpec::Partition { from, .. } => one_node(from),
             _ => false,
         })
     }
 
-    /// The masters are made to lose acknowledged writes, so the API's history is not linearizable by design.
+    /// Whether the masters are made to lose acknowledged writes, so that the API's history is not linearizable by
+    /// design.
     pub fn loses_writes(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step.fault, Spec::Restore | Spec::Recover { .. } | Spec::RollBackDisks))
+        self.steps
+            .iter()
+            .any(|step| matches!(step.fault, FaultSpec::Restore | FaultSpec::Recover { .. } | FaultSpec::RollBackDisks))
     }
 
-    /// Hosts must run with a clock that can be moved.
+    /// Whether hosts need an adjustable clock.
     pub fn moves_clocks(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step.fault, Spec::ClockJump { .. }))
+        self.steps.iter().any(|step| matches!(step.fault, FaultSpec::ClockJump { .. }))
     }
 
-    /// Hosts must have disks of their own.
+    /// Whether hosts need dedicated disks.
     pub fn breaks_disks(&self) -> bool {
-        let breaks = |fault: &Spec| {
+        let breaks = |fault: &FaultSpec| {
             matches!(
                 fault,
-                Spec::PowerCut { .. }
-                    | Spec::SlowDisk { .. }
-                    | Spec::FullDisk { .. }
-                    | Spec::ReadOnlyDisk { .. }
-                    | Spec::HungDisk { .. }
-                    | Spec::FailedDisk { .. }
+                FaultSpec::PowerCut { .. }
+                    | FaultSpec::SlowDisk { .. }
+                    | FaultSpec::FullDisk { .. }
+                    | FaultSpec::ReadOnlyDisk { .. }
+                    | FaultSpec::HungDisk { .. }
+                    | FaultSpec::FailedDisk { .. }
             )
         };
         self.steps.iter().any(|step| breaks(&step.fault))

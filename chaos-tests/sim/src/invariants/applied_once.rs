@@ -4,7 +4,6 @@ use super::dense_revisions::changes;
 use super::{Event, Invariant};
 use std::collections::BTreeMap;
 
-/// See the module.
 pub struct AppliedOnce;
 
 impl Invariant for AppliedOnce {

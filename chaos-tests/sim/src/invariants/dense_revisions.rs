@@ -1,21 +1,21 @@
-//! Revisions are counted without holes, and mean the same change on every member.
+//! Revisions have no gaps, and each denotes the same change on every member.
 
-use super::{Event, Invariant, Seen};
+use super::{Event, Invariant, Observation};
 use raftsman_trial::events::Value;
 use std::collections::BTreeMap;
 
-/// See the module.
 pub struct DenseRevisions;
 
-/// The changes that any member showed, by revision.
+/// The changes that any member reported, by revision.
 pub(super) fn changes(events: &[Event]) -> Result<BTreeMap<u64, (String, Option<Value>)>, String> {
     let mut changes: BTreeMap<u64, (u64, String, Option<Value>)> = BTreeMap::new();
     for event in events {
-        if let Seen::Change { member, revision, key, value } = &event.seen {
-            let (first, known, held) = changes.entry(*revision).or_insert_with(|| (*member, key.clone(), *value));
-            if (&*known, &*held) != (key, value) {
+        if let Observation::Change { member, revision, key, value } = &event.observation {
+            let (first, first_key, first_value) =
+                changes.entry(*revision).or_insert_with(|| (*member, key.clone(), *value));
+            if (&*first_key, &*first_value) != (key, value) {
                 return Err(format!(
-                    "revision {revision} set {known} to {held:?} on {first} and {key} to {value:?} on {member}"
+                    "revision {revision} set {first_key} to {first_value:?} on {first} and {key} to {value:?} on {member}"
                 ));
             }
         }
@@ -32,7 +32,7 @@ impl Invariant for DenseRevisions {
         let changes = changes(events)?;
         let revisions: Vec<u64> = changes.into_keys().collect();
         match revisions.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
-            Some(pair) => Err(format!("after revision {} came {}", pair[0], pair[1])),
+            Some(pair) => Err(format!("revision {} was followed by {}", pair[0], pair[1])),
             None => Ok(()),
         }
     }

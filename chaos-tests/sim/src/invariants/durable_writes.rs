@@ -1,9 +1,8 @@
-//! No acknowledged write is lost, and each is where its client was told.
+//! No acknowledged write is lost, and each has the revision that was returned to its client.
 
 use super::dense_revisions::changes;
-use super::{Event, Invariant, Seen};
+use super::{Event, Invariant, Observation};
 
-/// See the module.
 pub struct DurableWrites;
 
 impl Invariant for DurableWrites {
@@ -14,12 +13,12 @@ impl Invariant for DurableWrites {
     fn check(&self, events: &[Event]) -> Result<(), String> {
         let changes = changes(events)?;
         for event in events {
-            let Seen::Operation(operation) = &event.seen else { continue };
+            let Observation::Operation(operation) = &event.observation else { continue };
             let Some(revision) = operation.revision() else { continue };
             match changes.get(&revision) {
                 Some((key, value)) if (key, *value) == (&operation.key, operation.writes()) => {}
                 found => {
-                    return Err(format!("revision {revision} holds {found:?}; acknowledged there was {operation:?}"));
+                    return Err(format!("revision {revision} holds {found:?}, but was acknowledged for {operation:?}"));
                 }
             }
         }

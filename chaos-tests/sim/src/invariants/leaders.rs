@@ -1,9 +1,8 @@
 //! One leader per term (Raft, Election Safety).
 
-use super::{Event, Invariant, Seen};
+use super::{Event, Invariant, Observation};
 use std::collections::BTreeMap;
 
-/// See the module.
 pub struct OneLeaderPerTerm;
 
 impl Invariant for OneLeaderPerTerm {
@@ -14,10 +13,10 @@ impl Invariant for OneLeaderPerTerm {
     fn check(&self, events: &[Event]) -> Result<(), String> {
         let mut leaders = BTreeMap::new();
         for event in events {
-            if let Seen::Leading { member, term } = event.seen {
+            if let Observation::Leading { member, term } = event.observation {
                 let first = *leaders.entry(term).or_insert(member);
                 if first != member {
-                    return Err(format!("in term {term} both {first} and {member} led"));
+                    return Err(format!("both {first} and {member} were leader in term {term}"));
                 }
             }
         }

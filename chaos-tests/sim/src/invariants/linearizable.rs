@@ -1,11 +1,11 @@
-//! Every key behaves as if each operation took effect at one moment between its question and its answer (Herlihy, Wing 1990).
+//! Linearizability: each operation on a key appears to take effect at one instant between its invocation and its
+//! response (Herlihy and Wing, 1990).
 
 use super::dense_revisions::changes;
 use super::wgl::{self, Call};
-use super::{Action, Event, Invariant, Operation, Seen};
+use super::{Action, Event, Invariant, Observation, Operation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
 pub struct Linearizable;
 
 impl Invariant for Linearizable {
@@ -14,18 +14,19 @@ impl Invariant for Linearizable {
     }
 
     fn check(&self, events: &[Event]) -> Result<(), String> {
-        // Unanswered writes that no member ever showed did not happen; where changes are recorded this spares the search.
-        let happened = changes(events)?;
-        let values: BTreeSet<u64> = happened.values().filter_map(|(_, value)| *value).collect();
-        let idle = |operation: &Operation| {
+        // A write without a response that no member ever showed did not happen. If changes were recorded, dropping such
+        // writes shrinks the search.
+        let committed = changes(events)?;
+        let values: BTreeSet<u64> = committed.values().filter_map(|(_, value)| *value).collect();
+        let had_no_effect = |operation: &Operation| {
             operation.returned.is_none()
-                && !happened.is_empty()
+                && !committed.is_empty()
                 && operation.writes().is_some_and(|value| !values.contains(&value))
         };
         let mut keys: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
         for event in events {
-            if let Seen::Operation(operation) = &event.seen
-                && !idle(operation)
+            if let Observation::Operation(operation) = &event.observation
+                && !had_no_effect(operation)
             {
                 keys.entry(&operation.key).or_default().push(operation);
             }
@@ -33,9 +34,12 @@ impl Invariant for Linearizable {
         for (key, operations) in keys {
             let calls = operations.iter().map(|operation| call(operation)).collect::<Vec<_>>();
             if let Err(stuck) = wgl::check(&calls) {
-                let near: Vec<String> =
+                let candidates: Vec<String> =
                     stuck.iter().filter_map(|at| operations.get(*at)).map(|o| format!("{o:?}")).collect();
-                return Err(format!("{key}: no order fits; none of these can come next:\n    {}", near.join("\n    ")));
+                return Err(format!(
+                    "{key}: no valid linearization; none of these operations can come next:\n    {}",
+                    candidates.join("\n    ")
+                ));
             }
         }
         Ok(())

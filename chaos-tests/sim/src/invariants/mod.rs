@@ -1,5 +1,5 @@
-//! What must always hold of a cluster, one file each, checked on recorded events: the same for simulations and for real
-//! processes.
+//! Cluster invariants, one per file. They are checked on recorded events, from simulations and from real processes
+//! alike.
 
 mod applied_once;
 mod dense_revisions;
@@ -11,23 +11,22 @@ mod views;
 mod watches;
 mod wgl;
 
-pub use raftsman_trial::events::{Action, Event, Known, Operation, Seen};
+pub use raftsman_trial::events::{Action, Event, MaybeKnown, Observation, Operation};
 
 use std::fmt;
 
 /// A property of a cluster's recorded events.
 pub trait Invariant: Sync {
-    /// What holds, in a few words.
+    /// A short statement of the invariant.
     fn name(&self) -> &'static str;
 
-    /// Checks it.
+    /// Checks the invariant.
     ///
     /// # Errors
-    /// What broke it.
+    /// A description of the violation.
     fn check(&self, events: &[Event]) -> Result<(), String>;
 }
 
-/// All invariants.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(leaders::OneLeaderPerTerm),
@@ -41,27 +40,24 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
     ]
 }
 
-/// An invariant that does not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which one.
     pub invariant: &'static str,
-    /// How.
-    pub what: String,
+    pub message: String,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "not so: {}: {}", self.invariant, self.what)
+        write!(f, "invariant violated: {}: {}", self.invariant, self.message)
     }
 }
 
-/// Every invariant that does not hold.
+/// Checks all invariants and returns the violations.
 pub fn violations(events: &[Event]) -> Vec<Violation> {
-    let broken = |invariant: Box<dyn Invariant>| {
-        invariant.check(events).err().map(|what| Violation { invariant: invariant.name(), what })
+    let violation = |invariant: Box<dyn Invariant>| {
+        invariant.check(events).err().map(|message| Violation { invariant: invariant.name(), message })
     };
-    all().into_iter().filter_map(broken).collect()
+    all().into_iter().filter_map(violation).collect()
 }
 
 #[cfg(test)]

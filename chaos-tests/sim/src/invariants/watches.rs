@@ -1,10 +1,9 @@
-//! Watchers see every change once and in order, also when they move between members.
+//! Watchers see every change once and in order, even when they move between members.
 
 use super::dense_revisions::changes;
-use super::{Event, Invariant, Seen};
+use super::{Event, Invariant, Observation};
 use std::collections::BTreeMap;
 
-/// See the module.
 pub struct Watches;
 
 impl Invariant for Watches {
@@ -16,18 +15,22 @@ impl Invariant for Watches {
         let changes = changes(events)?;
         let mut reached = BTreeMap::new();
         for event in events {
-            match &event.seen {
-                Seen::Watching { watcher, after } => drop(reached.insert(*watcher, *after)),
-                Seen::Watched { watcher, member, revision, key, value } => {
+            match &event.observation {
+                Observation::Watching { watcher, after } => drop(reached.insert(*watcher, *after)),
+                Observation::Watched { watcher, member, revision, key, value } => {
                     let Some(last) = reached.insert(*watcher, *revision) else {
-                        return Err(format!("watcher {watcher} was told of revision {revision} before it began"));
+                        return Err(format!("watcher {watcher} received revision {revision} before it started"));
                     };
                     if *revision != last + 1 {
-                        return Err(format!("watcher {watcher} was told of {revision} after {last}, by {member}"));
+                        return Err(format!(
+                            "watcher {watcher} received revision {revision} after {last}, from {member}"
+                        ));
                     }
                     if changes.get(revision) != Some(&(key.clone(), *value)) {
-                        let held = changes.get(revision);
-                        return Err(format!("watcher {watcher} saw {key} = {value:?} at {revision}: it was {held:?}"));
+                        let expected = changes.get(revision);
+                        return Err(format!(
+                            "watcher {watcher} saw {key} = {value:?} at {revision}, expected {expected:?}"
+                        ));
                     }
                 }
                 _ => {}

@@ -1,24 +1,26 @@
-//! Questions of authorization. A question costs so much that an expression can ask two.
+//! The authorizer library. A check costs so much that an expression can make at most two.
 
-use super::{Foreign, Row};
-use crate::cel::authorizer::{Check, Question, Stage};
-use crate::cel::evaluate::{Outcome, Work, failed, overload};
+use super::{Declaration, Opaque};
+use crate::cel::authorizer::{Check, CheckBuilder, Stage};
+use crate::cel::evaluate::{EvalResult, Evaluator, failed, no_such_overload};
 use crate::cel::value::Value;
 use crate::{format, selector};
 use std::sync::Arc;
 
-const CHECK: u64 = 350_000;
+const CHECK_COST: u64 = 350_000;
 
-pub(super) const ROWS: &[Row] = &[
+pub(super) const DECLARATIONS: &[Declaration] = &[
     (&["Authorizer.path(string) PathCheck"], path),
     (&["Authorizer.group(string) GroupCheck"], group),
     (&["Authorizer.serviceAccount(string, string) Authorizer"], service_account),
     (&["GroupCheck.resource(string) ResourceCheck"], resource),
-    (&["ResourceCheck.subresource(string) ResourceCheck"], |_, given| {
-        narrow(given, |check, to| check.subresource = to)
+    (&["ResourceCheck.subresource(string) ResourceCheck"], |_, args| {
+        set_attribute(args, |check, value| check.subresource = value)
     }),
-    (&["ResourceCheck.namespace(string) ResourceCheck"], |_, given| narrow(given, |check, to| check.namespace = to)),
-    (&["ResourceCheck.name(string) ResourceCheck"], |_, given| narrow(given, |check, to| check.name = to)),
+    (&["ResourceCheck.namespace(string) ResourceCheck"], |_, args| {
+        set_attribute(args, |check, value| check.namespace = value)
+    }),
+    (&["ResourceCheck.name(string) ResourceCheck"], |_, args| set_attribute(args, |check, value| check.name = value)),
     (&["ResourceCheck.fieldSelector(string) ResourceCheck"], field_selector),
     (&["ResourceCheck.labelSelector(string) ResourceCheck"], label_selector),
     (&["PathCheck.check(string) Decision", "ResourceCheck.check(string) Decision"], check),
@@ -28,26 +30,26 @@ pub(super) const ROWS: &[Row] = &[
     (&["Decision.error() string"], error),
 ];
 
-fn asked<'a>(question: Question<'a>) -> Outcome<'a> {
-    Ok(Value::Foreign(Foreign::Question(question)))
+fn builder_value<'a>(builder: CheckBuilder<'a>) -> EvalResult<'a> {
+    Ok(Value::Opaque(Opaque::Check(builder)))
 }
 
-fn path<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Question(question)), Value::Text(path)] = arguments else { return overload() };
+fn path<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Check(builder)), Value::Text(path)] = arguments else { return no_such_overload() };
     if path.trim().is_empty() {
         return failed("path must not be empty");
     }
-    asked(question.with(Stage::Path, |check| check.path = Some(path.to_string())))
+    builder_value(builder.with(Stage::Path, |check| check.path = Some(path.to_string())))
 }
 
-fn group<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Question(question)), Value::Text(group)] = arguments else { return overload() };
-    asked(question.with(Stage::Group, |check| check.group = group.to_string()))
+fn group<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Check(builder)), Value::Text(group)] = arguments else { return no_such_overload() };
+    builder_value(builder.with(Stage::Group, |check| check.group = group.to_string()))
 }
 
-fn service_account<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Question(question)), Value::Text(namespace), Value::Text(name)] = arguments else {
-        return overload();
+fn service_account<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Check(builder)), Value::Text(namespace), Value::Text(name)] = arguments else {
+        return no_such_overload();
     };
     if !format::dns_subdomain(name).is_empty() {
         return failed("Invalid service account name");
@@ -56,67 +58,67 @@ fn service_account<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome
         return failed("Invalid service account namespace");
     }
     let account = Some((namespace.to_string(), name.to_string()));
-    asked(question.with(Stage::Authorizer, |check| check.service_account = account))
+    builder_value(builder.with(Stage::Authorizer, |check| check.service_account = account))
 }
 
-fn resource<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Question(question)), Value::Text(resource)] = arguments else { return overload() };
+fn resource<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Check(builder)), Value::Text(resource)] = arguments else { return no_such_overload() };
     if resource.trim().is_empty() {
         return failed("resource must not be empty");
     }
-    asked(question.with(Stage::Resource, |check| check.resource = resource.to_string()))
+    builder_value(builder.with(Stage::Resource, |check| check.resource = resource.to_string()))
 }
 
-fn narrow<'a>(arguments: &[Value<'a>], set: fn(&mut Check, String)) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Question(question)), Value::Text(to)] = arguments else { return overload() };
-    asked(question.with(Stage::Resource, |check| set(check, to.to_string())))
+fn set_attribute<'a>(arguments: &[Value<'a>], set: fn(&mut Check, String)) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Check(builder)), Value::Text(value)] = arguments else { return no_such_overload() };
+    builder_value(builder.with(Stage::Resource, |check| set(check, value.to_string())))
 }
 
-/// A selector that cannot be read narrows nothing, as upstream.
-fn selected<'a>(
-    work: &mut Work<'_, 'a>,
+/// As upstream, an invalid selector is ignored.
+fn set_selector<'a>(
+    evaluator: &mut Evaluator<'_, 'a>,
     arguments: &[Value<'a>],
-    reads: fn(&str) -> bool,
+    is_valid: fn(&str) -> bool,
     set: fn(&mut Check, String),
-) -> Outcome<'a> {
-    let [_, Value::Text(text)] = arguments else { return overload() };
-    work.budget.spend(10 + text.len() as u64 * 25)?;
-    if reads(text) { narrow(arguments, set) } else { narrow(arguments, |_, _| {}) }
+) -> EvalResult<'a> {
+    let [_, Value::Text(text)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend(10 + text.len() as u64 * 25)?;
+    if is_valid(text) { set_attribute(arguments, set) } else { set_attribute(arguments, |_, _| {}) }
 }
 
-fn field_selector<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let reads = |text: &str| text.split(',').all(|term| term.is_empty() || term.contains('='));
-    selected(work, arguments, reads, |check, to| check.field_selector = to)
+fn field_selector<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let is_valid = |text: &str| text.split(',').all(|term| term.is_empty() || term.contains('='));
+    set_selector(evaluator, arguments, is_valid, |check, value| check.field_selector = value)
 }
 
-fn label_selector<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let reads = |text: &str| selector::Selector::parse(text).is_ok();
-    selected(work, arguments, reads, |check, to| check.label_selector = to)
+fn label_selector<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let is_valid = |text: &str| selector::Selector::parse(text).is_ok();
+    set_selector(evaluator, arguments, is_valid, |check, value| check.label_selector = value)
 }
 
-fn check<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Question(question)), Value::Text(verb)] = arguments else { return overload() };
-    work.budget.spend(CHECK)?;
-    let question = question.with(question.stage, |check| check.verb = verb.to_string());
-    Ok(Value::Foreign(Foreign::Decision(Arc::new(question.authorizer.authorize(&question.check)))))
+fn check<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Check(builder)), Value::Text(verb)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend(CHECK_COST)?;
+    let builder = builder.with(builder.stage, |check| check.verb = verb.to_string());
+    Ok(Value::Opaque(Opaque::Decision(Arc::new(builder.authorizer.authorize(&builder.check)))))
 }
 
-fn allowed<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Decision(decision))] = arguments else { return overload() };
+fn allowed<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Decision(decision))] = arguments else { return no_such_overload() };
     Ok(Value::Bool(decision.allowed))
 }
 
-fn reason<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Decision(decision))] = arguments else { return overload() };
+fn reason<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Decision(decision))] = arguments else { return no_such_overload() };
     Ok(Value::text(decision.reason.clone()))
 }
 
-fn errored<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Decision(decision))] = arguments else { return overload() };
+fn errored<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Decision(decision))] = arguments else { return no_such_overload() };
     Ok(Value::Bool(decision.error.is_some()))
 }
 
-fn error<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Decision(decision))] = arguments else { return overload() };
+fn error<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Decision(decision))] = arguments else { return no_such_overload() };
     Ok(Value::text(decision.error.clone().unwrap_or_default()))
 }

@@ -1,11 +1,11 @@
-//! Conversions between types, and sizes.
+//! Type conversions and `size`.
 
-use super::Row;
-use crate::cel::evaluate::{Outcome, Work, failed, overload};
+use super::Declaration;
+use crate::cel::evaluate::{EvalResult, Evaluator, failed, no_such_overload};
 use crate::cel::value::Value;
 use crate::cel::{number, time};
 
-pub(super) const ROWS: &[Row] = &[
+pub(super) const DECLARATIONS: &[Declaration] = &[
     (
         &[
             "size(string) int",
@@ -19,8 +19,8 @@ pub(super) const ROWS: &[Row] = &[
         ],
         size,
     ),
-    (&["type(A) type"], kind),
-    (&["dyn(A) dyn"], same),
+    (&["type(A) type"], type_of),
+    (&["dyn(A) dyn"], identity),
     (&["bool(bool) bool", "bool(string) bool"], bool),
     (&["bytes(bytes) bytes", "bytes(string) bytes"], bytes),
     (&["double(double) double", "double(int) double", "double(uint) double", "double(string) double"], double),
@@ -51,126 +51,127 @@ pub(super) const ROWS: &[Row] = &[
     ),
 ];
 
-fn size<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
+fn size<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let size = match arguments {
         [Value::Text(text)] => {
-            work.budget.spend(text.len() as u64 / 100)?;
+            evaluator.budget.spend(text.len() as u64 / 100)?;
             text.chars().count()
         }
         [Value::Bytes(bytes)] => bytes.len(),
         [Value::List(list)] => list.len(),
         [Value::Map(map)] => map.len(),
-        _ => return overload(),
+        _ => return no_such_overload(),
     };
     Ok(Value::Int(i64::try_from(size).unwrap_or(i64::MAX)))
 }
 
-fn kind<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [value] = arguments else { return overload() };
+fn type_of<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [value] = arguments else { return no_such_overload() };
     Ok(Value::Type(value.type_name().to_owned().into()))
 }
 
-fn same<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [value] = arguments else { return overload() };
+fn identity<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [value] = arguments else { return no_such_overload() };
     Ok(value.clone())
 }
 
-/// The text does not say what it should.
-fn unfit<'a>(from: &Value<'a>, to: &str) -> Outcome<'a> {
+fn conversion_error<'a>(from: &Value<'a>, to: &str) -> EvalResult<'a> {
     failed(format!("type conversion error from '{}' to '{to}'", from.type_name()))
 }
 
-fn bool<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
+fn bool<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     match arguments {
         [Value::Bool(flag)] => Ok(Value::Bool(*flag)),
         [value @ Value::Text(text)] => match &**text {
             "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(Value::Bool(true)),
             "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(Value::Bool(false)),
-            _ => unfit(value, "bool"),
+            _ => conversion_error(value, "bool"),
         },
-        _ => overload(),
+        _ => no_such_overload(),
     }
 }
 
-fn bytes<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
+fn bytes<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     match arguments {
         [value @ Value::Bytes(_)] => Ok(value.clone()),
         [Value::Text(text)] => {
-            work.budget.traverse(text.len())?;
+            evaluator.budget.spend_bytes(text.len())?;
             Ok(Value::Bytes(text.as_bytes().into()))
         }
-        _ => overload(),
+        _ => no_such_overload(),
     }
 }
 
-fn double<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
+fn double<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     match arguments {
         [Value::Double(double)] => Ok(Value::Double(*double)),
         [Value::Int(int)] => Ok(Value::Double(*int as f64)),
         [Value::Uint(uint)] => Ok(Value::Double(*uint as f64)),
         [value @ Value::Text(text)] => match text.parse::<f64>() {
-            // Too large to be one, unless it says that it is without end.
+            // Reject numbers that overflow to infinity, but accept an explicit `Inf` or `NaN`.
             Ok(double) if double.is_finite() || !text.contains(|c: char| c.is_ascii_digit()) => {
                 Ok(Value::Double(double))
             }
-            _ => unfit(value, "double"),
+            _ => conversion_error(value, "double"),
         },
-        _ => overload(),
+        _ => no_such_overload(),
     }
 }
 
-fn int<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let whole = |found: Option<i64>| found.map_or_else(|| failed("integer overflow"), |int| Ok(Value::Int(int)));
+fn int<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let checked = |found: Option<i64>| found.map_or_else(|| failed("integer overflow"), |int| Ok(Value::Int(int)));
     match arguments {
         [Value::Int(int)] | [Value::Duration(int)] => Ok(Value::Int(*int)),
-        [Value::Uint(uint)] => whole(i64::try_from(*uint).ok()),
-        // Both limits are refused: as fractions they stand for what is beyond them, too.
+        [Value::Uint(uint)] => checked(i64::try_from(*uint).ok()),
+        // Both bounds are exclusive: as doubles, they also represent values beyond them.
         [Value::Double(double)] => {
-            whole((*double > i64::MIN as f64 && *double < i64::MAX as f64).then_some(*double as i64))
+            checked((*double > i64::MIN as f64 && *double < i64::MAX as f64).then_some(*double as i64))
         }
-        [Value::Timestamp(at)] => Ok(Value::Int(at.seconds())),
-        [value @ Value::Text(text)] => text.parse().map_or_else(|_| unfit(value, "int"), |int| Ok(Value::Int(int))),
-        _ => overload(),
+        [Value::Timestamp(at)] => Ok(Value::Int(at.unix_seconds())),
+        [value @ Value::Text(text)] => {
+            text.parse().map_or_else(|_| conversion_error(value, "int"), |int| Ok(Value::Int(int)))
+        }
+        _ => no_such_overload(),
     }
 }
 
-fn uint<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let whole =
+fn uint<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let checked =
         |found: Option<u64>| found.map_or_else(|| failed("unsigned integer overflow"), |uint| Ok(Value::Uint(uint)));
     match arguments {
         [Value::Uint(uint)] => Ok(Value::Uint(*uint)),
-        [Value::Int(int)] => whole(u64::try_from(*int).ok()),
-        [Value::Double(double)] => whole((*double >= 0.0 && *double < u64::MAX as f64).then_some(*double as u64)),
+        [Value::Int(int)] => checked(u64::try_from(*int).ok()),
+        [Value::Double(double)] => checked((*double >= 0.0 && *double < u64::MAX as f64).then_some(*double as u64)),
         [value @ Value::Text(text)] => match text.parse() {
             Ok(uint) if !text.starts_with('+') => Ok(Value::Uint(uint)),
-            _ => unfit(value, "uint"),
+            _ => conversion_error(value, "uint"),
         },
-        _ => overload(),
+        _ => no_such_overload(),
     }
 }
 
-fn string<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [value] = arguments else { return overload() };
-    work.budget.traverse(value.size())?;
+fn string<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [value] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(value.size())?;
     match value {
         Value::Text(_) => Ok(value.clone()),
         Value::Bytes(bytes) => match std::str::from_utf8(bytes) {
             Ok(text) => Ok(Value::text(text)),
             Err(_) => failed("invalid UTF-8 in bytes, cannot convert to string"),
         },
-        _ => plain(value).map_or_else(overload, |text| Ok(Value::text(text))),
+        _ => scalar_to_string(value).map_or_else(no_such_overload, |text| Ok(Value::text(text))),
     }
 }
 
-/// The text of a value that is neither text nor bytes, and has no parts.
-pub(super) fn plain(value: &Value<'_>) -> Option<String> {
+/// Formats a scalar other than a string or bytes.
+pub(super) fn scalar_to_string(value: &Value<'_>) -> Option<String> {
     Some(match value {
         Value::Bool(flag) => flag.to_string(),
         Value::Int(int) => int.to_string(),
         Value::Uint(uint) => uint.to_string(),
-        Value::Double(double) => number::general(*double),
+        Value::Double(double) => number::format_general(*double),
         Value::Timestamp(at) => at.to_string(),
-        Value::Duration(nanos) => time::show_duration(*nanos),
+        Value::Duration(nanos) => time::format_duration(*nanos),
         Value::Type(name) => name.to_string(),
         _ => return None,
     })

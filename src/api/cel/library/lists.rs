@@ -1,14 +1,14 @@
-//! Lists, and lists as sets.
+//! The list and set libraries.
 
-use super::Row;
-use crate::cel::budget::Fault;
-use crate::cel::evaluate::{Outcome, Work, failed, overload, sort};
-use crate::cel::operators::{self, compare, equals, same};
+use super::Declaration;
+use crate::cel::budget::EvalError;
+use crate::cel::evaluate::{EvalResult, Evaluator, failed, no_such_overload, sort};
+use crate::cel::operators::{self, compare, element_equals, values_equal};
 use crate::cel::value::{List, Value};
 use std::cmp::Ordering;
 
-/// What has an order: a signature for lists of each, that gives a thing of the same.
-macro_rules! of_each {
+/// One signature per orderable element type, whose result is built from that type.
+macro_rules! for_orderable_types {
     ($call:literal, $before:literal, $behind:literal) => {
         &[
             concat!("list(int).", $call, $before, "int", $behind),
@@ -23,7 +23,7 @@ macro_rules! of_each {
     };
 }
 
-pub(super) const ROWS: &[Row] = &[
+pub(super) const DECLARATIONS: &[Declaration] = &[
     (
         &[
             "list(int).isSorted() bool",
@@ -41,13 +41,13 @@ pub(super) const ROWS: &[Row] = &[
         &["list(int).sum() int", "list(uint).sum() uint", "list(double).sum() double", "list(duration).sum() duration"],
         sum,
     ),
-    (of_each!("min", "() ", ""), min),
-    (of_each!("max", "() ", ""), max),
+    (for_orderable_types!("min", "() ", ""), min),
+    (for_orderable_types!("max", "() ", ""), max),
     (&["list(A).indexOf(A) int"], index_of),
     (&["list(A).lastIndexOf(A) int"], last_index_of),
     (&["list(A).slice(int, int) list(A)"], slice),
     (&["list(list(A)).flatten() list(A)", "list(dyn).flatten(int) list(dyn)"], flatten),
-    (of_each!("sort", "() list(", ")"), sorted),
+    (for_orderable_types!("sort", "() list(", ")"), sorted),
     (&["list(A).distinct() list(A)"], distinct),
     (&["list(A).reverse() list(A)"], reverse),
     (&["lists.range(int) list(int)"], range),
@@ -56,13 +56,13 @@ pub(super) const ROWS: &[Row] = &[
     (&["sets.intersects(list(A), list(A)) bool"], intersects),
 ];
 
-fn is_sorted<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list)] = arguments else { return overload() };
-    work.budget.traverse(list.len())?;
+fn is_sorted<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(list.len())?;
     let mut last: Option<Value<'a>> = None;
     for item in list.iter() {
         if let Some(last) = &last
-            && compare(work.budget, last, &item)?.is_gt()
+            && compare(evaluator.budget, last, &item)?.is_gt()
         {
             return Ok(Value::Bool(false));
         }
@@ -71,117 +71,127 @@ fn is_sorted<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a
     Ok(Value::Bool(true))
 }
 
-fn sum<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list)] = arguments else { return overload() };
-    work.budget.traverse(list.len())?;
+fn sum<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(list.len())?;
     let mut items = list.iter();
     let Some(mut total) = items.next() else { return Ok(Value::Int(0)) };
     if !matches!(total, Value::Int(_) | Value::Uint(_) | Value::Double(_) | Value::Duration(_)) {
-        return overload();
+        return no_such_overload();
     }
     for item in items {
-        total = operators::add(work, &[total, item])?;
+        total = operators::add(evaluator, &[total, item])?;
     }
     Ok(total)
 }
 
-/// The item that comes first in this order.
-fn extreme<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>], wanted: Ordering, name: &str) -> Outcome<'a> {
-    let [Value::List(list)] = arguments else { return overload() };
-    work.budget.traverse(list.len())?;
+/// The minimum or maximum item.
+fn extreme<'a>(
+    evaluator: &mut Evaluator<'_, 'a>,
+    arguments: &[Value<'a>],
+    direction: Ordering,
+    name: &str,
+) -> EvalResult<'a> {
+    let [Value::List(list)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(list.len())?;
     let mut found: Option<Value<'a>> = None;
     for item in list.iter() {
         match &found {
-            Some(known) if compare(work.budget, &item, known)? != wanted => {}
+            Some(best) if compare(evaluator.budget, &item, best)? != direction => {}
             _ => found = Some(item),
         }
     }
     found.map_or_else(|| failed(format!("{name} called on empty list")), Ok)
 }
 
-fn min<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    extreme(work, arguments, Ordering::Less, "min")
+fn min<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    extreme(evaluator, arguments, Ordering::Less, "min")
 }
 
-fn max<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    extreme(work, arguments, Ordering::Greater, "max")
+fn max<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    extreme(evaluator, arguments, Ordering::Greater, "max")
 }
 
-fn index_of<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list), item] = arguments else { return overload() };
-    work.budget.traverse(list.len())?;
-    place(work, item, list.iter().enumerate())
+fn index_of<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list), item] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(list.len())?;
+    first_position(evaluator, item, list.iter().enumerate())
 }
 
-fn last_index_of<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list), item] = arguments else { return overload() };
-    work.budget.traverse(list.len())?;
-    place(work, item, (0..list.len()).rev().filter_map(|at| Some((at, list.get(at)?))))
+fn last_index_of<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list), item] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(list.len())?;
+    first_position(evaluator, item, (0..list.len()).rev().filter_map(|at| Some((at, list.get(at)?))))
 }
 
-fn place<'a>(
-    work: &mut Work<'_, 'a>,
+fn first_position<'a>(
+    evaluator: &mut Evaluator<'_, 'a>,
     item: &Value<'a>,
     items: impl Iterator<Item = (usize, Value<'a>)>,
-) -> Outcome<'a> {
+) -> EvalResult<'a> {
     for (at, other) in items {
-        if same(work.budget, &other, item)? {
+        if values_equal(evaluator.budget, &other, item)? {
             return Ok(Value::Int(at as i64));
         }
     }
     Ok(Value::Int(-1))
 }
 
-fn slice<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list), Value::Int(from), Value::Int(to)] = arguments else { return overload() };
-    let wrong = |why: String| failed(format!("cannot slice({from}, {to}), {why}"));
+fn slice<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list), Value::Int(from), Value::Int(to)] = arguments else { return no_such_overload() };
+    let fail = |reason: String| failed(format!("cannot slice({from}, {to}), {reason}"));
     let (Ok(start), Ok(end)) = (usize::try_from(*from), usize::try_from(*to)) else {
-        return wrong("negative indexes not supported".to_owned());
+        return fail("negative indexes not supported".to_owned());
     };
     if start > end {
-        return wrong("start index must be less than or equal to end index".to_owned());
+        return fail("start index must be less than or equal to end index".to_owned());
     }
     if end > list.len() {
-        return wrong(format!("list is length {}", list.len()));
+        return fail(format!("list is length {}", list.len()));
     }
-    work.budget.spend((end - start) as u64)?;
+    evaluator.budget.spend((end - start) as u64)?;
     Ok(Value::list((start..end).filter_map(|at| list.get(at)).collect()))
 }
 
-fn flatten<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list), rest @ ..] = arguments else { return overload() };
+fn flatten<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list), rest @ ..] = arguments else { return no_such_overload() };
     let levels = if let [Value::Int(levels)] = rest { *levels } else { 1 };
     if levels < 0 {
         return failed("level must be non-negative");
     }
     let mut out = Vec::new();
-    flat(work, list, levels, &mut out)?;
+    flatten_into(evaluator, list, levels, &mut out)?;
     Ok(Value::list(out))
 }
 
-fn flat<'a>(work: &mut Work<'_, 'a>, list: &List<'a>, levels: i64, out: &mut Vec<Value<'a>>) -> Result<(), Fault> {
+fn flatten_into<'a>(
+    evaluator: &mut Evaluator<'_, 'a>,
+    list: &List<'a>,
+    levels: i64,
+    out: &mut Vec<Value<'a>>,
+) -> Result<(), EvalError> {
     for item in list.iter() {
-        work.budget.spend(1)?;
+        evaluator.budget.spend(1)?;
         match &item {
-            Value::List(inner) if levels > 0 => flat(work, inner, levels - 1, out)?,
+            Value::List(inner) if levels > 0 => flatten_into(evaluator, inner, levels - 1, out)?,
             _ => out.push(item),
         }
     }
     Ok(())
 }
 
-fn sorted<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list)] = arguments else { return overload() };
-    work.budget.spend(list.len() as u64)?;
-    sort(work.budget, list.iter().map(|item| (item.clone(), item)).collect())
+fn sorted<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend(list.len() as u64)?;
+    sort(evaluator.budget, list.iter().map(|item| (item.clone(), item)).collect())
 }
 
-fn distinct<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list)] = arguments else { return overload() };
+fn distinct<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list)] = arguments else { return no_such_overload() };
     let mut out: Vec<Value<'a>> = Vec::new();
     'items: for item in list.iter() {
         for other in &out {
-            if equals(work.budget, other, &item)? {
+            if element_equals(evaluator.budget, other, &item)? {
                 continue 'items;
             }
         }
@@ -190,39 +200,46 @@ fn distinct<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a>
     Ok(Value::list(out))
 }
 
-fn reverse<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list)] = arguments else { return overload() };
-    work.budget.spend(list.len() as u64)?;
+fn reverse<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend(list.len() as u64)?;
     Ok(Value::list(list.iter().rev().collect()))
 }
 
-fn range<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Int(end)] = arguments else { return overload() };
-    work.budget.spend(u64::try_from(*end).unwrap_or(0))?;
+fn range<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Int(end)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend(u64::try_from(*end).unwrap_or(0))?;
     Ok(Value::list((0..*end).map(Value::Int).collect()))
 }
 
-/// Whether some item of the second list is in the first, or is not.
-fn shared<'a>(work: &mut Work<'_, 'a>, list: &List<'a>, items: &List<'a>, wanted: bool) -> Result<bool, Fault> {
+/// Whether any of `items` is in `list` (if `contained`) or missing from it (otherwise).
+fn any_with_membership<'a>(
+    evaluator: &mut Evaluator<'_, 'a>,
+    list: &List<'a>,
+    items: &List<'a>,
+    contained: bool,
+) -> Result<bool, EvalError> {
     for item in items.iter() {
-        if operators::contains(work.budget, list, &item)? == wanted {
+        if operators::contains(evaluator.budget, list, &item)? == contained {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-fn contains<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list), Value::List(items)] = arguments else { return overload() };
-    Ok(Value::Bool(!shared(work, list, items, false)?))
+fn contains<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list), Value::List(items)] = arguments else { return no_such_overload() };
+    Ok(Value::Bool(!any_with_membership(evaluator, list, items, false)?))
 }
 
-fn equivalent<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list), Value::List(items)] = arguments else { return overload() };
-    Ok(Value::Bool(!shared(work, list, items, false)? && !shared(work, items, list, false)?))
+fn equivalent<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list), Value::List(items)] = arguments else { return no_such_overload() };
+    Ok(Value::Bool(
+        !any_with_membership(evaluator, list, items, false)? && !any_with_membership(evaluator, items, list, false)?,
+    ))
 }
 
-fn intersects<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::List(list), Value::List(items)] = arguments else { return overload() };
-    Ok(Value::Bool(shared(work, list, items, true)?))
+fn intersects<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::List(list), Value::List(items)] = arguments else { return no_such_overload() };
+    Ok(Value::Bool(any_with_membership(evaluator, list, items, true)?))
 }

@@ -1,11 +1,11 @@
-//! The functions that expressions can call, each with its signatures as upstream's documentation writes them.
+//! The CEL function library. Signatures are written as in upstream's documentation.
 
 mod authorization;
 mod convert;
-mod foreign;
 mod formats;
 mod lists;
 mod network;
+mod opaque;
 mod optionals;
 mod printf;
 mod quantities;
@@ -16,52 +16,58 @@ mod strings;
 mod times;
 mod urls;
 
-pub(super) use foreign::Foreign;
+pub(super) use opaque::Opaque;
 pub(super) use printf::check as check_format;
 
-use super::evaluate::{Outcome, Work, overload};
+use super::evaluate::{EvalResult, Evaluator, no_such_overload};
 use super::operators;
 use super::types::Type;
 use super::value::Value;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-/// What runs when a function is called.
-type Native = for<'a> fn(&mut Work<'_, 'a>, &[Value<'a>]) -> Outcome<'a>;
-/// Signatures, and what runs for them.
-type Row = (&'static [&'static str], Native);
+type NativeFn = for<'a> fn(&mut Evaluator<'_, 'a>, &[Value<'a>]) -> EvalResult<'a>;
+/// Signatures and their shared implementation.
+type Declaration = (&'static [&'static str], NativeFn);
 
-/// All that have one name.
+/// All overloads with one name.
 pub(super) struct Function {
     pub name: &'static str,
     pub overloads: Vec<Overload>,
 }
 
-/// One signature of a function. The receiver of a member is its first argument.
+/// One signature of a function. The receiver of a member function is its first argument.
 pub(super) struct Overload {
-    pub member: bool,
-    pub takes: Vec<Type<'static>>,
-    pub gives: Type<'static>,
-    run: Native,
+    pub is_member: bool,
+    pub parameters: Vec<Type<'static>>,
+    pub result: Type<'static>,
+    run: NativeFn,
 }
 
 impl Function {
-    /// Runs the one whose signature fits the values. If there is none, the first knows what to make of them.
-    pub fn run<'a>(&self, work: &mut Work<'_, 'a>, member: bool, arguments: &[Value<'a>]) -> Outcome<'a> {
-        let alike = |overload: &&Overload| overload.member == member && overload.takes.len() == arguments.len();
-        let fits =
-            |overload: &&Overload| overload.takes.iter().zip(arguments).all(|(takes, value)| holds(takes, value));
-        let mut overloads = self.overloads.iter().filter(alike);
-        match overloads.clone().find(fits).or_else(|| overloads.next()) {
-            Some(overload) => (overload.run)(work, arguments),
-            None => overload(),
+    /// Runs the overload that matches the arguments. If none does, the first with the right arity handles them.
+    pub fn run<'a>(
+        &self,
+        evaluator: &mut Evaluator<'_, 'a>,
+        is_member: bool,
+        arguments: &[Value<'a>],
+    ) -> EvalResult<'a> {
+        let same_arity =
+            |overload: &&Overload| overload.is_member == is_member && overload.parameters.len() == arguments.len();
+        let types_match = |overload: &&Overload| {
+            overload.parameters.iter().zip(arguments).all(|(parameter, value)| value_has_type(parameter, value))
+        };
+        let mut overloads = self.overloads.iter().filter(same_arity);
+        match overloads.clone().find(types_match).or_else(|| overloads.next()) {
+            Some(overload) => (overload.run)(evaluator, arguments),
+            None => no_such_overload(),
         }
     }
 }
 
-/// Whether a value is of a type, as far as it shows without looking into it.
-fn holds(takes: &Type<'_>, value: &Value<'_>) -> bool {
-    match (takes, value) {
+/// Shallow type check: does not inspect the elements of containers.
+fn value_has_type(expected: &Type<'_>, value: &Value<'_>) -> bool {
+    match (expected, value) {
         (Type::Dyn | Type::Parameter(_), _)
         | (Type::Null, Value::Null)
         | (Type::Bool, Value::Bool(_))
@@ -76,44 +82,43 @@ fn holds(takes: &Type<'_>, value: &Value<'_>) -> bool {
         | (Type::List(_), Value::List(_))
         | (Type::Map(..), Value::Map(_))
         | (Type::Optional(_), Value::Optional(_)) => true,
-        (Type::Named(name), Value::Foreign(foreign)) => **name == *foreign.type_name(),
+        (Type::Named(name), Value::Opaque(opaque)) => **name == *opaque.type_name(),
         _ => false,
     }
 }
 
-/// The functions of a name.
 pub(super) fn find(name: &str) -> Option<&'static Function> {
     FUNCTIONS.get(name)
 }
 
 static FUNCTIONS: LazyLock<HashMap<&'static str, Function>> = LazyLock::new(|| {
     let mut functions = HashMap::new();
-    for (signatures, run) in rows() {
+    for (signatures, run) in declarations() {
         for text in *signatures {
-            let Some((name, member, takes, gives)) = signature::read(text) else { continue };
+            let Some((name, is_member, parameters, result)) = signature::parse(text) else { continue };
             let function = functions.entry(name).or_insert_with(|| Function { name, overloads: Vec::new() });
-            function.overloads.push(Overload { member, takes, gives, run: *run });
+            function.overloads.push(Overload { is_member, parameters, result, run: *run });
         }
     }
     functions
 });
 
-fn rows() -> impl Iterator<Item = &'static Row> {
+fn declarations() -> impl Iterator<Item = &'static Declaration> {
     [
         OPERATORS,
-        convert::ROWS,
-        times::ROWS,
-        strings::ROWS,
-        printf::ROWS,
-        lists::ROWS,
-        optionals::ROWS,
-        regexes::ROWS,
-        urls::ROWS,
-        quantities::ROWS,
-        network::ROWS,
-        formats::ROWS,
-        semver::ROWS,
-        authorization::ROWS,
+        convert::DECLARATIONS,
+        times::DECLARATIONS,
+        strings::DECLARATIONS,
+        printf::DECLARATIONS,
+        lists::DECLARATIONS,
+        optionals::DECLARATIONS,
+        regexes::DECLARATIONS,
+        urls::DECLARATIONS,
+        quantities::DECLARATIONS,
+        network::DECLARATIONS,
+        formats::DECLARATIONS,
+        semver::DECLARATIONS,
+        authorization::DECLARATIONS,
     ]
     .into_iter()
     .flatten()
@@ -140,7 +145,7 @@ macro_rules! ordered {
     };
 }
 
-const OPERATORS: &[Row] = &[
+const OPERATORS: &[Declaration] = &[
     (
         &[
             "_+_(int, int) int",
@@ -171,7 +176,7 @@ const OPERATORS: &[Row] = &[
     (&["_%_(int, int) int", "_%_(uint, uint) uint"], operators::modulo),
     (&["-_(int) int", "-_(double) double"], operators::negate),
     (&["_==_(A, A) bool"], operators::equal),
-    (&["_!=_(A, A) bool"], operators::unequal),
+    (&["_!=_(A, A) bool"], operators::not_equal),
     (ordered!("_<_"), operators::less),
     (ordered!("_<=_"), operators::less_or_equal),
     (ordered!("_>_"), operators::greater),
@@ -200,9 +205,9 @@ const OPERATORS: &[Row] = &[
 #[cfg(test)]
 mod tests {
     #[test]
-    fn each_signature_can_be_read() {
-        let written: usize = super::rows().map(|(signatures, _)| signatures.len()).sum();
-        let read: usize = super::FUNCTIONS.values().map(|function| function.overloads.len()).sum();
-        assert_eq!(written, read);
+    fn all_signatures_parse() {
+        let declared: usize = super::declarations().map(|(signatures, _)| signatures.len()).sum();
+        let parsed: usize = super::FUNCTIONS.values().map(|function| function.overloads.len()).sum();
+        assert_eq!(declared, parsed);
     }
 }

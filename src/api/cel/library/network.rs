@@ -1,16 +1,16 @@
-//! Addresses and networks: `cidr('10.0.0.0/8').containsIP('10.1.2.3')`.
+//! The IP and CIDR libraries: `cidr('10.0.0.0/8').containsIP('10.1.2.3')`.
 
-use super::{Foreign, Row};
-use crate::cel::budget::Fault;
-use crate::cel::evaluate::{Outcome, Work, overload};
+use super::{Declaration, Opaque};
+use crate::cel::budget::EvalError;
+use crate::cel::evaluate::{EvalResult, Evaluator, no_such_overload};
 use crate::cel::quote::quote;
 use crate::cel::value::Value;
 use std::net::IpAddr;
 
-/// An address with the length of its network's prefix. The bits behind it are kept.
+/// An address and a prefix length. Host bits are kept.
 pub(in crate::cel) type Network = ipnet::IpNet;
 
-pub(super) const ROWS: &[Row] = &[
+pub(super) const DECLARATIONS: &[Declaration] = &[
     (&["ip(string) IP"], ip),
     (&["isIP(string) bool"], is_ip),
     (&["ip.isCanonical(string) bool"], is_canonical),
@@ -24,87 +24,88 @@ pub(super) const ROWS: &[Row] = &[
     (&["isCIDR(string) bool"], is_cidr),
     (&["CIDR.containsIP(IP) bool", "CIDR.containsIP(string) bool"], contains_ip),
     (&["CIDR.containsCIDR(CIDR) bool", "CIDR.containsCIDR(string) bool"], contains_cidr),
-    (&["CIDR.ip() IP"], ip_of),
+    (&["CIDR.ip() IP"], cidr_ip),
     (&["CIDR.masked() CIDR"], masked),
     (&["CIDR.prefixLength() int"], prefix_length),
-    (&["string(IP) string", "string(CIDR) string"], show),
+    (&["string(IP) string", "string(CIDR) string"], to_string),
 ];
 
 fn is_mapped(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.to_ipv4_mapped().is_some())
 }
 
-fn read_ip(text: &str) -> Result<IpAddr, Fault> {
-    let wrong = |text: String| Fault::Failed(text.into());
+fn parse_ip(text: &str) -> Result<IpAddr, EvalError> {
+    let error = |text: String| EvalError::Failed(text.into());
     let ip: IpAddr = text.parse().map_err(|_| {
-        wrong(format!(
+        error(format!(
             "IP Address {text:?} parse error during conversion from string: ParseAddr({text:?}): unable to parse IP"
         ))
     })?;
     if is_mapped(ip) {
-        return Err(wrong(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text))));
+        return Err(error(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text))));
     }
     Ok(ip)
 }
 
-const NETWORK: &str = "network address parse error during conversion from string";
+const CIDR_PARSE_ERROR: &str = "network address parse error during conversion from string";
 
-fn read_cidr(text: &str) -> Result<Network, Fault> {
-    let wrong = |text: String| Fault::Failed(format!("{NETWORK}: {text}").into());
-    let refused = |why: String| wrong(format!("{NETWORK}: netip.ParsePrefix({}): {why}", quote(text)));
-    let (_, length) = text.rsplit_once('/').ok_or_else(|| refused("no '/'".to_owned()))?;
-    let plain = length == "0" || (!length.is_empty() && !length.starts_with('0'));
-    if !plain || !length.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(refused(format!("bad bits after slash: {}", quote(length))));
+fn parse_cidr(text: &str) -> Result<Network, EvalError> {
+    let error = |text: String| EvalError::Failed(format!("{CIDR_PARSE_ERROR}: {text}").into());
+    let parse_error =
+        |reason: String| error(format!("{CIDR_PARSE_ERROR}: netip.ParsePrefix({}): {reason}", quote(text)));
+    let (_, length) = text.rsplit_once('/').ok_or_else(|| parse_error("no '/'".to_owned()))?;
+    let no_leading_zero = length == "0" || (!length.is_empty() && !length.starts_with('0'));
+    if !no_leading_zero || !length.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(parse_error(format!("bad bits after slash: {}", quote(length))));
     }
-    let network: Network = text.parse().map_err(|_| refused("prefix length out of range".to_owned()))?;
+    let network: Network = text.parse().map_err(|_| parse_error("prefix length out of range".to_owned()))?;
     if is_mapped(network.addr()) {
-        return Err(wrong(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text))));
+        return Err(error(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text))));
     }
     Ok(network)
 }
 
-fn text<'v>(work: &mut Work<'_, '_>, arguments: &'v [Value<'_>]) -> Result<&'v str, Fault> {
+fn string_argument<'v>(evaluator: &mut Evaluator<'_, '_>, arguments: &'v [Value<'_>]) -> Result<&'v str, EvalError> {
     let [Value::Text(text)] = arguments else {
-        return Err(Fault::Failed("no such overload".into()));
+        return Err(EvalError::Failed("no such overload".into()));
     };
-    work.budget.traverse(text.len())?;
+    evaluator.budget.spend_bytes(text.len())?;
     Ok(text)
 }
 
-fn ip<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    Ok(Value::Foreign(Foreign::Ip(read_ip(text(work, arguments)?)?)))
+fn ip<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    Ok(Value::Opaque(Opaque::Ip(parse_ip(string_argument(evaluator, arguments)?)?)))
 }
 
-fn is_ip<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    Ok(Value::Bool(read_ip(text(work, arguments)?).is_ok()))
+fn is_ip<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    Ok(Value::Bool(parse_ip(string_argument(evaluator, arguments)?).is_ok()))
 }
 
-fn is_canonical<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let text = text(work, arguments)?;
-    Ok(Value::Bool(read_ip(text)?.to_string() == text))
+fn is_canonical<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let text = string_argument(evaluator, arguments)?;
+    Ok(Value::Bool(parse_ip(text)?.to_string() == text))
 }
 
-fn family<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Ip(ip))] = arguments else { return overload() };
+fn family<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Ip(ip))] = arguments else { return no_such_overload() };
     Ok(Value::Int(if ip.is_ipv4() { 4 } else { 6 }))
 }
 
-fn tells<'a>(arguments: &[Value<'a>], holds: fn(&IpAddr) -> bool) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Ip(ip))] = arguments else { return overload() };
-    Ok(Value::Bool(holds(ip)))
+fn test_ip<'a>(arguments: &[Value<'a>], predicate: fn(&IpAddr) -> bool) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Ip(ip))] = arguments else { return no_such_overload() };
+    Ok(Value::Bool(predicate(ip)))
 }
 
-fn is_unspecified<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    tells(arguments, IpAddr::is_unspecified)
+fn is_unspecified<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    test_ip(arguments, IpAddr::is_unspecified)
 }
 
-fn is_loopback<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    tells(arguments, IpAddr::is_loopback)
+fn is_loopback<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    test_ip(arguments, IpAddr::is_loopback)
 }
 
-fn is_link_local_multicast<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    tells(arguments, |ip| match ip {
+fn is_link_local_multicast<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    test_ip(arguments, |ip| match ip {
         IpAddr::V4(ip) => matches!(ip.octets(), [224, 0, 0, _]),
         IpAddr::V6(ip) => ip.segments().first().is_some_and(|first| first & 0xff0f == 0xff02),
     })
@@ -117,54 +118,58 @@ fn link_local(ip: &IpAddr) -> bool {
     }
 }
 
-fn is_link_local_unicast<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    tells(arguments, link_local)
+fn is_link_local_unicast<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    test_ip(arguments, link_local)
 }
 
-fn is_global_unicast<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    tells(arguments, |ip| {
+fn is_global_unicast<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    test_ip(arguments, |ip| {
         let broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
         !(broadcast || ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || link_local(ip))
     })
 }
 
-fn cidr<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    Ok(Value::Foreign(Foreign::Cidr(read_cidr(text(work, arguments)?)?)))
+fn cidr<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    Ok(Value::Opaque(Opaque::Cidr(parse_cidr(string_argument(evaluator, arguments)?)?)))
 }
 
-fn is_cidr<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    Ok(Value::Bool(read_cidr(text(work, arguments)?).is_ok()))
+fn is_cidr<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    Ok(Value::Bool(parse_cidr(string_argument(evaluator, arguments)?).is_ok()))
 }
 
-fn contains_ip<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Cidr(network)), rest @ ..] = arguments else { return overload() };
-    let ip = if let [Value::Foreign(Foreign::Ip(ip))] = rest { Ok(*ip) } else { read_ip(text(work, rest)?) };
-    ip.map_or_else(|_| overload(), |ip| Ok(Value::Bool(network.contains(&ip))))
+fn contains_ip<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Cidr(network)), rest @ ..] = arguments else { return no_such_overload() };
+    let ip =
+        if let [Value::Opaque(Opaque::Ip(ip))] = rest { Ok(*ip) } else { parse_ip(string_argument(evaluator, rest)?) };
+    ip.map_or_else(|_| no_such_overload(), |ip| Ok(Value::Bool(network.contains(&ip))))
 }
 
-fn contains_cidr<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Cidr(network)), rest @ ..] = arguments else { return overload() };
-    let inner =
-        if let [Value::Foreign(Foreign::Cidr(inner))] = rest { Ok(*inner) } else { read_cidr(text(work, rest)?) };
-    inner.map_or_else(|_| overload(), |inner| Ok(Value::Bool(network.contains(&inner))))
+fn contains_cidr<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Cidr(network)), rest @ ..] = arguments else { return no_such_overload() };
+    let inner = if let [Value::Opaque(Opaque::Cidr(inner))] = rest {
+        Ok(*inner)
+    } else {
+        parse_cidr(string_argument(evaluator, rest)?)
+    };
+    inner.map_or_else(|_| no_such_overload(), |inner| Ok(Value::Bool(network.contains(&inner))))
 }
 
-fn ip_of<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Cidr(network))] = arguments else { return overload() };
-    Ok(Value::Foreign(Foreign::Ip(network.addr())))
+fn cidr_ip<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Cidr(network))] = arguments else { return no_such_overload() };
+    Ok(Value::Opaque(Opaque::Ip(network.addr())))
 }
 
-fn masked<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Cidr(network))] = arguments else { return overload() };
-    Ok(Value::Foreign(Foreign::Cidr(network.trunc())))
+fn masked<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Cidr(network))] = arguments else { return no_such_overload() };
+    Ok(Value::Opaque(Opaque::Cidr(network.trunc())))
 }
 
-fn prefix_length<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Cidr(network))] = arguments else { return overload() };
+fn prefix_length<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Cidr(network))] = arguments else { return no_such_overload() };
     Ok(Value::Int(network.prefix_len().into()))
 }
 
-fn show<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(foreign)] = arguments else { return overload() };
-    Ok(Value::text(foreign.show()))
+fn to_string<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(opaque)] = arguments else { return no_such_overload() };
+    Ok(Value::text(opaque.to_text()))
 }

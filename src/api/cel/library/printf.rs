@@ -1,23 +1,23 @@
-//! `'%s has %d'.format([name, count])`.
+//! String formatting: `'%s has %d'.format([name, count])`.
 
-use super::Row;
-use super::convert::plain;
-use crate::cel::budget::{Budget, Fault};
-use crate::cel::evaluate::{Outcome, Work, overload};
-use crate::cel::number::{grouped, scientific, special};
+use super::Declaration;
+use super::convert::scalar_to_string;
+use crate::cel::budget::{Budget, EvalError};
+use crate::cel::evaluate::{EvalResult, Evaluator, no_such_overload};
+use crate::cel::number::{format_grouped, format_scientific, non_finite_name};
 use crate::cel::quote::quote;
 use crate::cel::time;
 use crate::cel::types::Type;
 use crate::cel::value::{Map, Value};
 use std::fmt::Write;
 
-pub(super) const ROWS: &[Row] = &[(&["string.format(list(dyn)) string"], format)];
+pub(super) const DECLARATIONS: &[Declaration] = &[(&["string.format(list(dyn)) string"], format)];
 
-/// More places behind the point no number has.
-const PRECISION_MOST: usize = 1100;
-const INFINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
-/// What each clause takes, in upstream's words.
-const RULES: &[(char, &str)] = &[
+/// No double has more decimal places.
+const MAX_PRECISION: usize = 1100;
+const NON_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+/// Upstream's error message for each clause's argument type.
+const CLAUSE_ERRORS: &[(char, &str)] = &[
     (
         's',
         "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps",
@@ -31,22 +31,22 @@ const RULES: &[(char, &str)] = &[
     ('X', "only integers, byte buffers, and strings can be formatted as hex"),
 ];
 
-fn wrong<T>(message: impl Into<String>) -> Result<T, Fault> {
+fn fail<T>(message: impl Into<String>) -> Result<T, EvalError> {
     let message: String = message.into();
-    Err(Fault::Failed(message.into()))
+    Err(EvalError::Failed(message.into()))
 }
 
-fn refused(clause: char, given: &str) -> String {
-    let rule = RULES.iter().find(|(known, _)| *known == clause).map_or("", |(_, rule)| rule);
-    format!("error during formatting: {rule}, was given {given}")
+fn wrong_type_message(clause: char, actual: &str) -> String {
+    let message = CLAUSE_ERRORS.iter().find(|(candidate, _)| *candidate == clause).map_or("", |(_, message)| message);
+    format!("error during formatting: {message}, was given {actual}")
 }
 
-fn format<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Text(text), Value::List(values)] = arguments else { return overload() };
-    let budget = &mut *work.budget;
-    budget.traverse(text.len())?;
+fn format<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Text(text), Value::List(values)] = arguments else { return no_such_overload() };
+    let budget = &mut *evaluator.budget;
+    budget.spend_bytes(text.len())?;
     let mut out = String::with_capacity(text.len());
-    read(text, values.len(), |part| match part {
+    parse_format(text, values.len(), |part| match part {
         Part::Text(text) => {
             out.push_str(text);
             Ok(())
@@ -54,40 +54,40 @@ fn format<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
         Part::Clause { at, clause, precision } => {
             let Some(value) = values.get(at) else { return Ok(()) };
             budget.spend(1 + precision as u64 / 10)?;
-            out.push_str(&clause_of(budget, clause, &value, precision)?);
+            out.push_str(&format_clause(budget, clause, &value, precision)?);
             Ok(())
         }
     })?;
     Ok(Value::text(out))
 }
 
-/// What is wrong with a text for values of these types, and with which of them.
+/// Type-checks a format string. The error has the index of the offending argument, if any.
 pub(in crate::cel) fn check(text: &str, kinds: &[Type<'_>]) -> Result<(), (Option<usize>, String)> {
-    let mut unfit = None;
-    let read = read(text, kinds.len(), |part| {
+    let mut mismatch = None;
+    let parsed = parse_format(text, kinds.len(), |part| {
         if let Part::Clause { at, clause, .. } = part
-            && let Some(kind) = kinds.get(at).filter(|kind| unfit.is_none() && !takes(clause, kind))
+            && let Some(kind) = kinds.get(at).filter(|kind| mismatch.is_none() && !clause_accepts(clause, kind))
         {
             let name = if let Type::Optional(_) = kind { "optional_type".to_owned() } else { kind.to_string() };
-            unfit = Some((Some(at), refused(clause, &name)));
+            mismatch = Some((Some(at), wrong_type_message(clause, &name)));
         }
         Ok(())
     });
-    match (unfit, read) {
-        (Some(unfit), _) => Err(unfit),
-        (None, Err(fault)) => Err((None, fault.to_string())),
+    match (mismatch, parsed) {
+        (Some(mismatch), _) => Err(mismatch),
+        (None, Err(error)) => Err((None, error.to_string())),
         (None, Ok(count)) if count < kinds.len() => {
-            let given = kinds.len();
-            Err((None, format!("too many arguments supplied to string.format (expected {count}, got {given})")))
+            let actual = kinds.len();
+            Err((None, format!("too many arguments supplied to string.format (expected {count}, got {actual})")))
         }
         _ => Ok(()),
     }
 }
 
-fn takes(clause: char, kind: &Type<'_>) -> bool {
-    use Type::{Bool, Bytes, Double, Dyn, Int, Named, Open, Optional, Record, Schema, Text, Uint};
+fn clause_accepts(clause: char, kind: &Type<'_>) -> bool {
+    use Type::{Bool, Bytes, Double, Dyn, Int, Named, Optional, Record, Schema, Text, Uint, Unresolved};
     match (clause, kind) {
-        (_, Dyn | Open) => true,
+        (_, Dyn | Unresolved) => true,
         ('s', _) => !matches!(kind, Named(_) | Optional(_) | Record(_) | Schema(_)),
         ('f' | 'e', _) => matches!(kind, Double | Text),
         ('b', Bool) | ('x' | 'X', Text | Bytes) => true,
@@ -97,7 +97,7 @@ fn takes(clause: char, kind: &Type<'_>) -> bool {
 
 enum Part<'t> {
     Text(&'t str),
-    /// For the value at a place.
+    /// Formats the argument at index `at`.
     Clause {
         at: usize,
         clause: char,
@@ -105,70 +105,74 @@ enum Part<'t> {
     },
 }
 
-/// Reads a text part by part, for so many values. Answers how many of them it has.
-fn read(text: &str, count: usize, mut next: impl FnMut(Part<'_>) -> Result<(), Fault>) -> Result<usize, Fault> {
+/// Visits each part of a format string that has `count` arguments. Returns the number of arguments used.
+fn parse_format(
+    text: &str,
+    count: usize,
+    mut visit: impl FnMut(Part<'_>) -> Result<(), EvalError>,
+) -> Result<usize, EvalError> {
     let (mut rest, mut at) = (text, 0);
     while let Some((before, after)) = rest.split_once('%') {
-        next(Part::Text(before))?;
+        visit(Part::Text(before))?;
         if let Some(after) = after.strip_prefix('%') {
-            next(Part::Text("%"))?;
+            visit(Part::Text("%"))?;
             rest = after;
             continue;
         }
         if at >= count {
-            return wrong(format!("index {at} out of range"));
+            return fail(format!("index {at} out of range"));
         }
-        let (precision, after) = precision(after)?;
+        let (precision, after) = parse_precision(after)?;
         let Some(clause) = after.chars().next() else {
-            return wrong("unexpected end of string");
+            return fail("unexpected end of string");
         };
-        if !RULES.iter().any(|(known, _)| *known == clause) {
-            return wrong(format!("could not parse formatting clause: unrecognized formatting clause \"{clause}\""));
+        if !CLAUSE_ERRORS.iter().any(|(candidate, _)| *candidate == clause) {
+            return fail(format!("could not parse formatting clause: unrecognized formatting clause \"{clause}\""));
         }
-        next(Part::Clause { at, clause, precision })?;
+        visit(Part::Clause { at, clause, precision })?;
         at += 1;
         rest = after.get(clause.len_utf8()..).unwrap_or("");
     }
-    next(Part::Text(rest))?;
+    visit(Part::Text(rest))?;
     Ok(at)
 }
 
-fn precision(text: &str) -> Result<(usize, &str), Fault> {
+fn parse_precision(text: &str) -> Result<(usize, &str), EvalError> {
     let Some(text) = text.strip_prefix('.') else { return Ok((6, text)) };
     let (digits, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     match digits.parse::<usize>() {
-        Ok(precision) if precision <= PRECISION_MOST => Ok((precision, rest)),
-        _ => wrong("could not parse formatting clause: error while parsing precision"),
+        Ok(precision) if precision <= MAX_PRECISION => Ok((precision, rest)),
+        _ => fail("could not parse formatting clause: error while parsing precision"),
     }
 }
 
-fn clause_of(budget: &mut Budget, clause: char, value: &Value<'_>, precision: usize) -> Result<String, Fault> {
+fn format_clause(budget: &mut Budget, clause: char, value: &Value<'_>, precision: usize) -> Result<String, EvalError> {
     match (clause, value) {
-        ('s', _) => return shown(budget, value),
-        ('d', Value::Int(_) | Value::Uint(_)) => return Ok(plain(value).unwrap_or_default()),
+        ('s', _) => return format_string(budget, value),
+        ('d', Value::Int(_) | Value::Uint(_)) => return Ok(scalar_to_string(value).unwrap_or_default()),
         ('f' | 'e', Value::Double(double)) => {
-            return Ok(match special(*double, INFINITE) {
+            return Ok(match non_finite_name(*double, NON_FINITE) {
                 Some(name) => name.to_owned(),
-                None if clause == 'f' => grouped(*double, precision),
-                None => scientific(*double),
+                None if clause == 'f' => format_grouped(*double, precision),
+                None => format_scientific(*double),
             });
         }
-        ('f' | 'e', Value::Text(text)) if INFINITE.contains(&&**text) => return Ok(text.to_string()),
+        ('f' | 'e', Value::Text(text)) if NON_FINITE.contains(&&**text) => return Ok(text.to_string()),
         ('b', Value::Bool(flag)) => return Ok(u8::from(*flag).to_string()),
         ('x', Value::Text(text)) => return hex(budget, text.as_bytes()),
         ('x', Value::Bytes(bytes)) => return hex(budget, bytes),
-        ('X', _) => return Ok(clause_of(budget, 'x', value, precision)?.to_ascii_uppercase()),
+        ('X', _) => return Ok(format_clause(budget, 'x', value, precision)?.to_ascii_uppercase()),
         _ => {}
     }
     match (clause, magnitude(value)) {
         ('b', Some((sign, number))) => Ok(format!("{sign}{number:b}")),
         ('o', Some((sign, number))) => Ok(format!("{sign}{number:o}")),
         ('x', Some((sign, number))) => Ok(format!("{sign}{number:x}")),
-        _ => wrong(refused(clause, value.type_name())),
+        _ => fail(wrong_type_message(clause, value.type_name())),
     }
 }
 
-/// A whole number as its sign and the rest.
+/// The sign and absolute value of an integer.
 fn magnitude(value: &Value<'_>) -> Option<(&'static str, u64)> {
     match value {
         Value::Int(int) => Some((if *int < 0 { "-" } else { "" }, int.unsigned_abs())),
@@ -177,8 +181,8 @@ fn magnitude(value: &Value<'_>) -> Option<(&'static str, u64)> {
     }
 }
 
-fn hex(budget: &mut Budget, bytes: &[u8]) -> Result<String, Fault> {
-    budget.traverse(bytes.len().saturating_mul(2))?;
+fn hex(budget: &mut Budget, bytes: &[u8]) -> Result<String, EvalError> {
+    budget.spend_bytes(bytes.len().saturating_mul(2))?;
     let mut out = String::with_capacity(bytes.len() * 2);
     for byte in bytes {
         let _ = write!(out, "{byte:02x}");
@@ -186,60 +190,60 @@ fn hex(budget: &mut Budget, bytes: &[u8]) -> Result<String, Fault> {
     Ok(out)
 }
 
-fn shown(budget: &mut Budget, value: &Value<'_>) -> Result<String, Fault> {
+fn format_string(budget: &mut Budget, value: &Value<'_>) -> Result<String, EvalError> {
     budget.spend(1)?;
     match value {
         Value::Null => Ok("null".to_owned()),
         Value::Text(text) => {
-            budget.traverse(text.len())?;
+            budget.spend_bytes(text.len())?;
             Ok(text.to_string())
         }
         Value::Bytes(bytes) => {
-            budget.traverse(bytes.len())?;
+            budget.spend_bytes(bytes.len())?;
             let text = std::str::from_utf8(bytes).map(str::to_owned);
-            text.or_else(|_| wrong("error during formatting: invalid UTF-8 in bytes, cannot convert to string"))
+            text.or_else(|_| fail("error during formatting: invalid UTF-8 in bytes, cannot convert to string"))
         }
         Value::List(list) => {
             let mut parts = Vec::new();
             for item in list.iter() {
-                parts.push(nested(budget, &item)?);
+                parts.push(format_nested(budget, &item)?);
             }
-            joined(budget, &parts, ['[', ']'])
+            join_parts(budget, &parts, ['[', ']'])
         }
-        Value::Map(map) => entries(budget, map),
-        _ => plain(value).map_or_else(|| wrong(refused('s', value.type_name())), Ok),
+        Value::Map(map) => format_map(budget, map),
+        _ => scalar_to_string(value).map_or_else(|| fail(wrong_type_message('s', value.type_name())), Ok),
     }
 }
 
-fn entries(budget: &mut Budget, map: &Map<'_>) -> Result<String, Fault> {
+fn format_map(budget: &mut Budget, map: &Map<'_>) -> Result<String, EvalError> {
     let mut parts = Vec::new();
     for key in map.keys() {
         if let Some(value) = map.get(&key) {
-            parts.push((nested(budget, &key.into_value())?, nested(budget, &value)?));
+            parts.push((format_nested(budget, &key.into_value())?, format_nested(budget, &value)?));
         }
     }
-    parts.sort_by(|(one, _), (two, _)| one.cmp(two));
+    parts.sort_by(|(left, _), (right, _)| left.cmp(right));
     let parts: Vec<String> = parts.into_iter().map(|(key, value)| format!("{key}:{value}")).collect();
-    joined(budget, &parts, ['{', '}'])
+    join_parts(budget, &parts, ['{', '}'])
 }
 
-/// Paid before it is written: a part can stand there many times.
-fn joined(budget: &mut Budget, parts: &[String], [open, close]: [char; 2]) -> Result<String, Fault> {
-    budget.traverse(parts.iter().map(|part| part.len() + 2).sum())?;
+/// Charges before writing: a part may be repeated many times.
+fn join_parts(budget: &mut Budget, parts: &[String], [open, close]: [char; 2]) -> Result<String, EvalError> {
+    budget.spend_bytes(parts.iter().map(|part| part.len() + 2).sum())?;
     Ok(format!("{open}{}{close}", parts.join(", ")))
 }
 
-/// Within a list or a map, a value is written as the language writes it.
-fn nested(budget: &mut Budget, value: &Value<'_>) -> Result<String, Fault> {
+/// Inside a list or map, values are written in CEL syntax.
+fn format_nested(budget: &mut Budget, value: &Value<'_>) -> Result<String, EvalError> {
     Ok(match value {
-        Value::Double(double) => match special(*double, INFINITE) {
+        Value::Double(double) => match non_finite_name(*double, NON_FINITE) {
             Some(name) => quote(name),
             None => format!("{double:.6}"),
         },
         Value::Timestamp(at) => format!("timestamp({})", quote(&at.to_string())),
-        Value::Duration(nanos) => format!("duration({})", quote(&time::show_duration(*nanos))),
-        Value::Text(_) => quote(&shown(budget, value)?),
-        Value::Bytes(_) => format!("b{}", quote(&shown(budget, value)?)),
-        _ => shown(budget, value)?,
+        Value::Duration(nanos) => format!("duration({})", quote(&time::format_duration(*nanos))),
+        Value::Text(_) => quote(&format_string(budget, value)?),
+        Value::Bytes(_) => format!("b{}", quote(&format_string(budget, value)?)),
+        _ => format_string(budget, value)?,
     })
 }

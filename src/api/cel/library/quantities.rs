@@ -1,12 +1,12 @@
-//! Amounts of resources: `quantity('1.5Gi')`.
+//! The quantity library: `quantity('1.5Gi')`.
 
-use super::{Foreign, Row};
-use crate::cel::evaluate::{Outcome, Work, failed, overload};
+use super::{Declaration, Opaque};
+use crate::cel::evaluate::{EvalResult, Evaluator, failed, no_such_overload};
 use crate::cel::value::Value;
 use crate::quantity::Quantity;
 use std::sync::Arc;
 
-pub(super) const ROWS: &[Row] = &[
+pub(super) const DECLARATIONS: &[Declaration] = &[
     (&["quantity(string) Quantity"], quantity),
     (&["isQuantity(string) bool"], is_quantity),
     (&["Quantity.isInteger() bool"], is_integer),
@@ -20,78 +20,79 @@ pub(super) const ROWS: &[Row] = &[
     (&["Quantity.compareTo(Quantity) int"], compare_to),
 ];
 
-fn made<'a>(quantity: Quantity) -> Outcome<'a> {
-    Ok(Value::Foreign(Foreign::Quantity(Arc::new(quantity))))
+fn quantity_value<'a>(quantity: Quantity) -> EvalResult<'a> {
+    Ok(Value::Opaque(Opaque::Quantity(Arc::new(quantity))))
 }
 
-fn quantity<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Text(text)] = arguments else { return overload() };
-    work.budget.traverse(text.len())?;
-    let begins = text.trim_start_matches(['+', '-']).starts_with(|first: char| first.is_ascii_digit() || first == '.');
+fn quantity<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Text(text)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(text.len())?;
+    let starts_with_number =
+        text.trim_start_matches(['+', '-']).starts_with(|first: char| first.is_ascii_digit() || first == '.');
     match text.parse::<Quantity>() {
-        Ok(quantity) => made(quantity),
-        Err(_) if begins => failed("unable to parse quantity's suffix"),
+        Ok(quantity) => quantity_value(quantity),
+        Err(_) if starts_with_number => failed("unable to parse quantity's suffix"),
         Err(error) => failed(error.to_string()),
     }
 }
 
-fn is_quantity<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Text(text)] = arguments else { return overload() };
-    work.budget.traverse(text.len())?;
+fn is_quantity<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Text(text)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(text.len())?;
     Ok(Value::Bool(text.parse::<Quantity>().is_ok()))
 }
 
-/// A quantity at its limit stands for all that is beyond it, too.
-fn integer(quantity: Quantity) -> Option<i64> {
+/// A quantity at the cap may have been clamped, so it does not count as an integer.
+fn exact_integer(quantity: Quantity) -> Option<i64> {
     let units = quantity.value();
-    (Quantity::units(units) == quantity && units.unsigned_abs() < i64::MAX as u64).then_some(units)
+    (Quantity::from_units(units) == quantity && units.unsigned_abs() < i64::MAX as u64).then_some(units)
 }
 
-fn is_integer<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Quantity(quantity))] = arguments else { return overload() };
-    Ok(Value::Bool(integer(**quantity).is_some()))
+fn is_integer<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Quantity(quantity))] = arguments else { return no_such_overload() };
+    Ok(Value::Bool(exact_integer(**quantity).is_some()))
 }
 
-fn as_integer<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Quantity(quantity))] = arguments else { return overload() };
-    integer(**quantity).map_or_else(|| failed("cannot convert value to integer"), |units| Ok(Value::Int(units)))
+fn as_integer<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Quantity(quantity))] = arguments else { return no_such_overload() };
+    exact_integer(**quantity).map_or_else(|| failed("cannot convert value to integer"), |units| Ok(Value::Int(units)))
 }
 
-fn as_approximate_float<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Quantity(quantity))] = arguments else { return overload() };
-    Ok(Value::Double(quantity.approximate()))
+fn as_approximate_float<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Quantity(quantity))] = arguments else { return no_such_overload() };
+    Ok(Value::Double(quantity.as_approximate_f64()))
 }
 
-fn sign<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Quantity(quantity))] = arguments else { return overload() };
+fn sign<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Quantity(quantity))] = arguments else { return no_such_overload() };
     Ok(Value::Int((**quantity).cmp(&Quantity::default()) as i64))
 }
 
-/// Two quantities, the second perhaps a whole number.
-fn two(arguments: &[Value<'_>]) -> Option<(Quantity, Quantity)> {
+/// Two quantities. The second may be given as an integer.
+fn operands(arguments: &[Value<'_>]) -> Option<(Quantity, Quantity)> {
     match arguments {
-        [Value::Foreign(Foreign::Quantity(one)), Value::Foreign(Foreign::Quantity(two))] => Some((**one, **two)),
-        [Value::Foreign(Foreign::Quantity(one)), Value::Int(units)] => Some((**one, Quantity::units(*units))),
+        [Value::Opaque(Opaque::Quantity(left)), Value::Opaque(Opaque::Quantity(right))] => Some((**left, **right)),
+        [Value::Opaque(Opaque::Quantity(left)), Value::Int(units)] => Some((**left, Quantity::from_units(*units))),
         _ => None,
     }
 }
 
-fn add<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    two(arguments).map_or_else(overload, |(one, two)| made(one + two))
+fn add<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    operands(arguments).map_or_else(no_such_overload, |(left, right)| quantity_value(left + right))
 }
 
-fn sub<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    two(arguments).map_or_else(overload, |(one, two)| made(one - two))
+fn sub<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    operands(arguments).map_or_else(no_such_overload, |(left, right)| quantity_value(left - right))
 }
 
-fn is_less_than<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    two(arguments).map_or_else(overload, |(one, two)| Ok(Value::Bool(one < two)))
+fn is_less_than<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    operands(arguments).map_or_else(no_such_overload, |(left, right)| Ok(Value::Bool(left < right)))
 }
 
-fn is_greater_than<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    two(arguments).map_or_else(overload, |(one, two)| Ok(Value::Bool(one > two)))
+fn is_greater_than<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    operands(arguments).map_or_else(no_such_overload, |(left, right)| Ok(Value::Bool(left > right)))
 }
 
-fn compare_to<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    two(arguments).map_or_else(overload, |(one, two)| Ok(Value::Int(one.cmp(&two) as i64)))
+fn compare_to<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    operands(arguments).map_or_else(no_such_overload, |(left, right)| Ok(Value::Int(left.cmp(&right) as i64)))
 }

@@ -1,10 +1,10 @@
-//! Reads signatures: `list(A).indexOf(A) int`, `jsonpatch.escapeKey(string) string`.
+//! Parser for function signatures: `list(A).indexOf(A) int`, `jsonpatch.escapeKey(string) string`.
 
 use crate::cel::types::Type;
 use std::sync::Arc;
 
-/// Types that have a name only, and how signatures write them.
-const NAMED: &[(&str, &str)] = &[
+/// Opaque types: (name in signatures, CEL type name).
+const OPAQUE_TYPES: &[(&str, &str)] = &[
     ("URL", "kubernetes.URL"),
     ("IP", "net.IP"),
     ("CIDR", "net.CIDR"),
@@ -18,19 +18,19 @@ const NAMED: &[(&str, &str)] = &[
     ("Decision", "kubernetes.authorization.Decision"),
 ];
 
-/// Name, whether it is called on its first argument, the types of its arguments and its result.
+/// Name, whether it is a member function, parameter types, result type.
 pub(super) type Signature = (&'static str, bool, Vec<Type<'static>>, Type<'static>);
 
-pub(super) fn read(text: &'static str) -> Option<Signature> {
+pub(super) fn parse(text: &'static str) -> Option<Signature> {
     let mut open = Vec::new();
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             b'(' => open.push(at),
             b')' => {
                 let from = open.pop()?;
-                // The arguments are the group in brackets that a result follows.
+                // The argument list is the parenthesized group that is followed by the result type.
                 if let Some(result) = text.get(at + 1..)?.strip_prefix(' ').filter(|_| open.is_empty()) {
-                    return whole(text.get(..from)?, text.get(from + 1..at)?, result);
+                    return from_parts(text.get(..from)?, text.get(from + 1..at)?, result);
                 }
             }
             _ => {}
@@ -39,18 +39,18 @@ pub(super) fn read(text: &'static str) -> Option<Signature> {
     None
 }
 
-fn whole(head: &'static str, arguments: &str, result: &str) -> Option<Signature> {
-    let receiver = head.rsplit_once('.').and_then(|(receiver, name)| Some((name, kind(receiver)?)));
-    let member = receiver.is_some();
-    let (name, mut takes) = receiver.map_or((head, Vec::new()), |(name, receiver)| (name, vec![receiver]));
-    for argument in parts(arguments) {
-        takes.push(kind(argument)?);
+fn from_parts(head: &'static str, arguments: &str, result: &str) -> Option<Signature> {
+    let receiver = head.rsplit_once('.').and_then(|(receiver, name)| Some((name, parse_type(receiver)?)));
+    let is_member = receiver.is_some();
+    let (name, mut parameters) = receiver.map_or((head, Vec::new()), |(name, receiver)| (name, vec![receiver]));
+    for argument in split_arguments(arguments) {
+        parameters.push(parse_type(argument)?);
     }
-    Some((name, member, takes, kind(result)?))
+    Some((name, is_member, parameters, parse_type(result)?))
 }
 
-/// The parts between commas that stand in no brackets.
-fn parts(text: &str) -> Vec<&str> {
+/// Splits at commas outside of parentheses.
+fn split_arguments(text: &str) -> Vec<&str> {
     let (mut out, mut from, mut depth) = (Vec::new(), 0, 0);
     for (at, byte) in text.bytes().enumerate() {
         match byte {
@@ -67,9 +67,9 @@ fn parts(text: &str) -> Vec<&str> {
     out.into_iter().map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
-fn kind(text: &str) -> Option<Type<'static>> {
+fn parse_type(text: &str) -> Option<Type<'static>> {
     if let Some((head, inner)) = text.strip_suffix(')').and_then(|text| text.split_once('(')) {
-        let mut inner = parts(inner).into_iter().map(kind);
+        let mut inner = split_arguments(inner).into_iter().map(parse_type);
         return match head {
             "list" => Some(Type::list(inner.next()??)),
             "optional" => Some(Type::optional(inner.next()??)),
@@ -91,6 +91,6 @@ fn kind(text: &str) -> Option<Type<'static>> {
         "timestamp" => Type::Timestamp,
         "duration" => Type::Duration,
         "type" => Type::Type,
-        _ => NAMED.iter().find(|(short, _)| *short == text).map(|(_, name)| Type::Named((*name).into()))?,
+        _ => OPAQUE_TYPES.iter().find(|(short, _)| *short == text).map(|(_, name)| Type::Named((*name).into()))?,
     })
 }

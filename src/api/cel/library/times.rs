@@ -1,13 +1,13 @@
-//! Timestamps and durations, and their parts.
+//! Timestamp and duration conversions and accessors.
 
-use super::Row;
-use crate::cel::evaluate::{Outcome, Work, failed, overload};
-use crate::cel::time::{Moment, duration};
+use super::Declaration;
+use crate::cel::evaluate::{EvalResult, Evaluator, failed, no_such_overload};
+use crate::cel::time::{OffsetTime, parse_duration};
 use crate::cel::value::Value;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
 
-pub(super) const ROWS: &[Row] = &[
+pub(super) const DECLARATIONS: &[Declaration] = &[
     (&["duration(duration) duration", "duration(string) duration"], to_duration),
     (&["timestamp(timestamp) timestamp", "timestamp(int) timestamp", "timestamp(string) timestamp"], to_timestamp),
     (&["timestamp.getFullYear() int", "timestamp.getFullYear(string) int"], full_year),
@@ -25,47 +25,47 @@ pub(super) const ROWS: &[Row] = &[
     ),
 ];
 
-fn to_duration<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
+fn to_duration<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     match arguments {
         [Value::Duration(nanos)] => Ok(Value::Duration(*nanos)),
-        [Value::Text(text)] => match duration(text) {
+        [Value::Text(text)] => match parse_duration(text) {
             Some(nanos) => Ok(Value::Duration(nanos)),
             None => failed("type conversion error from 'string' to 'google.protobuf.Duration'"),
         },
-        _ => overload(),
+        _ => no_such_overload(),
     }
 }
 
-fn to_timestamp<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
+fn to_timestamp<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     match arguments {
         [Value::Timestamp(at)] => Ok(Value::Timestamp(*at)),
-        [Value::Int(seconds)] => match Moment::of_seconds(*seconds) {
+        [Value::Int(seconds)] => match OffsetTime::from_unix_seconds(*seconds) {
             Some(at) => Ok(Value::Timestamp(at)),
             None => failed("timestamp overflow"),
         },
-        [Value::Text(text)] => match Moment::read(text) {
+        [Value::Text(text)] => match OffsetTime::parse(text) {
             Some(at) => Ok(Value::Timestamp(at)),
             None => failed("type conversion error from 'string' to 'google.protobuf.Timestamp'"),
         },
-        _ => overload(),
+        _ => no_such_overload(),
     }
 }
 
-/// A part of a time, in UTC or the zone that is said.
-fn part<'a>(arguments: &[Value<'a>], pick: fn(&DateTime) -> i64) -> Outcome<'a> {
+/// A component of a timestamp, in UTC or the given time zone.
+fn component<'a>(arguments: &[Value<'a>], pick: fn(&DateTime) -> i64) -> EvalResult<'a> {
     let (at, zone) = match arguments {
         [Value::Timestamp(at)] => (at, TimeZone::UTC),
-        [Value::Timestamp(at), Value::Text(name)] => match zone(name) {
+        [Value::Timestamp(at), Value::Text(name)] => match parse_zone(name) {
             Some(zone) => (at, zone),
             None => return failed(format!("unknown time zone {name}")),
         },
-        _ => return overload(),
+        _ => return no_such_overload(),
     };
-    at.local(&zone).map_or_else(|| failed("timestamp overflow"), |local| Ok(Value::Int(pick(&local))))
+    at.in_zone(&zone).map_or_else(|| failed("timestamp overflow"), |local| Ok(Value::Int(pick(&local))))
 }
 
-/// `+01:00`, or a name of the time zone database.
-fn zone(text: &str) -> Option<TimeZone> {
+/// Parses an offset such as `+01:00`, or an IANA time zone name.
+fn parse_zone(text: &str) -> Option<TimeZone> {
     let Some((hours, minutes)) = text.split_once(':') else {
         return if matches!(text, "" | "UTC") { Some(TimeZone::UTC) } else { TimeZone::get(text).ok() };
     };
@@ -75,50 +75,50 @@ fn zone(text: &str) -> Option<TimeZone> {
     Some(Offset::from_seconds(seconds).ok()?.to_time_zone())
 }
 
-/// A part of a time, or the length of a duration in so many nanoseconds.
-fn part_or_length<'a>(arguments: &[Value<'a>], unit: i64, pick: fn(&DateTime) -> i64) -> Outcome<'a> {
+/// A component of a timestamp, or a duration's total length in units of `unit` nanoseconds.
+fn component_or_total<'a>(arguments: &[Value<'a>], unit: i64, pick: fn(&DateTime) -> i64) -> EvalResult<'a> {
     match arguments {
         [Value::Duration(nanos)] => Ok(Value::Int(nanos / unit)),
-        _ => part(arguments, pick),
+        _ => component(arguments, pick),
     }
 }
 
-fn full_year<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part(arguments, |at| at.year().into())
+fn full_year<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component(arguments, |at| at.year().into())
 }
 
-fn month<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part(arguments, |at| i64::from(at.month()) - 1)
+fn month<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component(arguments, |at| i64::from(at.month()) - 1)
 }
 
-fn day_of_year<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part(arguments, |at| i64::from(at.day_of_year()) - 1)
+fn day_of_year<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component(arguments, |at| i64::from(at.day_of_year()) - 1)
 }
 
-fn day_of_month<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part(arguments, |at| i64::from(at.day()) - 1)
+fn day_of_month<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component(arguments, |at| i64::from(at.day()) - 1)
 }
 
-fn date<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part(arguments, |at| at.day().into())
+fn date<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component(arguments, |at| at.day().into())
 }
 
-fn day_of_week<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part(arguments, |at| at.weekday().to_sunday_zero_offset().into())
+fn day_of_week<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component(arguments, |at| at.weekday().to_sunday_zero_offset().into())
 }
 
-fn hours<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part_or_length(arguments, 3_600_000_000_000, |at| at.hour().into())
+fn hours<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component_or_total(arguments, 3_600_000_000_000, |at| at.hour().into())
 }
 
-fn minutes<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part_or_length(arguments, 60_000_000_000, |at| at.minute().into())
+fn minutes<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component_or_total(arguments, 60_000_000_000, |at| at.minute().into())
 }
 
-fn seconds<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part_or_length(arguments, 1_000_000_000, |at| at.second().into())
+fn seconds<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component_or_total(arguments, 1_000_000_000, |at| at.second().into())
 }
 
-fn milliseconds<'a>(_: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    part_or_length(arguments, 1_000_000, |at| at.millisecond().into())
+fn milliseconds<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    component_or_total(arguments, 1_000_000, |at| at.millisecond().into())
 }

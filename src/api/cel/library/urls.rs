@@ -1,7 +1,7 @@
-//! URLs as Go reads them. It changes nothing that is written, unlike the standard of browsers.
+//! The URL library. Parses like Go's `net/url`, which, unlike the WHATWG standard, does not normalize.
 
-use super::{Foreign, Row};
-use crate::cel::evaluate::{Outcome, Work, failed, overload};
+use super::{Declaration, Opaque};
+use crate::cel::evaluate::{EvalResult, Evaluator, failed, no_such_overload};
 use crate::cel::quote::quote;
 use crate::cel::value::{Key, Map, Value};
 use std::collections::BTreeMap;
@@ -9,14 +9,14 @@ use std::fmt;
 use std::fmt::Write;
 use std::sync::Arc;
 
-pub(super) const ROWS: &[Row] = &[
+pub(super) const DECLARATIONS: &[Declaration] = &[
     (&["url(string) URL"], url),
     (&["isURL(string) bool"], is_url),
-    (&["URL.getScheme() string"], |_, given| part(given, |url| url.scheme.clone())),
-    (&["URL.getHost() string"], |_, given| part(given, |url| url.host.clone())),
-    (&["URL.getHostname() string"], |_, given| part(given, |url| url.host_and_port().0.to_owned())),
-    (&["URL.getPort() string"], |_, given| part(given, |url| url.host_and_port().1.to_owned())),
-    (&["URL.getEscapedPath() string"], |_, given| part(given, |url| url.path.clone())),
+    (&["URL.getScheme() string"], |_, args| component(args, |url| url.scheme.clone())),
+    (&["URL.getHost() string"], |_, args| component(args, |url| url.host.clone())),
+    (&["URL.getHostname() string"], |_, args| component(args, |url| url.host_and_port().0.to_owned())),
+    (&["URL.getPort() string"], |_, args| component(args, |url| url.host_and_port().1.to_owned())),
+    (&["URL.getEscapedPath() string"], |_, args| component(args, |url| url.path.clone())),
     (&["URL.getQuery() map(string, list(string))"], query),
 ];
 
@@ -25,7 +25,7 @@ pub(super) const ROWS: &[Row] = &[
 pub(in crate::cel) struct Url {
     text: String,
     scheme: String,
-    /// With its port.
+    /// Includes the port.
     host: String,
     /// Escaped.
     path: String,
@@ -33,19 +33,18 @@ pub(in crate::cel) struct Url {
 }
 
 impl Url {
-    /// Reads a URL, or says why it is none.
-    pub fn read(text: &str) -> Result<Self, String> {
-        Self::parts(text).map_err(|wrong| format!("parse {}: {wrong}", quote(text)))
+    pub fn parse(text: &str) -> Result<Self, String> {
+        Self::parse_components(text).map_err(|error| format!("parse {}: {error}", quote(text)))
     }
 
-    fn parts(text: &str) -> Result<Self, String> {
+    fn parse_components(text: &str) -> Result<Self, String> {
         if text.bytes().any(|byte| byte < b' ' || byte == 0x7f) {
             return Err("net/url: invalid control character in URL".to_owned());
         }
         if text.is_empty() {
             return Err("empty url".to_owned());
         }
-        let (scheme, rest) = scheme(text)?;
+        let (scheme, rest) = split_scheme(text)?;
         let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
         unescape(fragment, false)?;
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -61,28 +60,28 @@ impl Url {
             return Ok(url);
         }
         if !rest.starts_with('/') {
-            // `mailto:somebody` has no path.
+            // An opaque URL such as `mailto:user` has no path.
             return if scheme.is_empty() { Err("invalid URI for request".to_owned()) } else { Ok(url) };
         }
         let mut path = rest;
         if let Some(authority) = rest.strip_prefix("//").filter(|_| !scheme.is_empty() || !rest.starts_with("///")) {
             let end = authority.find('/').unwrap_or(authority.len());
-            let (authority, behind) = authority.split_at(end);
-            path = behind;
-            url.host = host(authority)?;
+            let (authority, remainder) = authority.split_at(end);
+            path = remainder;
+            url.host = parse_host(authority)?;
         }
-        let plain = unescape(path, false)?;
-        url.path = if path.bytes().all(|byte| stays(byte) || b"!'()*[]%".contains(&byte)) {
+        let decoded = unescape(path, false)?;
+        url.path = if path.bytes().all(|byte| is_path_safe(byte) || b"!'()*[]%".contains(&byte)) {
             path.to_owned()
         } else {
-            escape(&plain)
+            escape(&decoded)
         };
         Ok(url)
     }
 
     fn host_and_port(&self) -> (&str, &str) {
-        if let Some((host, behind)) = self.host.strip_prefix('[').and_then(|host| host.split_once(']')) {
-            return (host, behind.strip_prefix(':').unwrap_or(""));
+        if let Some((host, remainder)) = self.host.strip_prefix('[').and_then(|host| host.split_once(']')) {
+            return (host, remainder.strip_prefix(':').unwrap_or(""));
         }
         self.host.split_once(':').unwrap_or((&self.host, ""))
     }
@@ -94,7 +93,7 @@ impl fmt::Display for Url {
     }
 }
 
-fn scheme(text: &str) -> Result<(&str, &str), String> {
+fn split_scheme(text: &str) -> Result<(&str, &str), String> {
     let end = text.find(|c: char| !c.is_ascii_alphanumeric() && !"+-.".contains(c)).unwrap_or(text.len());
     match text.split_at(end) {
         ("", rest) if rest.starts_with(':') => Err("missing protocol scheme".to_owned()),
@@ -105,7 +104,7 @@ fn scheme(text: &str) -> Result<(&str, &str), String> {
     }
 }
 
-fn host(authority: &str) -> Result<String, String> {
+fn parse_host(authority: &str) -> Result<String, String> {
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
     if !user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:~!$&'()*+,;=%@".contains(&byte)) {
         return Err("net/url: invalid userinfo".to_owned());
@@ -119,8 +118,9 @@ fn host(authority: &str) -> Result<String, String> {
     if (!port.is_empty() && !port.starts_with(':')) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(format!("invalid port {} after host", quote(port)));
     }
-    let fine = |byte: u8| byte >= 0x80 || byte.is_ascii_alphanumeric() || b"-_.~!$&'()*+,;=:[]<>\"%".contains(&byte);
-    // Only what is not ASCII may be escaped here.
+    let is_host_char =
+        |byte: u8| byte >= 0x80 || byte.is_ascii_alphanumeric() || b"-_.~!$&'()*+,;=:[]<>\"%".contains(&byte);
+    // Only non-ASCII bytes may be percent-encoded in a host.
     if let Some(escape) = host
         .match_indices('%')
         .filter_map(|(at, _)| host.get(at..at + 3))
@@ -128,21 +128,21 @@ fn host(authority: &str) -> Result<String, String> {
     {
         return Err(format!("invalid URL escape {}", quote(escape)));
     }
-    match host.chars().find(|letter| letter.is_ascii() && !fine(*letter as u8)) {
-        Some(letter) => Err(format!("invalid character {} in host name", quote(&letter.to_string()))),
+    match host.chars().find(|ch| ch.is_ascii() && !is_host_char(*ch as u8)) {
+        Some(ch) => Err(format!("invalid character {} in host name", quote(&ch.to_string()))),
         None => unescape(host, false),
     }
 }
 
-/// Signs that a path has as they are.
-fn stays(byte: u8) -> bool {
+/// Whether a byte may appear unescaped in a path.
+fn is_path_safe(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@".contains(&byte)
 }
 
 fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
-        if stays(byte) {
+        if is_path_safe(byte) {
             out.push(char::from(byte));
         } else {
             let _ = write!(out, "%{byte:02X}");
@@ -151,7 +151,7 @@ fn escape(text: &str) -> String {
     out
 }
 
-fn unescape(text: &str, form: bool) -> Result<String, String> {
+fn unescape(text: &str, is_query: bool) -> Result<String, String> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
@@ -161,42 +161,42 @@ fn unescape(text: &str, form: bool) -> Result<String, String> {
                 let digits = digits.filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
                 let value = digits.and_then(|digits| std::str::from_utf8(digits).ok());
                 let Some(value) = value.and_then(|digits| u8::from_str_radix(digits, 16).ok()) else {
-                    let wrong: String = text.get(at..).unwrap_or("%").chars().take(3).collect();
-                    return Err(format!("invalid URL escape {}", quote(&wrong)));
+                    let invalid: String = text.get(at..).unwrap_or("%").chars().take(3).collect();
+                    return Err(format!("invalid URL escape {}", quote(&invalid)));
                 };
                 out.push(value);
                 bytes.nth(1);
             }
-            b'+' if form => out.push(b' '),
+            b'+' if is_query => out.push(b' '),
             _ => out.push(byte),
         }
     }
     Ok(String::from_utf8_lossy(&out).into_owned())
 }
 
-fn url<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Text(text)] = arguments else { return overload() };
-    work.budget.traverse(text.len())?;
-    match Url::read(text) {
-        Ok(url) => Ok(Value::Foreign(Foreign::Url(Arc::new(url)))),
-        Err(wrong) => failed(format!("URL parse error during conversion from string: {wrong}")),
+fn url<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Text(text)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(text.len())?;
+    match Url::parse(text) {
+        Ok(url) => Ok(Value::Opaque(Opaque::Url(Arc::new(url)))),
+        Err(error) => failed(format!("URL parse error during conversion from string: {error}")),
     }
 }
 
-fn is_url<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Text(text)] = arguments else { return overload() };
-    work.budget.traverse(text.len())?;
-    Ok(Value::Bool(Url::read(text).is_ok()))
+fn is_url<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Text(text)] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(text.len())?;
+    Ok(Value::Bool(Url::parse(text).is_ok()))
 }
 
-fn part<'a>(arguments: &[Value<'a>], pick: fn(&Url) -> String) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Url(url))] = arguments else { return overload() };
+fn component<'a>(arguments: &[Value<'a>], pick: fn(&Url) -> String) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Url(url))] = arguments else { return no_such_overload() };
     Ok(Value::text(pick(url)))
 }
 
-fn query<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
-    let [Value::Foreign(Foreign::Url(url))] = arguments else { return overload() };
-    work.budget.traverse(url.query.len().saturating_mul(10))?;
+fn query<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
+    let [Value::Opaque(Opaque::Url(url))] = arguments else { return no_such_overload() };
+    evaluator.budget.spend_bytes(url.query.len().saturating_mul(10))?;
     let mut out: BTreeMap<String, Vec<Value<'a>>> = BTreeMap::new();
     for pair in url.query.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));

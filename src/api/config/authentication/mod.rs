@@ -1,9 +1,9 @@
-//! Who may sign in besides those with a certificate or a service account's token, in the words of upstream's
-//! AuthenticationConfiguration: people bring the file that they have.
+//! Authentication methods besides client certificates and service account tokens. Uses upstream's
+//! AuthenticationConfiguration format, so existing files work unchanged.
 
-mod problems;
 #[cfg(test)]
 mod tests;
+mod validation;
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -18,120 +18,111 @@ pub struct AuthenticationConfig {
     /// `AuthenticationConfiguration`, or left out.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub kind: String,
-    /// Issuers whose tokens are believed.
+    /// Trusted JWT (OIDC) issuers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub jwt: Vec<JwtAuthenticator>,
-    /// Requests that show nothing of their sender; all of them are `system:anonymous` when absent.
+    /// Requests without credentials. If unset, all of them are `system:anonymous`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub anonymous: Option<AnonymousConfig>,
-    /// A file of tokens, in the form of upstream's `--token-auth-file`: token, user, uid and, in quotes, groups.
+    /// A static token file in the format of upstream's `--token-auth-file`: token, user, UID and quoted groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
 }
 
-/// Who those are that say nothing of themselves.
+/// Handling of requests without credentials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AnonymousConfig {
-    /// They are `system:anonymous`; otherwise they are refused.
+    /// Treat them as `system:anonymous` instead of rejecting them.
     pub enabled: bool,
-    /// Only for these paths; for all when there are none.
+    /// Restricts anonymous access to these paths. Empty allows all paths.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<AnonymousCondition>,
 }
 
-/// One path.
+/// A path that allows anonymous access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AnonymousCondition {
-    /// The whole path, such as `/livez`.
+    /// An exact path, such as `/livez`.
     pub path: String,
 }
 
-/// An issuer of tokens, and whom they prove.
+/// A JWT issuer, and how its tokens map to users.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct JwtAuthenticator {
-    /// Who signs them.
     pub issuer: TokenIssuer,
-    /// What a token must say.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claim_validation_rules: Vec<ClaimRule>,
-    /// Whom it proves.
     pub claim_mappings: ClaimMappings,
-    /// What must be true of that user.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub user_validation_rules: Vec<UserRule>,
 }
 
-/// Who signs tokens.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TokenIssuer {
-    /// What tokens have as `iss`. Its keys are found by what it serves below `/.well-known/openid-configuration`.
+    /// The tokens' `iss` claim. Signing keys are discovered through `/.well-known/openid-configuration` below this URL.
     pub url: String,
-    /// Where that document is instead.
+    /// Overrides the URL of the discovery document.
     #[serde(default, rename = "discoveryURL", skip_serializing_if = "Option::is_none")]
     pub discovery_url: Option<String>,
-    /// Authorities that vouch for the issuer's server (PEM); those of the system when empty.
+    /// CA certificates for the issuer's server (PEM). If empty, the system's are used.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub certificate_authority: String,
-    /// For whom a token must be: one of these.
+    /// A token's audience must include one of these.
     pub audiences: Vec<String>,
-    /// `MatchAny`, which must be said where there are several audiences.
+    /// Must be `MatchAny` if there are several audiences.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub audience_match_policy: String,
-    /// Which way upstream's servers go to the issuer. There is only one here.
+    /// Upstream's egress selector. Not supported: must be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub egress_selector_type: String,
 }
 
-/// What a token must say: a claim with a value, or an expression that is true.
+/// A requirement on a token: a claim with a given value, or an expression that must be true.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct ClaimRule {
-    /// The claim's name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub claim: String,
-    /// Its value.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub required_value: String,
-    /// In CEL, over `claims`.
+    /// A CEL expression over `claims`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expression: String,
-    /// What is logged when it is not true.
+    /// Logged if the expression is false.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
 
-/// Whom a token proves.
+/// Maps a token's claims to user attributes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ClaimMappings {
-    /// The name.
     pub username: PrefixedClaim,
-    /// Groups: a text or a list of them.
+    /// A string or a list of strings.
     #[serde(default)]
     pub groups: PrefixedClaim,
-    /// What tells users apart that had the same name one after the other.
+    /// Distinguishes users who held the same name at different times.
     #[serde(default)]
     pub uid: Claim,
-    /// What else is known of them.
+    /// Extra user attributes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra: Vec<ExtraMapping>,
 }
 
-/// A claim with something put before it, or an expression.
+/// A claim with a prefix, or an expression.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct PrefixedClaim {
-    /// The claim's name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub claim: String,
-    /// What is put before its value; said with each claim, if only to say nothing.
+    /// Prepended to the claim's value. Required with `claim`, but may be empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// In CEL, over `claims`.
+    /// A CEL expression over `claims`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expression: String,
 }
@@ -140,31 +131,30 @@ pub struct PrefixedClaim {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Claim {
-    /// The claim's name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub claim: String,
-    /// In CEL, over `claims`.
+    /// A CEL expression over `claims`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expression: String,
 }
 
-/// Something else that is known of a user.
+/// An extra user attribute.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ExtraMapping {
-    /// What it is called: a domain, a slash and a name.
+    /// A domain-prefixed path.
     pub key: String,
-    /// In CEL, over `claims`: a text or a list of them.
+    /// A CEL expression over `claims` that yields a string or a list of strings.
     pub value_expression: String,
 }
 
-/// What must be true of a user.
+/// A requirement on the mapped user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct UserRule {
-    /// In CEL, over `user`.
+    /// A CEL expression over `user`.
     pub expression: String,
-    /// What is logged when it is not true.
+    /// Logged if the expression is false.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
 }

@@ -2,10 +2,10 @@
 
 use super::AuthenticationConfig;
 
-const OWN: &str = "https://kubernetes.default.svc.cluster.local";
+const SERVICE_ACCOUNT_ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
-/// As upstream's documentation shows it.
-const FILE: &str = r#"
+/// The example from upstream's documentation.
+const UPSTREAM_EXAMPLE: &str = r#"
 apiVersion: apiserver.config.k8s.io/v1
 kind: AuthenticationConfiguration
 jwt:
@@ -41,26 +41,26 @@ anonymous:
   - path: /livez
 "#;
 
-fn problems(text: &str) -> Vec<String> {
-    serde_yaml::from_str::<AuthenticationConfig>(text).unwrap().problems(OWN)
+fn validate(text: &str) -> Vec<String> {
+    serde_yaml::from_str::<AuthenticationConfig>(text).unwrap().validate(SERVICE_ACCOUNT_ISSUER)
 }
 
 #[test]
-fn the_file_that_people_have_is_taken_as_it_is() {
-    let config: AuthenticationConfig = serde_yaml::from_str(FILE).unwrap();
-    assert_eq!(config.problems(OWN), Vec::<String>::new());
-    let written = serde_yaml::to_string(&config).unwrap();
-    assert_eq!(serde_yaml::from_str::<AuthenticationConfig>(&written).unwrap(), config);
-    assert_eq!(problems("{}"), Vec::<String>::new());
+fn accepts_upstream_example() {
+    let config: AuthenticationConfig = serde_yaml::from_str(UPSTREAM_EXAMPLE).unwrap();
+    assert_eq!(config.validate(SERVICE_ACCOUNT_ISSUER), Vec::<String>::new());
+    let serialized = serde_yaml::to_string(&config).unwrap();
+    assert_eq!(serde_yaml::from_str::<AuthenticationConfig>(&serialized).unwrap(), config);
+    assert_eq!(validate("{}"), Vec::<String>::new());
 }
 
 #[test]
-fn what_upstream_refuses_is_named_by_its_field() {
+fn validation_errors_name_their_field() {
     let changed = |from: &str, to: &str| {
-        assert!(FILE.contains(from), "{from}");
-        problems(&FILE.replace(from, to))
+        assert!(UPSTREAM_EXAMPLE.contains(from), "{from}");
+        validate(&UPSTREAM_EXAMPLE.replace(from, to))
     };
-    for (from, to, says) in [
+    for (from, to, expected) in [
         ("apiserver.config.k8s.io/v1", "audit.k8s.io/v1", "apiVersion: \"audit.k8s.io/v1\""),
         (
             "url: https://example.com",
@@ -68,12 +68,16 @@ fn what_upstream_refuses_is_named_by_its_field() {
             "jwt[0].issuer.url: \"http://example.com\": URL scheme must",
         ),
         ("url: https://example.com", "url: https://example.com?a=b", "must not contain a query"),
-        ("url: https://example.com", &format!("url: {OWN}"), "this cluster's own service accounts"),
+        ("url: https://example.com", &format!("url: {SERVICE_ACCOUNT_ISSUER}"), "this cluster's own service accounts"),
         ("url: https://example.com", "url: ''", "jwt[0].issuer.url: is required"),
         ("[my-app, my-other-app]", "[]", "jwt[0].issuer.audiences: at least one"),
-        ("[my-app, my-other-app]", "[a, a]", "audiences[1]: \"a\" is there twice"),
+        ("[my-app, my-other-app]", "[a, a]", "audiences[1]: duplicate value \"a\""),
         ("    audienceMatchPolicy: MatchAny\n", "", "must be MatchAny for multiple audiences"),
-        ("audienceMatchPolicy: MatchAny", "certificateAuthority: x", "jwt[0].issuer.certificateAuthority: holds no"),
+        (
+            "audienceMatchPolicy: MatchAny",
+            "certificateAuthority: x",
+            "jwt[0].issuer.certificateAuthority: does not contain",
+        ),
         (
             "requiredValue: example.com",
             "expression: 'true'",
@@ -93,13 +97,13 @@ fn what_upstream_refuses_is_named_by_its_field() {
         ("  enabled: true", "  enabled: false", "anonymous.conditions: enabled should be set to true"),
     ] {
         let found = changed(from, to);
-        assert!(found.iter().any(|problem| problem.contains(says)), "{to}: {found:?}");
+        assert!(found.iter().any(|problem| problem.contains(expected)), "{to}: {found:?}");
         assert!(found.iter().all(|problem| problem.starts_with("authentication.")), "{found:?}");
     }
-    let email = FILE.replace("'claims.username + \":external-user\"'", "claims.email");
+    let email = UPSTREAM_EXAMPLE.replace("'claims.username + \":external-user\"'", "claims.email");
     let verified = email.replace("'claims.hd == \"example.com\"'", "claims.?email_verified.orValue(true) == true");
-    assert_eq!(problems(&verified), Vec::<String>::new());
-    assert_eq!(problems("{tokenFile: tokens.csv}"), ["authentication.tokenFile: tokens.csv must begin with /"]);
+    assert_eq!(validate(&verified), Vec::<String>::new());
+    assert_eq!(validate("{tokenFile: tokens.csv}"), ["authentication.tokenFile: tokens.csv must be an absolute path"]);
     let unknown = serde_yaml::from_str::<AuthenticationConfig>("{jwts: []}").unwrap_err().to_string();
     assert!(unknown.contains("jwts"), "{unknown}");
 }

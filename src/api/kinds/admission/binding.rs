@@ -1,6 +1,7 @@
-//! `ValidatingAdmissionPolicyBinding` and `MutatingAdmissionPolicyBinding`: where a policy holds, and with which parameters.
+//! `ValidatingAdmissionPolicyBinding` and `MutatingAdmissionPolicyBinding`: the resources that a policy applies to, and
+//! its parameters.
 
-use super::{info, reserved, rules};
+use super::{info, rules, validate_not_reserved};
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo};
@@ -14,10 +15,8 @@ use k8s_openapi::api::admissionregistration::v1 as admission;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-/// Where a policy may refuse requests.
 pub struct ValidatingAdmissionPolicyBinding;
 
-/// Where a policy may change what requests bring.
 pub struct MutatingAdmissionPolicyBinding;
 
 const COLUMNS: &[Column] = &[
@@ -35,14 +34,14 @@ fn default(object: &mut Value) {
 
 fn cells(object: &Value, now: &str) -> Vec<Value> {
     let param = object.at("spec.paramRef");
-    let shown = match (param.text("namespace"), param.text("name")) {
-        (_, "") if param.has("selector") => Selector::shown(param.at("selector")),
+    let reference = match (param.text("namespace"), param.text("name")) {
+        (_, "") if param.has("selector") => Selector::format_json(param.at("selector")),
         (_, "") => "<unset>".to_owned(),
-        // Whether it lives in a namespace is not to be seen from here.
+        // The binding does not say whether the parameter kind is namespaced.
         ("", name) => format!("*/{name}"),
         (namespace, name) => format!("{namespace}/{name}"),
     };
-    vec![columns::name(object), object.text("spec.policyName").into(), shown.into(), columns::age(object, now)]
+    vec![columns::name(object), object.text("spec.policyName").into(), reference.into(), columns::age(object, now)]
 }
 
 impl Kind for ValidatingAdmissionPolicyBinding {
@@ -63,10 +62,10 @@ impl Kind for ValidatingAdmissionPolicyBinding {
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
         let spec = &object.spec;
-        let mut causes = reserved(&object.metadata);
+        let mut causes = validate_not_reserved(&object.metadata);
         causes.extend(subdomain("spec.policyName", &spec.policy_name));
-        causes.extend(bound(&spec.param_ref, &spec.match_resources));
-        causes.extend(actions(&spec.validation_actions));
+        causes.extend(validate_binding(&spec.param_ref, &spec.match_resources));
+        causes.extend(validate_actions(&spec.validation_actions));
         causes
     }
 
@@ -93,11 +92,11 @@ impl Kind for MutatingAdmissionPolicyBinding {
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
         let spec = object.spec.clone().unwrap_or_default();
-        let mut causes = reserved(&object.metadata);
+        let mut causes = validate_not_reserved(&object.metadata);
         causes.extend(subdomain("spec.policyName", text_of(&spec.policy_name)));
-        causes.extend(bound(&spec.param_ref, &spec.match_resources));
+        causes.extend(validate_binding(&spec.param_ref, &spec.match_resources));
         let resources = spec.match_resources.iter();
-        causes.extend(resources.flat_map(|found| rules::no_deletes(found, "spec.matchResources")));
+        causes.extend(resources.flat_map(|found| rules::forbid_delete(found, "spec.matchResources")));
         causes
     }
 
@@ -106,13 +105,13 @@ impl Kind for MutatingAdmissionPolicyBinding {
     }
 }
 
-fn bound(param: &Option<admission::ParamRef>, resources: &Option<admission::MatchResources>) -> Vec<Cause> {
-    let mut causes: Vec<Cause> = param.iter().flat_map(|param| param_ref(param, "spec.paramRef")).collect();
-    causes.extend(resources.iter().flat_map(|found| rules::resources(found, "spec.matchResources")));
+fn validate_binding(param: &Option<admission::ParamRef>, resources: &Option<admission::MatchResources>) -> Vec<Cause> {
+    let mut causes: Vec<Cause> = param.iter().flat_map(|param| validate_param_ref(param, "spec.paramRef")).collect();
+    causes.extend(resources.iter().flat_map(|found| rules::validate_match_resources(found, "spec.matchResources")));
     causes
 }
 
-fn param_ref(param: &admission::ParamRef, path: &str) -> Vec<Cause> {
+fn validate_param_ref(param: &admission::ParamRef, path: &str) -> Vec<Cause> {
     let name = text_of(&param.name);
     let mut causes = invalid_each(&format!("{path}.name"), name, format::path_segment(name));
     if let Some(selector) = &param.selector {
@@ -130,7 +129,7 @@ fn param_ref(param: &admission::ParamRef, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn actions(actions: &[String]) -> Vec<Cause> {
+fn validate_actions(actions: &[String]) -> Vec<Cause> {
     let path = "spec.validationActions";
     if actions.is_empty() {
         return vec![Cause::required(path, "at least one validation action is required")];

@@ -1,4 +1,4 @@
-//! `admissionregistration.k8s.io/v1`: who is asked before a request changes something.
+//! `admissionregistration.k8s.io/v1`: admission webhook configurations, policies and bindings.
 
 mod binding;
 mod policy;
@@ -17,12 +17,11 @@ use crate::value::At;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-/// What happens when nobody can be asked.
 const FAILURE_POLICIES: &[&str] = &["Fail", "Ignore"];
 const MATCH_POLICIES: &[&str] = &["Equivalent", "Exact"];
 const REINVOCATION_POLICIES: &[&str] = &["IfNeeded", "Never"];
-/// Names for what a master reads from files.
-const STATIC: &str = ".static.k8s.io";
+/// Name suffix reserved for configurations that a master loads from files.
+const STATIC_SUFFIX: &str = ".static.k8s.io";
 
 const fn info(
     kind: &'static str,
@@ -44,20 +43,20 @@ const fn info(
     }
 }
 
-/// A name that is kept for something else.
-fn reserved(metadata: &ObjectMeta) -> Vec<Cause> {
+/// Rejects names with the reserved suffix.
+fn validate_not_reserved(metadata: &ObjectMeta) -> Vec<Cause> {
     let name = metadata.name.as_deref().unwrap_or("");
-    if !name.ends_with(STATIC) {
+    if !name.ends_with(STATIC_SUFFIX) {
         return Vec::new();
     }
     let detail = format!(
-        "names ending with \"{STATIC}\" are reserved for static manifest-based configurations and cannot be managed via the API"
+        "names ending with \"{STATIC_SUFFIX}\" are reserved for static manifest-based configurations and cannot be managed via the API"
     );
     vec![Cause::invalid("metadata.name", name, detail)]
 }
 
-/// `GROUP/VERSION/KIND` of a policy's parameters.
-fn param_kind(object: &Value) -> Value {
+/// Formats a policy's `paramKind` as `GROUP/VERSION/KIND`.
+fn param_kind_cell(object: &Value) -> Value {
     let kind = object.at("spec.paramKind");
     if kind.is_null() {
         return "<unset>".into();

@@ -1,6 +1,6 @@
 //! `ValidatingAdmissionPolicy` and `MutatingAdmissionPolicy`.
 
-use super::{FAILURE_POLICIES, REINVOCATION_POLICIES, info, param_kind, reserved, rules};
+use super::{FAILURE_POLICIES, REINVOCATION_POLICIES, info, param_kind_cell, rules, validate_not_reserved};
 use crate::cause::invalid_each;
 use crate::cel::Environment;
 use crate::format;
@@ -14,20 +14,20 @@ use k8s_openapi::api::admissionregistration::v1 as admission;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-/// Expressions that may refuse a request.
+/// CEL expressions that can reject a request.
 pub struct ValidatingAdmissionPolicy;
 
-/// Expressions that may change what a request brings.
+/// CEL expressions that can mutate the object of a request.
 pub struct MutatingAdmissionPolicy;
 
 const PARAM_KIND: Column =
     text("ParamKind", "ParamKind specifies the kind of resources used to parameterize this policy");
-const ANNOTATIONS_MOST: usize = 20;
-const ANNOTATION_MOST: usize = 5 * 1024;
+const MAX_AUDIT_ANNOTATIONS: usize = 20;
+const MAX_VALUE_EXPRESSION_LEN: usize = 5 * 1024;
 const REASONS: &[&str] = &["Forbidden", "Invalid", "RequestEntityTooLarge"];
 
-/// Words that name nothing in an expression.
-const RESERVED: &[&str] = &[
+/// CEL keywords, which cannot be identifiers.
+const CEL_RESERVED_WORDS: &[&str] = &[
     "as",
     "break",
     "const",
@@ -74,7 +74,7 @@ impl Kind for ValidatingAdmissionPolicy {
         AGE,
     ];
 
-    const STATUS_KEEPS: &'static [&'static str] = ALL_BUT_STATUS;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = ALL_BUT_STATUS;
     const UNCONDITIONAL_UPDATE: bool = false;
 
     fn default(object: &mut Value) {
@@ -87,26 +87,30 @@ impl Kind for ValidatingAdmissionPolicy {
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = reserved(&object.metadata);
+        let mut causes = validate_not_reserved(&object.metadata);
         let name = object.metadata.name.as_deref().unwrap_or("");
         let spec = object.spec.clone().unwrap_or_default();
         causes.extend(supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES));
-        causes.extend(asked(&spec.param_kind, &spec.match_constraints));
-        let params = spec.param_kind.is_some();
-        causes.extend(rules::conditions(spec.match_conditions.as_deref(), "spec.matchConditions", params));
-        let mut environment = Environment::for_admission(params, true);
-        causes.extend(variables(&mut environment, spec.variables.as_deref()));
-        let mut messages = Environment::for_admission(params, false);
-        variables(&mut messages, spec.variables.as_deref());
-        causes.extend(validations(&spec, &environment, &messages));
-        causes.extend(annotations(spec.audit_annotations.as_deref(), name, &environment));
-        causes.extend(object.status.iter().flat_map(status));
+        causes.extend(validate_params_and_constraints(&spec.param_kind, &spec.match_constraints));
+        let has_params = spec.param_kind.is_some();
+        causes.extend(rules::validate_match_conditions(
+            spec.match_conditions.as_deref(),
+            "spec.matchConditions",
+            has_params,
+        ));
+        let mut environment = Environment::for_admission(has_params, true);
+        causes.extend(define_variables(&mut environment, spec.variables.as_deref()));
+        let mut message_environment = Environment::for_admission(has_params, false);
+        define_variables(&mut message_environment, spec.variables.as_deref());
+        causes.extend(validate_validations(&spec, &environment, &message_environment));
+        causes.extend(validate_audit_annotations(spec.audit_annotations.as_deref(), name, &environment));
+        causes.extend(object.status.iter().flat_map(validate_status));
         causes
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         let count = object.list("spec.validations").len();
-        vec![columns::name(object), count.into(), param_kind(object), columns::age(object, now)]
+        vec![columns::name(object), count.into(), param_kind_cell(object), columns::age(object, now)]
     }
 }
 
@@ -129,22 +133,26 @@ impl Kind for MutatingAdmissionPolicy {
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = reserved(&object.metadata);
+        let mut causes = validate_not_reserved(&object.metadata);
         let spec = object.spec.clone().unwrap_or_default();
         causes.extend(supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES));
-        causes.extend(asked(&spec.param_kind, &spec.match_constraints));
+        causes.extend(validate_params_and_constraints(&spec.param_kind, &spec.match_constraints));
         let constraints = spec.match_constraints.iter();
-        causes.extend(constraints.flat_map(|found| rules::no_deletes(found, "spec.matchConstraints")));
-        let params = spec.param_kind.is_some();
-        causes.extend(rules::conditions(spec.match_conditions.as_deref(), "spec.matchConditions", params));
-        let mut environment = Environment::for_admission(params, true).with_mutations();
-        causes.extend(variables(&mut environment, spec.variables.as_deref()));
+        causes.extend(constraints.flat_map(|found| rules::forbid_delete(found, "spec.matchConstraints")));
+        let has_params = spec.param_kind.is_some();
+        causes.extend(rules::validate_match_conditions(
+            spec.match_conditions.as_deref(),
+            "spec.matchConditions",
+            has_params,
+        ));
+        let mut environment = Environment::for_admission(has_params, true).with_mutations();
+        causes.extend(define_variables(&mut environment, spec.variables.as_deref()));
         let mutations = spec.mutations.as_deref().unwrap_or_default();
         if mutations.is_empty() {
             causes.push(Cause::required("spec.mutations", "mutations must contain at least one item"));
         }
         for (index, found) in mutations.iter().enumerate() {
-            causes.extend(mutation(found, &format!("spec.mutations[{index}]"), &environment));
+            causes.extend(validate_mutation(found, &format!("spec.mutations[{index}]"), &environment));
         }
         causes.extend(one_of("spec.reinvocationPolicy", &spec.reinvocation_policy, REINVOCATION_POLICIES));
         causes
@@ -152,19 +160,22 @@ impl Kind for MutatingAdmissionPolicy {
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         let count = object.list("spec.mutations").len();
-        vec![columns::name(object), count.into(), param_kind(object), columns::age(object, now)]
+        vec![columns::name(object), count.into(), param_kind_cell(object), columns::age(object, now)]
     }
 }
 
-/// What is asked about, and with which parameters.
-fn asked(kind: &Option<admission::ParamKind>, resources: &Option<admission::MatchResources>) -> Vec<Cause> {
+/// Validates `paramKind` and `matchConstraints`.
+fn validate_params_and_constraints(
+    kind: &Option<admission::ParamKind>,
+    resources: &Option<admission::MatchResources>,
+) -> Vec<Cause> {
     let mut causes: Vec<Cause> = kind.iter().flat_map(|kind| validate_param_kind(kind, "spec.paramKind")).collect();
     let path = "spec.matchConstraints";
     let Some(resources) = resources else {
         causes.push(Cause::required(path, ""));
         return causes;
     };
-    causes.extend(rules::resources(resources, path));
+    causes.extend(rules::validate_match_resources(resources, path));
     if resources.resource_rules.as_ref().is_none_or(Vec::is_empty) {
         causes.push(Cause::required(format!("{path}.resourceRules"), ""));
     }
@@ -173,30 +184,30 @@ fn asked(kind: &Option<admission::ParamKind>, resources: &Option<admission::Matc
 
 fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let (version, at) = (text_of(&kind.api_version), format!("{path}.apiVersion"));
-    let (group, short) = version.split_once('/').unwrap_or(("", version));
-    if version.is_empty() {
+    let (api_version, at) = (text_of(&kind.api_version), format!("{path}.apiVersion"));
+    let (group, version_name) = api_version.split_once('/').unwrap_or(("", api_version));
+    if api_version.is_empty() {
         causes.push(Cause::required(&at, ""));
-    } else if short.contains('/') {
-        causes.push(Cause::invalid(&at, version, format!("unexpected GroupVersion string: {version}")));
+    } else if version_name.contains('/') {
+        causes.push(Cause::invalid(&at, api_version, format!("unexpected GroupVersion string: {api_version}")));
     } else {
-        let wrong = if group.is_empty() { Vec::new() } else { format::dns_subdomain(group) };
-        if !wrong.is_empty() {
-            causes.push(Cause::invalid(&at, group, wrong.join(",")));
+        let errors = if group.is_empty() { Vec::new() } else { format::dns_subdomain(group) };
+        if !errors.is_empty() {
+            causes.push(Cause::invalid(&at, group, errors.join(",")));
         }
-        let wrong = format::dns_1035_label(short);
-        if short.is_empty() {
-            causes.push(Cause::invalid(&at, version, "version must be specified"));
-        } else if !wrong.is_empty() {
-            causes.push(Cause::invalid(&at, short, wrong.join(",")));
+        let errors = format::dns_1035_label(version_name);
+        if version_name.is_empty() {
+            causes.push(Cause::invalid(&at, api_version, "version must be specified"));
+        } else if !errors.is_empty() {
+            causes.push(Cause::invalid(&at, version_name, errors.join(",")));
         }
     }
     let (name, at) = (text_of(&kind.kind), format!("{path}.kind"));
-    let wrong = format::dns_1035_label(&name.to_lowercase());
+    let errors = format::dns_1035_label(&name.to_lowercase());
     if name.is_empty() {
         causes.push(Cause::required(at, ""));
-    } else if !wrong.is_empty() {
-        let detail = format!("may have mixed case, but should otherwise match: {}", wrong.join(","));
+    } else if !errors.is_empty() {
+        let detail = format!("may have mixed case, but should otherwise match: {}", errors.join(","));
         causes.push(Cause::invalid(at, name, detail));
     }
     causes
@@ -204,11 +215,13 @@ fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
 
 fn is_identifier(name: &str) -> bool {
     let inner = |byte: u8| byte == b'_' || byte.is_ascii_alphanumeric();
-    !name.starts_with(|first: char| first.is_ascii_digit()) && name.bytes().all(inner) && !RESERVED.contains(&name)
+    !name.starts_with(|first: char| first.is_ascii_digit())
+        && name.bytes().all(inner)
+        && !CEL_RESERVED_WORDS.contains(&name)
 }
 
-/// What is wrong with variables; those that are right can be used from now on.
-fn variables(environment: &mut Environment<'_>, variables: Option<&[admission::Variable]>) -> Vec<Cause> {
+/// Validates variables and defines them in `environment` for later expressions.
+fn define_variables(environment: &mut Environment<'_>, variables: Option<&[admission::Variable]>) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, variable) in variables.unwrap_or_default().iter().enumerate() {
         let at = |field: &str| format!("spec.variables[{index}].{field}");
@@ -220,19 +233,19 @@ fn variables(environment: &mut Environment<'_>, variables: Option<&[admission::V
         }
         if variable.expression.trim().is_empty() {
             causes.push(Cause::required(at("expression"), "expression is not specified"));
-        } else if let Err(wrong) = environment.define(&variable.name, &variable.expression) {
-            causes.push(Cause::invalid(at("expression"), variable.expression.as_str(), wrong));
-            // Whoever uses it is not to blame.
+        } else if let Err(error) = environment.define(&variable.name, &variable.expression) {
+            causes.push(Cause::invalid(at("expression"), variable.expression.as_str(), error));
+            // Define a placeholder, so that expressions using the variable are not reported too.
             let _ = environment.define(&variable.name, "dyn(0)");
         }
     }
     causes
 }
 
-fn validations(
+fn validate_validations(
     spec: &admission::ValidatingAdmissionPolicySpec,
     environment: &Environment<'_>,
-    messages: &Environment<'_>,
+    message_environment: &Environment<'_>,
 ) -> Vec<Cause> {
     let validations = spec.validations.as_deref().unwrap_or_default();
     if validations.is_empty() && spec.audit_annotations.as_ref().is_none_or(Vec::is_empty) {
@@ -255,7 +268,7 @@ fn validations(
             } else if field == "message" && value.trim().contains(['\n', '\r']) {
                 causes.push(Cause::invalid(at(field), value, "must not contain line breaks"));
             } else if field == "messageExpression" && !value.is_empty() {
-                causes.extend(expressions::check(messages, value, &["string"], &at(field)));
+                causes.extend(expressions::check(message_environment, value, &["string"], &at(field)));
             }
         }
         causes.extend(supported(&at("reason"), &validation.reason, REASONS));
@@ -263,15 +276,15 @@ fn validations(
     causes
 }
 
-fn annotations(
+fn validate_audit_annotations(
     annotations: Option<&[admission::AuditAnnotation]>,
     name: &str,
     environment: &Environment<'_>,
 ) -> Vec<Cause> {
     let annotations = annotations.unwrap_or_default();
     let mut causes = Vec::new();
-    if annotations.len() > ANNOTATIONS_MOST {
-        let detail = format!("must not have more than {ANNOTATIONS_MOST} auditAnnotations");
+    if annotations.len() > MAX_AUDIT_ANNOTATIONS {
+        let detail = format!("must not have more than {MAX_AUDIT_ANNOTATIONS} auditAnnotations");
         causes.push(Cause::invalid("spec.auditAnnotations", json!(annotations), detail));
     }
     let mut keys = HashSet::new();
@@ -287,12 +300,12 @@ fn annotations(
         let expression = annotation.value_expression.trim();
         if expression.is_empty() {
             causes.push(Cause::required(at("valueExpression"), "valueExpression is not specified"));
-        } else if expression.len() > ANNOTATION_MOST {
-            let detail = format!("must not exceed {ANNOTATION_MOST} bytes in length");
+        } else if expression.len() > MAX_VALUE_EXPRESSION_LEN {
+            let detail = format!("must not exceed {MAX_VALUE_EXPRESSION_LEN} bytes in length");
             causes.push(Cause::required(at("valueExpression"), &detail));
         } else {
-            let results = ["string", "null_type"];
-            causes.extend(expressions::check(environment, expression, &results, &at("valueExpression")));
+            let result_types = ["string", "null_type"];
+            causes.extend(expressions::check(environment, expression, &result_types, &at("valueExpression")));
         }
         if !keys.insert(&annotation.key) {
             causes.push(Cause::duplicate(at("key"), annotation.key.as_str()));
@@ -301,10 +314,10 @@ fn annotations(
     causes
 }
 
-fn status(status: &admission::ValidatingAdmissionPolicyStatus) -> Vec<Cause> {
-    let checking = status.type_checking.iter().flat_map(|checking| checking.expression_warnings.iter().flatten());
+fn validate_status(status: &admission::ValidatingAdmissionPolicyStatus) -> Vec<Cause> {
+    let warnings = status.type_checking.iter().flat_map(|warnings| warnings.expression_warnings.iter().flatten());
     let mut causes = Vec::new();
-    for (index, warning) in checking.enumerate() {
+    for (index, warning) in warnings.enumerate() {
         for (field, value) in [("warning", &warning.warning), ("fieldRef", &warning.field_ref)] {
             if value.trim().is_empty() {
                 let at = format!("status.typeChecking.expressionWarnings[{index}].{field}");
@@ -316,31 +329,31 @@ fn status(status: &admission::ValidatingAdmissionPolicyStatus) -> Vec<Cause> {
     causes
 }
 
-fn mutation(mutation: &admission::Mutation, path: &str, environment: &Environment<'_>) -> Vec<Cause> {
+fn validate_mutation(mutation: &admission::Mutation, path: &str, environment: &Environment<'_>) -> Vec<Cause> {
     let patch = mutation.json_patch.as_ref().map(|patch| &patch.expression);
     let configuration = mutation.apply_configuration.as_ref().map(|configuration| &configuration.expression);
     let patch = ("jsonPatch", patch, "list(JSONPatch)");
     let configuration = ("applyConfiguration", configuration, "Object");
     let kind = mutation.patch_type.as_str();
-    let (meant, other) = match kind {
+    let (selected, other) = match kind {
         "" => return vec![Cause::required(format!("{path}.patchType"), "")],
         "JSONPatch" => (patch, configuration),
         "ApplyConfiguration" => (configuration, patch),
         _ => {
-            let known = ["ApplyConfiguration", "JSONPatch"];
-            return vec![Cause::not_supported(format!("{path}.patchType"), kind, &known)];
+            let supported_values = ["ApplyConfiguration", "JSONPatch"];
+            return vec![Cause::not_supported(format!("{path}.patchType"), kind, &supported_values)];
         }
     };
     let mut causes = Vec::new();
-    let at = format!("{path}.{}", meant.0);
-    match meant.1 {
+    let at = format!("{path}.{}", selected.0);
+    match selected.1 {
         None => causes.push(Cause::required(at, &format!("must be specified when patchType is {kind}"))),
         Some(expression) if text_of(expression).trim().is_empty() => {
             causes.push(Cause::required(format!("{at}.expression"), ""));
         }
         Some(expression) => {
             let text = text_of(expression).trim();
-            causes.extend(expressions::check(environment, text, &[meant.2], &format!("{at}.expression")));
+            causes.extend(expressions::check(environment, text, &[selected.2], &format!("{at}.expression")));
         }
     }
     if other.1.is_some() {

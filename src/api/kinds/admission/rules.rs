@@ -1,4 +1,4 @@
-//! Which requests are meant.
+//! Defaulting and validation of the rules and conditions that match admission requests.
 
 use super::MATCH_POLICIES;
 use crate::cause::invalid_each;
@@ -17,16 +17,16 @@ use std::collections::HashSet;
 
 const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SCOPES: &[&str] = &["*", "Cluster", "Namespaced"];
-const CONDITIONS_MOST: usize = 64;
+const MAX_MATCH_CONDITIONS: usize = 64;
 
-/// Defaults of the rules at a path.
+/// Applies defaults to the rules at `path`.
 pub fn default_rules(object: &mut Value, path: &str) {
     for rule in list_mut(object, path) {
         set_default(rule, "scope", "*");
     }
 }
 
-/// Defaults of `matchConstraints` or `matchResources`.
+/// Applies defaults to `matchConstraints` or `matchResources`.
 pub fn default_resources(object: &mut Value, path: &str) {
     if !object.has(path) {
         return;
@@ -40,11 +40,11 @@ pub fn default_resources(object: &mut Value, path: &str) {
     }
 }
 
-/// What is wrong with `matchConstraints` or `matchResources`.
-pub fn resources(found: &MatchResources, path: &str) -> Vec<Cause> {
-    let mut causes = one_of(&format!("{path}.matchPolicy"), &found.match_policy, MATCH_POLICIES);
+/// Validates `matchConstraints` or `matchResources`.
+pub fn validate_match_resources(resources: &MatchResources, path: &str) -> Vec<Cause> {
+    let mut causes = one_of(&format!("{path}.matchPolicy"), &resources.match_policy, MATCH_POLICIES);
     for (field, selector) in
-        [("namespaceSelector", &found.namespace_selector), ("objectSelector", &found.object_selector)]
+        [("namespaceSelector", &resources.namespace_selector), ("objectSelector", &resources.object_selector)]
     {
         let at = format!("{path}.{field}");
         match selector {
@@ -53,27 +53,27 @@ pub fn resources(found: &MatchResources, path: &str) -> Vec<Cause> {
         }
     }
     for (field, rules) in
-        [("resourceRules", &found.resource_rules), ("excludeResourceRules", &found.exclude_resource_rules)]
+        [("resourceRules", &resources.resource_rules), ("excludeResourceRules", &resources.exclude_resource_rules)]
     {
         for (index, named) in rules.iter().flatten().enumerate() {
-            causes.extend(named_rule(named, &format!("{path}.{field}[{index}]")));
+            causes.extend(validate_named_rule(named, &format!("{path}.{field}[{index}]")));
         }
     }
     causes
 }
 
-/// Policies cannot change an object that is being deleted.
-pub fn no_deletes(found: &MatchResources, path: &str) -> Vec<Cause> {
-    let rules = found.resource_rules.iter().flatten();
+/// Rejects the `DELETE` operation: a policy cannot mutate an object that is being deleted.
+pub fn forbid_delete(resources: &MatchResources, path: &str) -> Vec<Cause> {
+    let rules = resources.resource_rules.iter().flatten();
     let operations = rules.flat_map(|rule| rule.operations.iter().flatten());
-    let known: Vec<&str> = OPERATIONS.iter().copied().filter(|operation| *operation != "DELETE").collect();
+    let supported_values: Vec<&str> = OPERATIONS.iter().copied().filter(|operation| *operation != "DELETE").collect();
     operations
-        .filter(|operation| !known.contains(&operation.as_str()))
-        .map(|operation| Cause::not_supported(format!("{path}.resourceRules.operations"), operation, &known))
+        .filter(|operation| !supported_values.contains(&operation.as_str()))
+        .map(|operation| Cause::not_supported(format!("{path}.resourceRules.operations"), operation, &supported_values))
         .collect()
 }
 
-fn named_rule(named: &NamedRuleWithOperations, path: &str) -> Vec<Cause> {
+fn validate_named_rule(named: &NamedRuleWithOperations, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut names = HashSet::new();
     for (index, name) in named.resource_names.iter().flatten().enumerate() {
@@ -90,19 +90,19 @@ fn named_rule(named: &NamedRuleWithOperations, path: &str) -> Vec<Cause> {
         resources: named.resources.clone(),
         scope: named.scope.clone(),
     };
-    causes.extend(self::rule(&rule, path));
+    causes.extend(self::validate_rule(&rule, path));
     causes
 }
 
-fn alone(values: &[String], path: &str, others: &str) -> Vec<Cause> {
+fn validate_wildcard(values: &[String], path: &str, others: &str) -> Vec<Cause> {
     if values.len() < 2 || !values.iter().any(|value| value == "*") {
         return Vec::new();
     }
     vec![Cause::invalid(path, json!(values), format!("if '*' is present, must not specify other {others}"))]
 }
 
-/// What is wrong with a rule of a webhook or of a policy.
-pub fn rule(rule: &RuleWithOperations, path: &str) -> Vec<Cause> {
+/// Validates a rule of a webhook or policy.
+pub fn validate_rule(rule: &RuleWithOperations, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (field, values, others) in [
         ("operations", &rule.operations, "operations"),
@@ -113,7 +113,7 @@ pub fn rule(rule: &RuleWithOperations, path: &str) -> Vec<Cause> {
         if values.is_empty() {
             causes.push(Cause::required(&at, ""));
         }
-        causes.extend(alone(values, &at, others));
+        causes.extend(validate_wildcard(values, &at, others));
         for (index, value) in values.iter().enumerate() {
             let at = format!("{at}[{index}]");
             match field {
@@ -125,47 +125,48 @@ pub fn rule(rule: &RuleWithOperations, path: &str) -> Vec<Cause> {
             }
         }
     }
-    causes.extend(names(rule.resources.as_deref().unwrap_or_default(), &format!("{path}.resources")));
+    causes.extend(validate_resources(rule.resources.as_deref().unwrap_or_default(), &format!("{path}.resources")));
     causes.extend(supported(&format!("{path}.scope"), &rule.scope, SCOPES));
     causes
 }
 
-/// Resources and their parts, of which none may be named twice, be it by a `*`.
-fn names(resources: &[String], path: &str) -> Vec<Cause> {
+/// Validates resources and subresources, which must not overlap with a wildcard entry.
+fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     if resources.is_empty() {
         causes.push(Cause::required(path, ""));
     }
-    let (mut whole, mut everywhere) = (HashSet::new(), HashSet::new());
+    let (mut all_subresources, mut all_resources) = (HashSet::new(), HashSet::new());
     for (index, name) in resources.iter().enumerate() {
         let at = format!("{path}[{index}]");
         if name.is_empty() {
             causes.push(Cause::required(at, ""));
             continue;
         }
-        let Some((resource, part)) = name.split_once('/') else {
+        let Some((resource, subresource)) = name.split_once('/') else {
             continue;
         };
-        for (covered, by) in
-            [(whole.contains(resource), format!("{resource}/*")), (everywhere.contains(part), format!("*/{part}"))]
-        {
+        for (covered, wildcard) in [
+            (all_subresources.contains(resource), format!("{resource}/*")),
+            (all_resources.contains(subresource), format!("*/{subresource}")),
+        ] {
             if covered {
-                let detail = format!("if '{by}' is present, must not specify {name}");
+                let detail = format!("if '{wildcard}' is present, must not specify {name}");
                 causes.push(Cause::invalid(&at, name.as_str(), detail));
             }
         }
-        if part == "*" {
-            whole.insert(resource);
+        if subresource == "*" {
+            all_subresources.insert(resource);
         }
         if resource == "*" {
-            everywhere.insert(part);
+            all_resources.insert(subresource);
         }
     }
     let has = |text: &str| resources.iter().any(|name| name == text);
     if resources.len() > 1 && has("*/*") {
         causes.push(Cause::invalid(path, json!(resources), "if '*/*' is present, must not specify other resources"));
     }
-    // Upstream judges by the last one, and takes `*` behind the others.
+    // Upstream checks only the last entry, and so accepts `*` after other resources.
     let last = resources.iter().rfind(|name| !name.is_empty() && !name.contains('/'));
     if has("*") && last.is_some_and(|name| name != "*") {
         let detail = "if '*' is present, must not specify other resources without subresources";
@@ -174,22 +175,22 @@ fn names(resources: &[String], path: &str) -> Vec<Cause> {
     causes
 }
 
-/// What is wrong with `matchConditions`, which may use `params` where there are some.
-pub fn conditions(found: Option<&[MatchCondition]>, path: &str, params: bool) -> Vec<Cause> {
-    let environment = Environment::for_admission(params, true);
-    let found = found.unwrap_or_default();
+/// Validates `matchConditions`. They may use `has_params` if `has_params` is set.
+pub fn validate_match_conditions(conditions: Option<&[MatchCondition]>, path: &str, has_params: bool) -> Vec<Cause> {
+    let environment = Environment::for_admission(has_params, true);
+    let conditions = conditions.unwrap_or_default();
     let mut causes = Vec::new();
-    if found.len() > CONDITIONS_MOST {
-        causes.push(Cause::too_many(path, found.len(), CONDITIONS_MOST));
+    if conditions.len() > MAX_MATCH_CONDITIONS {
+        causes.push(Cause::too_many(path, conditions.len(), MAX_MATCH_CONDITIONS));
     }
     let mut names = HashSet::new();
-    for (index, condition) in found.iter().enumerate() {
+    for (index, condition) in conditions.iter().enumerate() {
         let at = format!("{path}[{index}]");
-        let (text, of) = (condition.expression.trim(), format!("{at}.expression"));
+        let (text, expression_path) = (condition.expression.trim(), format!("{at}.expression"));
         if text.is_empty() {
-            causes.push(Cause::required(of, ""));
+            causes.push(Cause::required(expression_path, ""));
         } else {
-            causes.extend(expressions::check(&environment, text, &["bool"], &of));
+            causes.extend(expressions::check(&environment, text, &["bool"], &expression_path));
         }
         let (name, at) = (condition.name.as_str(), format!("{at}.name"));
         if name.is_empty() {

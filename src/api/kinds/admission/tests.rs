@@ -1,7 +1,7 @@
-//! Defaults and messages, as the API server of Kubernetes has them.
+//! Checks that defaults and validation messages match kube-apiserver's.
 #![allow(clippy::unwrap_used)]
 
-use crate::kinds::strategy_tests::{create, refused, update, yaml};
+use crate::kinds::strategy_tests::{assert_rejected, create, update, yaml};
 use crate::value::{At, set};
 use serde_json::json;
 
@@ -27,10 +27,10 @@ spec:
 ";
 
 #[test]
-fn webhooks_get_upstreams_defaults_and_count_their_changes() {
-    let made = create(&yaml(HOOKS)).unwrap();
+fn webhooks_get_upstream_defaults_and_bump_generation() {
+    let created = create(&yaml(HOOKS)).unwrap();
     assert_eq!(
-        made["webhooks"][0],
+        created["webhooks"][0],
         json!({
             "name": "pods.hooks.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
             "clientConfig": { "service": { "name": "hook", "namespace": "default", "port": 443 } },
@@ -41,14 +41,14 @@ fn webhooks_get_upstreams_defaults_and_count_their_changes() {
             "timeoutSeconds": 10, "reinvocationPolicy": "Never",
         })
     );
-    let mut changed = made.clone();
+    let mut changed = created.clone();
     changed["webhooks"][0]["timeoutSeconds"] = 5.into();
-    assert_eq!(update(&changed, &made, None).unwrap().int("metadata.generation"), Some(2));
+    assert_eq!(update(&changed, &created, None).unwrap().int("metadata.generation"), Some(2));
 }
 
 #[test]
-fn webhooks_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_webhooks_get_upstream_errors() {
+    assert_rejected(
         "
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -93,10 +93,10 @@ webhooks:
 }
 
 #[test]
-fn a_policy_gets_upstreams_defaults() {
-    let made = create(&yaml(POLICY)).unwrap();
+fn policy_gets_upstream_defaults() {
+    let created = create(&yaml(POLICY)).unwrap();
     assert_eq!(
-        made["spec"],
+        created["spec"],
         json!({
             "failurePolicy": "Fail",
             "matchConstraints": {
@@ -109,12 +109,12 @@ fn a_policy_gets_upstreams_defaults() {
             "validations": [{ "expression": "object.spec.replicas <= 5" }],
         })
     );
-    assert_eq!((&made["status"], made.int("metadata.generation")), (&json!({}), Some(1)));
+    assert_eq!((&created["status"], created.int("metadata.generation")), (&json!({}), Some(1)));
 }
 
 #[test]
-fn policies_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_policies_get_upstream_errors() {
+    assert_rejected(
         "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: p}, spec: {paramKind: {apiVersion: a/b/c}}}",
         &[
             "spec.paramKind.apiVersion: Invalid value: \"a/b/c\": unexpected GroupVersion string: a/b/c",
@@ -140,7 +140,7 @@ fn policies_are_refused_in_upstreams_words() {
             "spec.auditAnnotations[0].key",
         ]
     );
-    refused(
+    assert_rejected(
         "
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
@@ -157,7 +157,7 @@ spec:
             "spec.reinvocationPolicy: Required value",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: b}, spec: {policyName: p, validationActions: [Deny, Warn], paramRef: {name: x, selector: {}}}}",
         &[
             "spec.paramRef.name: Forbidden: name and selector are mutually exclusive",

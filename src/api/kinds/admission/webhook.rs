@@ -1,10 +1,10 @@
 //! `ValidatingWebhookConfiguration` and `MutatingWebhookConfiguration`.
 
-use super::{FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, info, reserved, rules};
+use super::{FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, info, rules, validate_not_reserved};
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo};
-use crate::kinds::check::{service, supported};
+use crate::kinds::check::{service_reference, supported};
 use crate::kinds::columns::{self, AGE, NAME, integer};
 use crate::kinds::template::label_selector;
 use crate::status::Cause;
@@ -13,16 +13,14 @@ use k8s_openapi::api::admissionregistration::v1 as admission;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-/// Webhooks that may refuse a request.
 pub struct ValidatingWebhookConfiguration;
 
-/// Webhooks that may change what a request brings.
 pub struct MutatingWebhookConfiguration;
 
 const COLUMNS: &[Column] =
     &[NAME, integer("Webhooks", "Webhooks indicates the number of webhooks registered in this configuration"), AGE];
-/// Versions of the question that webhooks are asked.
-const REVIEWS: &str = "v1, v1beta1";
+/// Supported `AdmissionReview` versions, as listed in messages.
+const REVIEW_VERSIONS: &str = "v1, v1beta1";
 
 fn default(object: &mut Value) {
     for hook in list_mut(object, "webhooks") {
@@ -58,13 +56,13 @@ impl Kind for ValidatingWebhookConfiguration {
         default(object);
     }
 
-    fn moves_generation(object: &Value, old: &Value) -> bool {
+    fn increments_generation(object: &Value, old: &Value) -> bool {
         object.at("webhooks") != old.at("webhooks")
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = reserved(&object.metadata);
-        causes.extend(hooks(object.webhooks.iter().flatten()));
+        let mut causes = validate_not_reserved(&object.metadata);
+        causes.extend(validate_webhooks(object.webhooks.iter().flatten()));
         causes
     }
 
@@ -88,14 +86,14 @@ impl Kind for MutatingWebhookConfiguration {
         }
     }
 
-    fn moves_generation(object: &Value, old: &Value) -> bool {
+    fn increments_generation(object: &Value, old: &Value) -> bool {
         object.at("webhooks") != old.at("webhooks")
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = reserved(&object.metadata);
-        let common: Vec<_> = object.webhooks.iter().flatten().map(common).collect();
-        causes.extend(hooks(common.iter()));
+        let mut causes = validate_not_reserved(&object.metadata);
+        let common: Vec<_> = object.webhooks.iter().flatten().map(common_fields).collect();
+        causes.extend(validate_webhooks(common.iter()));
         for (index, hook) in object.webhooks.iter().flatten().enumerate() {
             let at = format!("webhooks[{index}].reinvocationPolicy");
             causes.extend(supported(&at, &hook.reinvocation_policy, REINVOCATION_POLICIES));
@@ -108,8 +106,8 @@ impl Kind for MutatingWebhookConfiguration {
     }
 }
 
-/// What a webhook has whatever it may do.
-fn common(hook: &admission::MutatingWebhook) -> admission::ValidatingWebhook {
+/// Extracts the fields that mutating and validating webhooks share.
+fn common_fields(hook: &admission::MutatingWebhook) -> admission::ValidatingWebhook {
     let hook = hook.clone();
     admission::ValidatingWebhook {
         admission_review_versions: hook.admission_review_versions,
@@ -126,13 +124,16 @@ fn common(hook: &admission::MutatingWebhook) -> admission::ValidatingWebhook {
     }
 }
 
-fn hooks<'a>(hooks: impl Iterator<Item = &'a admission::ValidatingWebhook>) -> Vec<Cause> {
+fn validate_webhooks<'a>(hooks: impl Iterator<Item = &'a admission::ValidatingWebhook>) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut names = HashSet::new();
     for (index, hook) in hooks.enumerate() {
         let at = format!("webhooks[{index}]");
-        causes.extend(validate(hook, &at));
-        causes.extend(reviews(&hook.admission_review_versions, &format!("{at}.admissionReviewVersions")));
+        causes.extend(validate_webhook(hook, &at));
+        causes.extend(validate_review_versions(
+            &hook.admission_review_versions,
+            &format!("{at}.admissionReviewVersions"),
+        ));
         if !hook.name.is_empty() && !names.insert(&hook.name) {
             causes.push(Cause::duplicate(format!("{at}.name"), hook.name.as_str()));
         }
@@ -140,11 +141,11 @@ fn hooks<'a>(hooks: impl Iterator<Item = &'a admission::ValidatingWebhook>) -> V
     causes
 }
 
-fn validate(hook: &admission::ValidatingWebhook, path: &str) -> Vec<Cause> {
+fn validate_webhook(hook: &admission::ValidatingWebhook, path: &str) -> Vec<Cause> {
     let at = |field: &str| format!("{path}.{field}");
-    let mut causes = full_name(&hook.name, &at("name"));
+    let mut causes = validate_fully_qualified_name(&hook.name, &at("name"));
     for (index, rule) in hook.rules.iter().flatten().enumerate() {
-        causes.extend(rules::rule(rule, &format!("{path}.rules[{index}]")));
+        causes.extend(rules::validate_rule(rule, &format!("{path}.rules[{index}]")));
     }
     causes.extend(supported(&at("failurePolicy"), &hook.failure_policy, FAILURE_POLICIES));
     causes.extend(supported(&at("matchPolicy"), &hook.match_policy, MATCH_POLICIES));
@@ -163,18 +164,18 @@ fn validate(hook: &admission::ValidatingWebhook, path: &str) -> Vec<Cause> {
         causes.extend(selector.iter().flat_map(|selector| label_selector(selector, &at(field))));
     }
     causes.extend(validate_client_config(&hook.client_config, &at("clientConfig")));
-    causes.extend(rules::conditions(hook.match_conditions.as_deref(), &at("matchConditions"), false));
+    causes.extend(rules::validate_match_conditions(hook.match_conditions.as_deref(), &at("matchConditions"), false));
     causes
 }
 
-/// A name with a domain of its own.
-fn full_name(name: &str, path: &str) -> Vec<Cause> {
+/// Validates a required DNS name of at least three segments.
+fn validate_fully_qualified_name(name: &str, path: &str) -> Vec<Cause> {
     if name.is_empty() {
         return vec![Cause::required(path, "")];
     }
-    let wrong = format::dns_subdomain(name);
-    if !wrong.is_empty() {
-        return vec![Cause::invalid(path, name, wrong.join(","))];
+    let errors = format::dns_subdomain(name);
+    if !errors.is_empty() {
+        return vec![Cause::invalid(path, name, errors.join(","))];
     }
     if name.split('.').count() < 3 {
         let detail = "should be a domain with at least three segments separated by dots";
@@ -183,9 +184,9 @@ fn full_name(name: &str, path: &str) -> Vec<Cause> {
     Vec::new()
 }
 
-fn reviews(versions: &[String], path: &str) -> Vec<Cause> {
+fn validate_review_versions(versions: &[String], path: &str) -> Vec<Cause> {
     if versions.is_empty() {
-        return vec![Cause::required(path, &format!("must specify one of {REVIEWS}"))];
+        return vec![Cause::required(path, &format!("must specify one of {REVIEW_VERSIONS}"))];
     }
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
@@ -198,37 +199,37 @@ fn reviews(versions: &[String], path: &str) -> Vec<Cause> {
         causes.extend(invalid_each(&at, version, format::dns_1035_label(version)));
     }
     if !seen.contains("v1") && !seen.contains("v1beta1") {
-        let detail = format!("must include at least one of {REVIEWS}");
+        let detail = format!("must include at least one of {REVIEW_VERSIONS}");
         causes.push(Cause::invalid(path, json!(versions), detail));
     }
     causes
 }
 
-/// The URL or Service by which a webhook is reached.
+/// Validates the URL or Service reference of a webhook.
 pub fn validate_client_config(client: &admission::WebhookClientConfig, path: &str) -> Vec<Cause> {
     match (&client.url, &client.service) {
-        (Some(url), None) => self::url(url, &format!("{path}.url")),
-        (None, Some(found)) => {
+        (Some(url), None) => self::validate_url(url, &format!("{path}.url")),
+        (None, Some(service)) => {
             let at = format!("{path}.service");
-            let mut causes = service(&at, &found.namespace, &found.name, found.port);
-            causes.extend(url_path(found.path.as_deref().unwrap_or(""), &format!("{at}.path")));
+            let mut causes = service_reference(&at, &service.namespace, &service.name, service.port);
+            causes.extend(validate_url_path(service.path.as_deref().unwrap_or(""), &format!("{at}.path")));
             causes
         }
         _ => vec![Cause::required(path, "exactly one of url or service is required")],
     }
 }
 
-fn url(text: &str, path: &str) -> Vec<Cause> {
-    const FORM: &str = "; desired format: https://host[/path]";
-    let scheme = format!("'https' is the only allowed URL scheme{FORM}");
-    let host = format!("host must be specified{FORM}");
+fn validate_url(text: &str, path: &str) -> Vec<Cause> {
+    const FORMAT_HINT: &str = "; desired format: https://host[/path]";
+    let scheme = format!("'https' is the only allowed URL scheme{FORMAT_HINT}");
+    let host = format!("host must be specified{FORMAT_HINT}");
     let url = match url::Url::parse(text) {
         Ok(url) => url,
         Err(url::ParseError::RelativeUrlWithoutBase) => {
             return vec![Cause::invalid(path, "", scheme), Cause::invalid(path, "", host)];
         }
         Err(url::ParseError::EmptyHost) => return vec![Cause::invalid(path, "", host)],
-        Err(error) => return vec![Cause::required(path, &format!("url must be a valid URL: {error}{FORM}"))],
+        Err(error) => return vec![Cause::required(path, &format!("url must be a valid URL: {error}{FORMAT_HINT}"))],
     };
     let mut causes = Vec::new();
     if url.scheme() != "https" {
@@ -251,7 +252,7 @@ fn url(text: &str, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn url_path(text: &str, path: &str) -> Vec<Cause> {
+fn validate_url_path(text: &str, path: &str) -> Vec<Cause> {
     if matches!(text, "" | "/") {
         return Vec::new();
     }
@@ -260,13 +261,13 @@ fn url_path(text: &str, path: &str) -> Vec<Cause> {
         causes.push(Cause::invalid(path, text, "must start with a '/'"));
         text.get(1..).unwrap_or("")
     });
-    for (index, step) in rest.strip_suffix('/').unwrap_or(rest).split('/').enumerate() {
-        if step.is_empty() {
+    for (index, segment) in rest.strip_suffix('/').unwrap_or(rest).split('/').enumerate() {
+        if segment.is_empty() {
             causes.push(Cause::invalid(path, text, format!("segment[{index}] may not be empty")));
             continue;
         }
-        let wrong = format::dns_subdomain(step).into_iter();
-        causes.extend(wrong.map(|why| Cause::invalid(path, text, format!("segment[{index}]: {why}"))));
+        let errors = format::dns_subdomain(segment).into_iter();
+        causes.extend(errors.map(|detail| Cause::invalid(path, text, format!("segment[{index}]: {detail}"))));
     }
     causes
 }

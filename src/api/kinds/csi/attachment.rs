@@ -1,6 +1,6 @@
-//! `VolumeAttachment`: a volume that a driver is to attach to a node.
+//! `VolumeAttachment`: a request that a CSI driver attach a volume to a node.
 
-use super::{driver_name, info, with_status};
+use super::{info, validate_driver_name, with_status};
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
@@ -12,11 +12,10 @@ use crate::value::{At, set, set_default};
 use k8s_openapi::api::storage::v1 as storage;
 use serde_json::{Value, json};
 
-/// Volume attachments.
 pub struct VolumeAttachment;
 
-const METADATA_MOST: usize = 256 * 1024;
-const MESSAGE_MOST: usize = 1024;
+const MAX_METADATA_SIZE: usize = 256 * 1024;
+const MAX_MESSAGE_LEN: usize = 1024;
 
 impl Kind for VolumeAttachment {
     type Object = storage::VolumeAttachment;
@@ -25,7 +24,7 @@ impl Kind for VolumeAttachment {
 
     const RETURNS_DELETED: bool = true;
     const UNCONDITIONAL_UPDATE: bool = false;
-    const STATUS_KEEPS: &'static [&'static str] = ALL_BUT_STATUS;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = ALL_BUT_STATUS;
 
     const COLUMNS: &'static [Column] = &[
         NAME,
@@ -55,22 +54,22 @@ impl Kind for VolumeAttachment {
 
     fn validate(object: &storage::VolumeAttachment) -> Vec<Cause> {
         let spec = &object.spec;
-        let mut causes = driver_name(&spec.attacher, "spec.attacher");
-        causes.extend(source(&spec.source, "spec.source"));
+        let mut causes = validate_driver_name(&spec.attacher, "spec.attacher");
+        causes.extend(validate_source(&spec.source, "spec.source"));
         causes.extend(invalid_each("spec.nodeName", &spec.node_name, format::dns_subdomain(&spec.node_name)));
         let Some(status) = &object.status else {
             return causes;
         };
         let size: usize = status.attachment_metadata.iter().flatten().map(|(key, value)| key.len() + value.len()).sum();
-        if size > METADATA_MOST {
-            causes.push(Cause::too_long("status.attachmentMetadata", METADATA_MOST));
+        if size > MAX_METADATA_SIZE {
+            causes.push(Cause::too_long("status.attachmentMetadata", MAX_METADATA_SIZE));
         }
         for (field, error) in [("attachError", &status.attach_error), ("detachError", &status.detach_error)] {
             let Some(error) = error else {
                 continue;
             };
-            if error.message.as_ref().is_some_and(|message| message.len() > MESSAGE_MOST) {
-                causes.push(Cause::too_long(format!("status.{field}.message"), MESSAGE_MOST));
+            if error.message.as_ref().is_some_and(|message| message.len() > MAX_MESSAGE_LEN) {
+                causes.push(Cause::too_long(format!("status.{field}.message"), MAX_MESSAGE_LEN));
             }
             if let Some(code) = error.error_code.filter(|code| *code < 0) {
                 let detail = "must be between 0 and 2147483647, inclusive";
@@ -105,7 +104,7 @@ impl Kind for VolumeAttachment {
     }
 }
 
-fn source(source: &storage::VolumeAttachmentSource, path: &str) -> Vec<Cause> {
+fn validate_source(source: &storage::VolumeAttachmentSource, path: &str) -> Vec<Cause> {
     let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
     match (&source.inline_volume_spec, &source.persistent_volume_name) {
         (None, None) => vec![Cause::required(path, detail)],

@@ -1,4 +1,4 @@
-//! `VolumeAttributesClass`: what a driver can change of a volume while it is used.
+//! `VolumeAttributesClass`: volume attributes that a CSI driver can modify while the volume is in use.
 
 use super::info;
 use crate::cause::invalid_each;
@@ -11,7 +11,6 @@ use crate::value::At;
 use k8s_openapi::api::storage::v1 as storage;
 use serde_json::Value;
 
-/// Classes of what volumes can be.
 pub struct VolumeAttributesClass;
 
 impl Kind for VolumeAttributesClass {
@@ -34,7 +33,7 @@ impl Kind for VolumeAttributesClass {
             let lower = object.driver_name.to_lowercase();
             invalid_each("driverName", &lower, format::qualified_name(&lower))
         };
-        causes.extend(storage_class::parameters(&object.parameters));
+        causes.extend(storage_class::validate_parameters(&object.parameters));
         if object.parameters.as_ref().is_none_or(|parameters| parameters.is_empty()) {
             causes.push(Cause::required("parameters", "must contain at least one key/value pair"));
         }

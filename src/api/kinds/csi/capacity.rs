@@ -1,12 +1,12 @@
-//! `CSIStorageCapacity`: how much room a driver has for volumes of a class.
+//! `CSIStorageCapacity`: the capacity that a CSI driver has available for a storage class.
 
 use super::info;
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::amounts::amount;
 use crate::kinds::columns::{self, NAME, text};
-use crate::kinds::labels::deprecated;
+use crate::kinds::labels::deprecation_warning;
+use crate::kinds::resource_list::parse_quantity;
 use crate::kinds::template::label_selector;
 use crate::kinds::volume::or_unset;
 use crate::status::Cause;
@@ -14,7 +14,6 @@ use crate::value::At;
 use k8s_openapi::api::storage::v1 as storage;
 use serde_json::Value;
 
-/// Capacities of storage.
 pub struct CsiStorageCapacity;
 
 impl Kind for CsiStorageCapacity {
@@ -39,7 +38,7 @@ impl Kind for CsiStorageCapacity {
         let mut causes: Vec<Cause> = topology.flat_map(|found| label_selector(found, "nodeTopology")).collect();
         let class = &object.storage_class_name;
         causes.extend(invalid_each("storageClassName", class, format::dns_subdomain(class)));
-        if let Some(found) = object.capacity.as_ref().filter(|found| amount(found).is_negative()) {
+        if let Some(found) = object.capacity.as_ref().filter(|found| parse_quantity(found).is_negative()) {
             let detail = "must be greater than or equal to 0";
             causes.push(Cause::invalid("capacity", found.0.as_str(), detail));
         }
@@ -65,14 +64,15 @@ impl Kind for CsiStorageCapacity {
     }
 }
 
-/// What is said of a selector of nodes, which stands at `path`.
+/// Returns warnings for deprecated node labels in the selector at `path`.
 fn selector_warnings(selector: &Value, path: &str) -> Vec<String> {
     let expressions = selector.list("matchExpressions").iter().enumerate();
-    let told = expressions.filter_map(|(index, expression)| {
+    let expression_warnings = expressions.filter_map(|(index, expression)| {
         let key = expression.text("key");
-        deprecated(key).map(|why| format!("{path}.matchExpressions[{index}].key: {key} is {why}"))
+        deprecation_warning(key).map(|warning| format!("{path}.matchExpressions[{index}].key: {key} is {warning}"))
     });
     let labels = selector.map("matchLabels").into_iter().flat_map(serde_json::Map::keys);
-    let labels = labels.filter_map(|key| deprecated(key).map(|why| format!("{path}.matchLabels.{key}: {why}")));
-    told.chain(labels).collect()
+    let labels =
+        labels.filter_map(|key| deprecation_warning(key).map(|warning| format!("{path}.matchLabels.{key}: {warning}")));
+    expression_warnings.chain(labels).collect()
 }

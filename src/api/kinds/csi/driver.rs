@@ -1,4 +1,4 @@
-//! `CSIDriver`: what a driver needs of a cluster.
+//! `CSIDriver`: how the cluster must interact with a CSI driver.
 
 use super::info;
 use crate::cause::immutable;
@@ -11,14 +11,13 @@ use k8s_openapi::api::storage::v1 as storage;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-/// CSI drivers.
 pub struct CsiDriver;
 
-const MODES: &[&str] = &["Ephemeral", "Persistent"];
+const LIFECYCLE_MODES: &[&str] = &["Ephemeral", "Persistent"];
 const FS_GROUP_POLICIES: &[&str] = &["File", "None", "ReadWriteOnceWithFSType"];
-const TOKEN_LEAST: i64 = 600;
-const TOKEN_MOST: i64 = 1 << 32;
-const PERIOD_LEAST: i64 = 10;
+const MIN_TOKEN_SECONDS: i64 = 600;
+const MAX_TOKEN_SECONDS: i64 = 1 << 32;
+const MIN_UPDATE_PERIOD_SECONDS: i64 = 10;
 
 impl Kind for CsiDriver {
     type Object = storage::CSIDriver;
@@ -65,26 +64,30 @@ impl Kind for CsiDriver {
     fn validate(object: &storage::CSIDriver) -> Vec<Cause> {
         let spec = &object.spec;
         let mut causes = supported("spec.fsGroupPolicy", &spec.fs_group_policy, FS_GROUP_POLICIES);
-        causes.extend(tokens(spec.token_requests.as_deref().unwrap_or_default()));
-        for mode in spec.volume_lifecycle_modes.iter().flatten().filter(|mode| !MODES.contains(&mode.as_str())) {
-            causes.push(Cause::not_supported("spec.volumeLifecycleModes", mode, MODES));
+        causes.extend(validate_token_requests(spec.token_requests.as_deref().unwrap_or_default()));
+        for mode in
+            spec.volume_lifecycle_modes.iter().flatten().filter(|mode| !LIFECYCLE_MODES.contains(&mode.as_str()))
+        {
+            causes.push(Cause::not_supported("spec.volumeLifecycleModes", mode, LIFECYCLE_MODES));
         }
-        if let Some(period) = spec.node_allocatable_update_period_seconds.filter(|period| *period < PERIOD_LEAST) {
-            let detail = format!("must be greater than or equal to {PERIOD_LEAST} seconds");
+        if let Some(period) =
+            spec.node_allocatable_update_period_seconds.filter(|period| *period < MIN_UPDATE_PERIOD_SECONDS)
+        {
+            let detail = format!("must be greater than or equal to {MIN_UPDATE_PERIOD_SECONDS} seconds");
             causes.push(Cause::invalid("spec.nodeAllocatableUpdatePeriodSeconds", period, detail));
         }
-        if let Some(hidden) = spec.service_account_token_in_secrets
+        if let Some(in_secrets) = spec.service_account_token_in_secrets
             && spec.token_requests.as_ref().is_none_or(Vec::is_empty)
         {
             let detail = "serviceAccountTokenInSecrets is set but no tokenRequests are specified";
-            causes.push(Cause::invalid("spec.serviceAccountTokenInSecrets", hidden, detail));
+            causes.push(Cause::invalid("spec.serviceAccountTokenInSecrets", in_secrets, detail));
         }
         causes
     }
 
     fn validate_update(new: &storage::CSIDriver, old: &storage::CSIDriver, _: Option<Subresource>) -> Vec<Cause> {
         let (new, old) = (&new.spec, &old.spec);
-        // The first path is upstream's, though the field has another name.
+        // Upstream reports `attachRequired` under this misspelled path.
         let mut causes = immutable("spec.attachedRequired", &new.attach_required, &old.attach_required);
         let path = "spec.volumeLifecycleModes";
         causes.extend(immutable(path, &new.volume_lifecycle_modes, &old.volume_lifecycle_modes));
@@ -92,9 +95,10 @@ impl Kind for CsiDriver {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let open = !object.list("spec.tokenRequests").is_empty() && !object.has("spec.serviceAccountTokenInSecrets");
-        let told = "spec.tokenRequests: the tokens are logged with the other attributes of volumes; spec.serviceAccountTokenInSecrets: true passes them as secrets, if the driver reads them there";
-        open.then(|| told.to_owned()).into_iter().collect()
+        let tokens_exposed =
+            !object.list("spec.tokenRequests").is_empty() && !object.has("spec.serviceAccountTokenInSecrets");
+        let warning = "spec.tokenRequests: tokens are passed in the volume attributes, which may be logged; set spec.serviceAccountTokenInSecrets to true to pass them as secrets, if the driver supports it";
+        tokens_exposed.then(|| warning.to_owned()).into_iter().collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -114,7 +118,7 @@ impl Kind for CsiDriver {
     }
 }
 
-fn tokens(requests: &[storage::TokenRequest]) -> Vec<Cause> {
+fn validate_token_requests(requests: &[storage::TokenRequest]) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut audiences = HashSet::new();
     for (index, request) in requests.iter().enumerate() {
@@ -126,10 +130,10 @@ fn tokens(requests: &[storage::TokenRequest]) -> Vec<Cause> {
         let Some(seconds) = request.expiration_seconds else {
             continue;
         };
-        if seconds < TOKEN_LEAST {
+        if seconds < MIN_TOKEN_SECONDS {
             let detail = "may not specify a duration less than 10 minutes";
             causes.push(Cause::invalid(at("expirationSeconds"), seconds, detail));
-        } else if seconds > TOKEN_MOST {
+        } else if seconds > MAX_TOKEN_SECONDS {
             let detail = "may not specify a duration larger than 2^32 seconds";
             causes.push(Cause::invalid(at("expirationSeconds"), seconds, detail));
         }

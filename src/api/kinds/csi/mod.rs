@@ -1,4 +1,4 @@
-//! `storage.k8s.io/v1`: drivers of volumes that come from elsewhere, and what they can do.
+//! `storage.k8s.io/v1`: the kinds used by CSI drivers.
 
 mod attachment;
 mod attributes;
@@ -19,7 +19,7 @@ use crate::format;
 use crate::kind::{KindInfo, Subresource};
 use crate::status::Cause;
 
-const NAME_MOST: usize = 63;
+const MAX_DRIVER_NAME_LEN: usize = 63;
 
 const fn info(kind: &'static str, plural: &'static str, singular: &'static str) -> KindInfo {
     KindInfo {
@@ -40,14 +40,14 @@ const fn with_status(info: KindInfo) -> KindInfo {
     KindInfo { subresources: &[Subresource::Status], ..info }
 }
 
-/// The name of a driver, and required.
-pub fn driver_name(name: &str, path: &str) -> Vec<Cause> {
+/// Validates a required CSI driver name.
+pub fn validate_driver_name(name: &str, path: &str) -> Vec<Cause> {
     if name.is_empty() {
         return vec![Cause::required(path, "")];
     }
     let mut causes = invalid_each(path, name, format::dns_subdomain(&name.to_lowercase()));
-    if name.len() > NAME_MOST {
-        causes.insert(0, Cause::too_long(path, NAME_MOST));
+    if name.len() > MAX_DRIVER_NAME_LEN {
+        causes.insert(0, Cause::too_long(path, MAX_DRIVER_NAME_LEN));
     }
     causes
 }

@@ -1,6 +1,6 @@
-//! `CSINode`: the drivers of a node.
+//! `CSINode`: the CSI drivers installed on a node.
 
-use super::{driver_name, info};
+use super::{info, validate_driver_name};
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
@@ -12,10 +12,9 @@ use k8s_openapi::api::storage::v1 as storage;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-/// Nodes as CSI drivers see them.
 pub struct CsiNode;
 
-const ID_MOST: usize = 256;
+const MAX_NODE_ID_LEN: usize = 256;
 
 impl Kind for CsiNode {
     type Object = storage::CSINode;
@@ -37,12 +36,12 @@ impl Kind for CsiNode {
         let mut names = HashSet::new();
         for (index, driver) in object.spec.drivers.iter().enumerate() {
             let at = format!("spec.drivers[{index}]");
-            causes.extend(driver_name(&driver.name, &format!("{at}.name")));
+            causes.extend(validate_driver_name(&driver.name, &format!("{at}.name")));
             let id = &driver.node_id;
             if id.is_empty() {
                 causes.push(Cause::required(format!("{at}.nodeID"), ""));
-            } else if id.len() > ID_MOST {
-                let detail = format!("must be {ID_MOST} characters or less");
+            } else if id.len() > MAX_NODE_ID_LEN {
+                let detail = format!("must be {MAX_NODE_ID_LEN} characters or less");
                 causes.push(Cause::invalid(format!("{at}.nodeID"), id.as_str(), detail));
             }
             let count = driver.allocatable.as_ref().and_then(|resources| resources.count);
@@ -50,18 +49,19 @@ impl Kind for CsiNode {
             if !names.insert(&driver.name) {
                 causes.push(Cause::duplicate(format!("{at}.name"), driver.name.as_str()));
             }
-            causes.extend(topology(driver.topology_keys.as_deref().unwrap_or_default(), &at));
+            causes.extend(validate_topology_keys(driver.topology_keys.as_deref().unwrap_or_default(), &at));
         }
         causes
     }
 
-    /// What a driver says of its node stays, but for how many volumes it takes.
+    /// A driver's entry is immutable except for `allocatable`.
     fn validate_update(new: &storage::CSINode, old: &storage::CSINode, _: Option<Subresource>) -> Vec<Cause> {
-        let fixed = |driver: &storage::CSINodeDriver| storage::CSINodeDriver { allocatable: None, ..driver.clone() };
+        let immutable_fields =
+            |driver: &storage::CSINodeDriver| storage::CSINodeDriver { allocatable: None, ..driver.clone() };
         let mut causes = Vec::new();
-        for was in &old.spec.drivers {
-            for is in new.spec.drivers.iter().filter(|is| is.name == was.name) {
-                causes.extend(immutable("spec.drivers", &fixed(is), &fixed(was)));
+        for old_driver in &old.spec.drivers {
+            for new_driver in new.spec.drivers.iter().filter(|new_driver| new_driver.name == old_driver.name) {
+                causes.extend(immutable("spec.drivers", &immutable_fields(new_driver), &immutable_fields(old_driver)));
             }
         }
         causes
@@ -72,7 +72,7 @@ impl Kind for CsiNode {
     }
 }
 
-fn topology(keys: &[String], path: &str) -> Vec<Cause> {
+fn validate_topology_keys(keys: &[String], path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
     for key in keys {

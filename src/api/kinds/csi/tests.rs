@@ -1,13 +1,13 @@
-//! Defaults and messages, as the API server of Kubernetes has them.
+//! Checks that defaults and validation messages match kube-apiserver's.
 #![allow(clippy::unwrap_used)]
 
 use crate::kind::Subresource;
-use crate::kinds::strategy_tests::{create, refused, update, yaml};
+use crate::kinds::strategy_tests::{assert_rejected, create, update, yaml};
 use crate::value::{At, set};
 use serde_json::json;
 
 #[test]
-fn a_driver_gets_upstreams_defaults() {
+fn driver_gets_upstream_defaults() {
     let driver =
         create(&yaml("{apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: x.io}, spec: {}}")).unwrap();
     assert_eq!(
@@ -22,7 +22,7 @@ fn a_driver_gets_upstreams_defaults() {
     assert_eq!(update(&changed, &driver, None).unwrap().int("metadata.generation"), Some(2));
     set(&mut changed, "spec.attachRequired", false);
     assert_eq!(update(&changed, &driver, None).unwrap_err()[0].field, "spec.attachedRequired");
-    refused(
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: x.io}, spec: {fsGroupPolicy: Some, volumeLifecycleModes: [Short], nodeAllocatableUpdatePeriodSeconds: 9, tokenRequests: [{audience: a, expirationSeconds: 5}, {audience: a}]}}",
         &[
             "spec.fsGroupPolicy: Unsupported value: \"Some\"",
@@ -35,7 +35,7 @@ fn a_driver_gets_upstreams_defaults() {
 }
 
 #[test]
-fn a_node_keeps_what_its_drivers_said() {
+fn node_drivers_are_immutable_except_allocatable() {
     let node = create(&yaml(
         "{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: n1}, spec: {drivers: [{name: x.io, nodeID: a, allocatable: {count: 3}}]}}",
     ))
@@ -45,7 +45,7 @@ fn a_node_keeps_what_its_drivers_said() {
     assert!(update(&changed, &node, None).is_ok());
     changed["spec"]["drivers"][0]["nodeID"] = "b".into();
     assert_eq!(update(&changed, &node, None).unwrap_err()[0].field, "spec.drivers");
-    refused(
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: n1}, spec: {drivers: [{name: A_b, nodeID: ''}, {name: A_b, nodeID: x, topologyKeys: [a, a]}]}}",
         &[
             "spec.drivers[0].name: Invalid value: \"A_b\": a lowercase RFC 1123 subdomain must",
@@ -58,7 +58,7 @@ fn a_node_keeps_what_its_drivers_said() {
 }
 
 #[test]
-fn an_attachment_is_of_one_volume_for_ever() {
+fn attachment_spec_is_immutable_and_names_one_volume() {
     let attachment = create(&yaml(
         "{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: a}, spec: {attacher: x.io, nodeName: n1, source: {persistentVolumeName: v}}}",
     ))
@@ -70,11 +70,11 @@ fn an_attachment_is_of_one_volume_for_ever() {
     let attached = update(&changed, &attachment, Some(Subresource::Status)).unwrap();
     assert_eq!((attached.flag("status.attached"), attached.text("spec.nodeName")), (true, "n1"));
     assert_eq!(update(&changed, &attachment, None).unwrap_err()[0].field, "spec");
-    refused(
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: a}, spec: {attacher: '', nodeName: n1, source: {}}}",
         &["spec.attacher: Required value", "spec.source: Required value: must specify exactly one of inlineVolumeSpec"],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: a}, spec: {attacher: x.io, nodeName: n1, source: {inlineVolumeSpec: {capacity: {storage: 1}, hostPath: {path: /a}, volumeMode: Block}}}}",
         &[
             "spec.source.inlineVolumeSpec.capacity: Forbidden: may not be specified in the context of inline volumes",
@@ -86,19 +86,19 @@ fn an_attachment_is_of_one_volume_for_ever() {
 }
 
 #[test]
-fn classes_and_capacities() {
-    refused(
+fn rejects_invalid_classes_and_capacities() {
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: VolumeAttributesClass, metadata: {name: a}, driverName: x.io}",
         &["parameters: Required value: must contain at least one key/value pair"],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: CSIStorageCapacity, metadata: {name: a, namespace: d}, storageClassName: A, capacity: -1}",
         &[
             "storageClassName: Invalid value: \"A\": a lowercase RFC 1123 subdomain must",
             "capacity: Invalid value: \"-1\": must be greater than or equal to 0",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: a}, provisioner: x.io, allowedTopologies: [{matchLabelExpressions: [{key: a, values: [b, b]}]}, {matchLabelExpressions: [{key: a, values: [b]}]}]}",
         &[
             "allowedTopologies[0].matchLabelExpressions[0].values[1]: Duplicate value: \"b\"",

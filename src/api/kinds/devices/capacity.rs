@@ -1,14 +1,14 @@
-//! How much of a device's capacity a claim may ask for, where several share it.
+//! Validation of capacity request policies: how much of a shared device's capacity a claim may request.
 
-use crate::kinds::amounts::amount;
+use crate::kinds::resource_list::parse_quantity;
 use crate::quantity::Quantity;
 use crate::status::Cause;
 use k8s_openapi::api::resource::v1 as resource;
 use std::collections::HashSet;
 
-const OPTIONS_MOST: usize = 10;
+const MAX_VALID_VALUES: usize = 10;
 
-/// What is wrong with the policy that stands at `path`.
+/// Validates the request policy at `path`.
 pub fn validate(capacity: &resource::DeviceCapacity, path: &str, shared: bool) -> Vec<Cause> {
     let Some(policy) = &capacity.request_policy else {
         return Vec::new();
@@ -16,8 +16,8 @@ pub fn validate(capacity: &resource::DeviceCapacity, path: &str, shared: bool) -
     if !shared {
         return vec![Cause::forbidden(path, "allowMultipleAllocations must be true")];
     }
-    let values: Vec<Quantity> = policy.valid_values.iter().flatten().map(amount).collect();
-    let most = amount(&capacity.value);
+    let values: Vec<Quantity> = policy.valid_values.iter().flatten().map(parse_quantity).collect();
+    let total = parse_quantity(&capacity.value);
     let (kind, range) = match (&policy.valid_range, values.is_empty()) {
         (None, true) => return Vec::new(),
         (Some(_), false) => {
@@ -27,14 +27,17 @@ pub fn validate(capacity: &resource::DeviceCapacity, path: &str, shared: bool) -
         (None, false) => ("validValues", None),
         (Some(range), true) => ("validRange", Some(range)),
     };
-    let Some(default) = policy.default.as_ref().map(amount) else {
+    let Some(default) = policy.default.as_ref().map(parse_quantity) else {
         return vec![Cause::required(format!("{path}.default"), &format!("required when {kind} is defined"))];
     };
     let at = format!("{path}.{kind}");
-    range.map_or_else(|| of_values(&values, default, most, &at), |range| of_range(range, default, most, &at))
+    range.map_or_else(
+        || validate_values(&values, default, total, &at),
+        |range| validate_range(range, default, total, &at),
+    )
 }
 
-fn of_values(values: &[Quantity], default: Quantity, most: Quantity, path: &str) -> Vec<Cause> {
+fn validate_values(values: &[Quantity], default: Quantity, total: Quantity, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, pair) in values.windows(2).enumerate() {
         if let [lower, upper] = pair
@@ -44,15 +47,15 @@ fn of_values(values: &[Quantity], default: Quantity, most: Quantity, path: &str)
             causes.push(Cause::invalid(format!("{path}[{}]", index + 1), upper.to_string(), detail));
         }
     }
-    if values.len() > OPTIONS_MOST {
-        causes.push(Cause::too_many(path, values.len(), OPTIONS_MOST));
+    if values.len() > MAX_VALID_VALUES {
+        causes.push(Cause::too_many(path, values.len(), MAX_VALID_VALUES));
         return causes;
     }
     let mut seen = HashSet::new();
     for (index, value) in values.iter().enumerate() {
         let at = format!("{path}[{index}]");
-        if *value > most {
-            let detail = format!("option is larger than capacity value: {most}");
+        if *value > total {
+            let detail = format!("option is larger than capacity value: {total}");
             causes.push(Cause::invalid(&at, value.to_string(), detail));
         }
         if !seen.insert(value.value()) {
@@ -66,35 +69,35 @@ fn of_values(values: &[Quantity], default: Quantity, most: Quantity, path: &str)
     causes
 }
 
-fn of_range(
+fn validate_range(
     range: &resource::CapacityRequestPolicyRange,
     default: Quantity,
-    whole: Quantity,
+    total: Quantity,
     path: &str,
 ) -> Vec<Cause> {
-    let (least, most) = (amount(&range.min), range.max.as_ref().map(amount));
+    let (min, max) = (parse_quantity(&range.min), range.max.as_ref().map(parse_quantity));
     let mut causes = Vec::new();
-    let mut wrong = |holds: bool, field: &str, shown: Quantity, detail: String| {
-        if holds {
-            causes.push(Cause::invalid(format!("{path}.{field}"), shown.to_string(), detail));
+    let mut invalid_if = |is_invalid: bool, field: &str, value: Quantity, detail: String| {
+        if is_invalid {
+            causes.push(Cause::invalid(format!("{path}.{field}"), value.to_string(), detail));
         }
     };
-    wrong(least > whole, "min", least, format!("min is larger than capacity value: {whole}"));
-    wrong(default < least, "min", default, format!("default is less than min: {least}"));
-    if let Some(most) = most {
-        wrong(least > most, "max", least, format!("min is larger than max: {most}"));
-        wrong(most > whole, "max", most, format!("max is larger than capacity value: {whole}"));
-        wrong(default > most, "max", default, format!("default is more than max: {most}"));
+    invalid_if(min > total, "min", min, format!("min is larger than capacity value: {total}"));
+    invalid_if(default < min, "min", default, format!("default is less than min: {min}"));
+    if let Some(max) = max {
+        invalid_if(min > max, "max", min, format!("min is larger than max: {max}"));
+        invalid_if(max > total, "max", max, format!("max is larger than capacity value: {total}"));
+        invalid_if(default > max, "max", default, format!("default is more than max: {max}"));
     }
-    let Some(step) = range.step.as_ref().map(amount) else {
+    let Some(step) = range.step.as_ref().map(parse_quantity) else {
         return causes;
     };
-    let next = least + step;
-    wrong(next > whole, "step", step, format!("one step {next} is larger than capacity value: {whole}"));
-    for value in [Some(default), most].into_iter().flatten() {
-        let steps = value.value().saturating_sub(least.value()).checked_rem(step.value());
-        let detail = format!("value is not a multiple of a given step ({step}) from ({least})");
-        wrong(steps != Some(0), "step", value, detail);
+    let next = min + step;
+    invalid_if(next > total, "step", step, format!("one step {next} is larger than capacity value: {total}"));
+    for value in [Some(default), max].into_iter().flatten() {
+        let remainder = value.value().saturating_sub(min.value()).checked_rem(step.value());
+        let detail = format!("value is not a multiple of a given step ({step}) from ({min})");
+        invalid_if(remainder != Some(0), "step", value, detail);
     }
     causes
 }

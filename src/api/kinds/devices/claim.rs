@@ -1,20 +1,18 @@
-//! `ResourceClaim`, and the template that pods get theirs of.
+//! `ResourceClaim` and `ResourceClaimTemplate`.
 
 use super::{allocation, info, request};
 use crate::cause::immutable;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::ALL_BUT_STATUS;
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::metadata;
+use crate::meta_validation;
 use crate::status::Cause;
 use crate::value::{At, set, set_default};
 use k8s_openapi::api::resource::v1 as resource;
 use serde_json::{Value, json};
 
-/// Claims of devices.
 pub struct ResourceClaim;
 
-/// Templates of such claims.
 pub struct ResourceClaimTemplate;
 
 impl Kind for ResourceClaim {
@@ -26,7 +24,7 @@ impl Kind for ResourceClaim {
         ..info("ResourceClaim", "resourceclaims", "resourceclaim")
     };
     const RETURNS_DELETED: bool = true;
-    const STATUS_KEEPS: &'static [&'static str] = ALL_BUT_STATUS;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = ALL_BUT_STATUS;
     const COLUMNS: &'static [Column] =
         &[NAME, text("State", "A summary of the current state (allocated, pending, reserved, etc.)."), AGE];
 
@@ -39,16 +37,16 @@ impl Kind for ResourceClaim {
         set(object, "status", json!({}));
     }
 
-    fn prepare_update(object: &mut Value, old: &Value, part: Option<Subresource>) {
-        if part == Some(Subresource::Status) {
-            allocation::drop_freed(object, old);
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource == Some(Subresource::Status) {
+            allocation::drop_deallocated_status(object, old);
         }
     }
 
     fn validate(object: &resource::ResourceClaim) -> Vec<Cause> {
         let mut causes = request::validate(&object.spec, "spec");
         if let Some(status) = &object.status {
-            causes.extend(allocation::validate(status, &request::Names::of(&object.spec)));
+            causes.extend(allocation::validate(status, &request::RequestNames::from_spec(&object.spec)));
         }
         causes
     }
@@ -56,10 +54,10 @@ impl Kind for ResourceClaim {
     fn validate_update(
         new: &resource::ResourceClaim,
         old: &resource::ResourceClaim,
-        part: Option<Subresource>,
+        subresource: Option<Subresource>,
     ) -> Vec<Cause> {
         let mut causes = immutable("spec", &new.spec, &old.spec);
-        if part == Some(Subresource::Status) {
+        if subresource == Some(Subresource::Status) {
             let deleting = new.metadata.deletion_timestamp.is_some();
             causes.extend(allocation::validate_update(&new.status, &old.status, deleting));
         }
@@ -75,7 +73,7 @@ impl Kind for ResourceClaim {
             (allocated, "allocated"),
             (reserved, "reserved"),
         ];
-        let states: Vec<&str> = states.into_iter().filter(|(holds, _)| *holds).map(|(_, state)| state).collect();
+        let states: Vec<&str> = states.into_iter().filter(|(applies, _)| *applies).map(|(_, state)| state).collect();
         vec![columns::name(object), states.join(",").into(), columns::age(object, now)]
     }
 }
@@ -95,9 +93,10 @@ impl Kind for ResourceClaimTemplate {
     }
 
     fn validate(object: &resource::ResourceClaimTemplate) -> Vec<Cause> {
-        let found = object.spec.metadata.clone().unwrap_or_default();
-        let mut causes = metadata::annotations(&json!(found.annotations), "spec.metadata.annotations");
-        causes.extend(metadata::labels(&json!(found.labels), "spec.metadata.labels"));
+        let metadata = object.spec.metadata.clone().unwrap_or_default();
+        let mut causes =
+            meta_validation::validate_annotations(&json!(metadata.annotations), "spec.metadata.annotations");
+        causes.extend(meta_validation::validate_labels(&json!(metadata.labels), "spec.metadata.labels"));
         causes.extend(request::validate(&object.spec.spec, "spec.spec"));
         causes
     }

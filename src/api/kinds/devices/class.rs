@@ -1,14 +1,13 @@
-//! `DeviceClass`: devices of a kind, and how they are set up.
+//! `DeviceClass`: selectors and configuration for a category of devices.
 
-use super::{CONFIGS_MOST, SELECTORS_MOST, info, items, request, warnings};
+use super::{MAX_CONFIGS, MAX_SELECTORS, info, request, validate_items, warnings};
 use crate::kind::{Column, Kind, KindInfo};
-use crate::kinds::amounts::is_extended;
 use crate::kinds::columns::{self, AGE, NAME};
+use crate::kinds::resource_list::is_extended;
 use crate::status::Cause;
 use k8s_openapi::api::resource::v1 as resource;
 use serde_json::Value;
 
-/// Classes of devices.
 pub struct DeviceClass;
 
 impl Kind for DeviceClass {
@@ -21,10 +20,11 @@ impl Kind for DeviceClass {
     fn validate(object: &resource::DeviceClass) -> Vec<Cause> {
         let spec = &object.spec;
         let selectors = spec.selectors.as_deref().unwrap_or_default();
-        let mut causes = items(selectors, SELECTORS_MOST, "spec.selectors", request::selector);
+        let mut causes = validate_items(selectors, MAX_SELECTORS, "spec.selectors", request::validate_selector);
         let configs = spec.config.as_deref().unwrap_or_default();
-        let check = |config: &resource::DeviceClassConfiguration, at: &str| request::opaque(&config.opaque, at);
-        causes.extend(items(configs, CONFIGS_MOST, "spec.config", check));
+        let check =
+            |config: &resource::DeviceClassConfiguration, at: &str| request::validate_opaque(&config.opaque, at);
+        causes.extend(validate_items(configs, MAX_CONFIGS, "spec.config", check));
         if let Some(name) = spec.extended_resource_name.as_ref().filter(|name| !is_extended(name)) {
             let detail = "must be a valid extended resource name";
             causes.push(Cause::invalid("spec.extendedResourceName", name.as_str(), detail));

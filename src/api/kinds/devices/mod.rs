@@ -1,4 +1,4 @@
-//! `resource.k8s.io/v1`: devices that nodes have, and who asks for them.
+//! `resource.k8s.io/v1`: the kinds of Dynamic Resource Allocation (DRA).
 
 mod allocation;
 mod capacity;
@@ -22,10 +22,10 @@ use serde_json::Value;
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// Requests of one claim, and devices that one gets.
-const REQUESTS_MOST: usize = 32;
-const CONFIGS_MOST: usize = 32;
-const SELECTORS_MOST: usize = 32;
+/// Limits both the requests of a claim and the devices allocated to it.
+const MAX_REQUESTS: usize = 32;
+const MAX_CONFIGS: usize = 32;
+const MAX_SELECTORS: usize = 32;
 
 const fn info(kind: &'static str, plural: &'static str, singular: &'static str) -> KindInfo {
     KindInfo {
@@ -42,28 +42,28 @@ const fn info(kind: &'static str, plural: &'static str, singular: &'static str) 
     }
 }
 
-/// At most so many, and each right in itself.
-fn items<T>(found: &[T], most: usize, path: &str, check: impl Fn(&T, &str) -> Vec<Cause>) -> Vec<Cause> {
-    if found.len() > most {
-        return vec![Cause::too_many(path, found.len(), most)];
+/// Validates a list of at most `limit` items, each with `check`.
+fn validate_items<T>(list: &[T], limit: usize, path: &str, check: impl Fn(&T, &str) -> Vec<Cause>) -> Vec<Cause> {
+    if list.len() > limit {
+        return vec![Cause::too_many(path, list.len(), limit)];
     }
-    found.iter().enumerate().flat_map(|(index, item)| check(item, &format!("{path}[{index}]"))).collect()
+    list.iter().enumerate().flat_map(|(index, item)| check(item, &format!("{path}[{index}]"))).collect()
 }
 
-/// [`items`] of which no two have the same key.
-fn set<'a, T, K: Eq + Hash + Clone + Into<Value>>(
-    found: &'a [T],
-    most: usize,
+/// Like [`validate_items`], but the items must also have unique keys.
+fn validate_set<'a, T, K: Eq + Hash + Clone + Into<Value>>(
+    list: &'a [T],
+    limit: usize,
     path: &str,
     key: impl Fn(&'a T) -> K,
     check: impl Fn(&T, &str) -> Vec<Cause>,
 ) -> Vec<Cause> {
-    let mut causes = items(found, most, path, check);
-    if found.len() > most {
+    let mut causes = validate_items(list, limit, path, check);
+    if list.len() > limit {
         return causes;
     }
     let mut seen = HashSet::new();
-    for (index, item) in found.iter().enumerate() {
+    for (index, item) in list.iter().enumerate() {
         let key = key(item);
         if !seen.insert(key.clone()) {
             causes.push(Cause::duplicate(format!("{path}[{index}]"), key));

@@ -1,11 +1,11 @@
-//! What a claim asks for.
+//! Defaulting and validation of a ResourceClaim's spec.
 
-use super::{CONFIGS_MOST, REQUESTS_MOST, SELECTORS_MOST, items, names, set};
+use super::{MAX_CONFIGS, MAX_REQUESTS, MAX_SELECTORS, names, validate_items, validate_set};
 use crate::cause::invalid_each;
 use crate::cel::Environment;
 use crate::format;
 use crate::kinds::check::{maybe_one_of, one_of, subdomain, text};
-use crate::kinds::csi::driver_name;
+use crate::kinds::csi::validate_driver_name;
 use crate::kinds::expressions;
 use crate::status::Cause;
 use crate::value::{At, list_mut, set as put, set_default, size_within};
@@ -13,32 +13,40 @@ use k8s_openapi::api::resource::v1 as resource;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-const CONSTRAINTS_MOST: usize = 32;
-const CHOICES_MOST: usize = 8;
-const EXPRESSION_MOST: usize = 10 * 1024;
-const PARAMETERS_MOST: usize = 10 * 1024;
+const MAX_CONSTRAINTS: usize = 32;
+const MAX_SUBREQUESTS: usize = 8;
+const MAX_EXPRESSION_LEN: usize = 10 * 1024;
+const MAX_PARAMETERS_SIZE: usize = 10 * 1024;
 const EFFECTS: &[&str] = &["NoExecute", "NoSchedule", "None"];
 
-/// Names of requests, each with those of its choices.
-pub struct Names<'a>(BTreeMap<&'a str, Vec<&'a str>>);
+/// The request names of a claim, each with the names of its subrequests.
+pub struct RequestNames<'a>(BTreeMap<&'a str, Vec<&'a str>>);
 
-impl<'a> Names<'a> {
-    pub fn of(spec: &'a resource::ResourceClaimSpec) -> Self {
+impl<'a> RequestNames<'a> {
+    pub fn from_spec(spec: &'a resource::ResourceClaimSpec) -> Self {
         let requests = spec.devices.iter().flat_map(|devices| devices.requests.iter().flatten());
-        let choices = |request: &'a resource::DeviceRequest| {
-            request.first_available.iter().flatten().map(|choice| choice.name.as_str()).collect()
+        let subrequests = |request: &'a resource::DeviceRequest| {
+            request.first_available.iter().flatten().map(|subrequest| subrequest.name.as_str()).collect()
         };
-        Self(requests.map(|request| (request.name.as_str(), choices(request))).collect())
+        Self(requests.map(|request| (request.name.as_str(), subrequests(request))).collect())
     }
 
-    /// What is wrong with `REQUEST` or `REQUEST/CHOICE`.
+    /// Validates a reference of the form `REQUEST` or `REQUEST/SUBREQUEST`.
     pub fn check(&self, name: &str, path: &str) -> Vec<Cause> {
-        let (request, choice) = name.split_once('/').map_or((name, None), |(request, choice)| (request, Some(choice)));
-        let there = self.0.get(request).is_some_and(|choices| choice.is_none_or(|choice| choices.contains(&choice)));
+        let (request, subrequest) =
+            name.split_once('/').map_or((name, None), |(request, subrequest)| (request, Some(subrequest)));
+        let exists = self
+            .0
+            .get(request)
+            .is_some_and(|subrequests| subrequest.is_none_or(|subrequest| subrequests.contains(&subrequest)));
         let mut causes = names::label(request, path);
-        causes
-            .extend(choice.filter(|choice| !choice.contains('/')).iter().flat_map(|choice| names::label(choice, path)));
-        if !there {
+        causes.extend(
+            subrequest
+                .filter(|subrequest| !subrequest.contains('/'))
+                .iter()
+                .flat_map(|subrequest| names::label(subrequest, path)),
+        );
+        if !exists {
             let detail =
                 "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
             causes.push(Cause::invalid(path, name, detail));
@@ -46,16 +54,16 @@ impl<'a> Names<'a> {
         causes
     }
 
-    /// What is wrong with a list of them.
+    /// Validates a list of references.
     pub fn check_all(&self, names: &Option<Vec<String>>, path: &str) -> Vec<Cause> {
         let names = names.as_deref().unwrap_or_default();
-        set(names, REQUESTS_MOST, path, |name| name.as_str(), |name, at| self.check(name, at))
+        validate_set(names, MAX_REQUESTS, path, |name| name.as_str(), |name, at| self.check(name, at))
     }
 }
 
-/// Defaults of a claim's spec that stands at `path`.
+/// Applies defaults to the claim spec at `path`.
 pub fn default(object: &mut Value, path: &str) {
-    fn one(request: &mut Value) {
+    fn validate_exact_request(request: &mut Value) {
         if request.text("allocationMode").is_empty() {
             put(request, "allocationMode", "ExactCount");
         }
@@ -68,23 +76,29 @@ pub fn default(object: &mut Value, path: &str) {
     }
     set_default(object, &format!("{path}.devices"), Value::Object(serde_json::Map::new()));
     for request in list_mut(object, &format!("{path}.devices.requests")) {
-        request.get_mut("exactly").into_iter().for_each(one);
-        list_mut(request, "firstAvailable").iter_mut().for_each(one);
+        request.get_mut("exactly").into_iter().for_each(validate_exact_request);
+        list_mut(request, "firstAvailable").iter_mut().for_each(validate_exact_request);
     }
 }
 
-/// What is wrong with a claim's spec.
+/// Validates the claim spec at `path`.
 pub fn validate(spec: &resource::ResourceClaimSpec, path: &str) -> Vec<Cause> {
     let devices = spec.devices.clone().unwrap_or_default();
-    let (known, path) = (Names::of(spec), format!("{path}.devices"));
+    let (request_names, path) = (RequestNames::from_spec(spec), format!("{path}.devices"));
     let requests = devices.requests.as_deref().unwrap_or_default();
-    let mut causes = set(requests, REQUESTS_MOST, &format!("{path}.requests"), |found| found.name.as_str(), request);
+    let mut causes = validate_set(
+        requests,
+        MAX_REQUESTS,
+        &format!("{path}.requests"),
+        |found| found.name.as_str(),
+        validate_request,
+    );
     let constraints = devices.constraints.as_deref().unwrap_or_default();
-    causes.extend(items(constraints, CONSTRAINTS_MOST, &format!("{path}.constraints"), |found, at| {
-        let mut causes = known.check_all(&found.requests, &format!("{at}.requests"));
+    causes.extend(validate_items(constraints, MAX_CONSTRAINTS, &format!("{path}.constraints"), |found, at| {
+        let mut causes = request_names.check_all(&found.requests, &format!("{at}.requests"));
         causes.extend(match (&found.match_attribute, &found.distinct_attribute) {
-            (Some(name), _) => names::full(name, &format!("{at}.matchAttribute")),
-            (None, Some(name)) => names::full(name, &format!("{at}.distinctAttribute")),
+            (Some(name), _) => names::fully_qualified(name, &format!("{at}.matchAttribute")),
+            (None, Some(name)) => names::fully_qualified(name, &format!("{at}.distinctAttribute")),
             (None, None) => {
                 let detail = "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple fields are set";
                 vec![Cause::required(at, detail)]
@@ -93,18 +107,18 @@ pub fn validate(spec: &resource::ResourceClaimSpec, path: &str) -> Vec<Cause> {
         causes
     }));
     let configs = devices.config.as_deref().unwrap_or_default();
-    causes.extend(items(configs, CONFIGS_MOST, &format!("{path}.config"), |found, at| {
-        let mut causes = known.check_all(&found.requests, &format!("{at}.requests"));
-        causes.extend(opaque(&found.opaque, at));
+    causes.extend(validate_items(configs, MAX_CONFIGS, &format!("{path}.config"), |found, at| {
+        let mut causes = request_names.check_all(&found.requests, &format!("{at}.requests"));
+        causes.extend(validate_opaque(&found.opaque, at));
         causes
     }));
     causes
 }
 
-fn request(found: &resource::DeviceRequest, path: &str) -> Vec<Cause> {
-    let mut causes = names::label(&found.name, &format!("{path}.name"));
-    let choices = found.first_available.as_deref().unwrap_or_default();
-    match (&found.exactly, choices.is_empty()) {
+fn validate_request(request: &resource::DeviceRequest, path: &str) -> Vec<Cause> {
+    let mut causes = names::label(&request.name, &format!("{path}.name"));
+    let subrequests = request.first_available.as_deref().unwrap_or_default();
+    match (&request.exactly, subrequests.is_empty()) {
         (None, true) => {
             causes.push(Cause::required(path, "exactly one of `exactly` or `firstAvailable` is required"));
         }
@@ -112,17 +126,17 @@ fn request(found: &resource::DeviceRequest, path: &str) -> Vec<Cause> {
             let detail = "exactly one of `exactly` or `firstAvailable` is required, but multiple fields are set";
             causes.push(Cause::invalid(path, Value::Null, detail));
         }
-        (Some(exactly), true) => causes.extend(one(exactly, &format!("{path}.exactly"))),
+        (Some(exactly), true) => causes.extend(validate_exact_request(exactly, &format!("{path}.exactly"))),
         (None, false) => {
             let at = format!("{path}.firstAvailable");
-            causes.extend(set(
-                choices,
-                CHOICES_MOST,
+            causes.extend(validate_set(
+                subrequests,
+                MAX_SUBREQUESTS,
                 &at,
-                |choice| choice.name.as_str(),
-                |choice, at| {
-                    let mut causes = names::label(&choice.name, &format!("{at}.name"));
-                    causes.extend(one(&exact(choice), at));
+                |subrequest| subrequest.name.as_str(),
+                |subrequest, at| {
+                    let mut causes = names::label(&subrequest.name, &format!("{at}.name"));
+                    causes.extend(validate_exact_request(&to_exact_request(subrequest), at));
                     causes
                 },
             ));
@@ -131,24 +145,24 @@ fn request(found: &resource::DeviceRequest, path: &str) -> Vec<Cause> {
     causes
 }
 
-/// A choice is asked for as the only one would be.
-fn exact(choice: &resource::DeviceSubRequest) -> resource::ExactDeviceRequest {
-    let choice = choice.clone();
+/// Converts a subrequest, so that it can be validated like an exact request.
+fn to_exact_request(subrequest: &resource::DeviceSubRequest) -> resource::ExactDeviceRequest {
+    let subrequest = subrequest.clone();
     resource::ExactDeviceRequest {
         admin_access: None,
-        allocation_mode: choice.allocation_mode,
-        capacity: choice.capacity,
-        count: choice.count,
-        device_class_name: choice.device_class_name,
-        selectors: choice.selectors,
-        tolerations: choice.tolerations,
+        allocation_mode: subrequest.allocation_mode,
+        capacity: subrequest.capacity,
+        count: subrequest.count,
+        device_class_name: subrequest.device_class_name,
+        selectors: subrequest.selectors,
+        tolerations: subrequest.tolerations,
     }
 }
 
-fn one(request: &resource::ExactDeviceRequest, path: &str) -> Vec<Cause> {
+fn validate_exact_request(request: &resource::ExactDeviceRequest, path: &str) -> Vec<Cause> {
     let mut causes = subdomain(&format!("{path}.deviceClassName"), &request.device_class_name);
     let selectors = request.selectors.as_deref().unwrap_or_default();
-    causes.extend(items(selectors, SELECTORS_MOST, &format!("{path}.selectors"), selector));
+    causes.extend(validate_items(selectors, MAX_SELECTORS, &format!("{path}.selectors"), validate_selector));
     let (count, at) = (request.count.unwrap_or(0), format!("{path}.count"));
     match text(&request.allocation_mode) {
         "All" if count != 0 => {
@@ -159,75 +173,74 @@ fn one(request: &resource::ExactDeviceRequest, path: &str) -> Vec<Cause> {
         other => causes.push(Cause::not_supported(format!("{path}.allocationMode"), other, &["All", "ExactCount"])),
     }
     for (index, found) in request.tolerations.iter().flatten().enumerate() {
-        causes.extend(toleration(found, &format!("{path}.tolerations[{index}]")));
+        causes.extend(validate_toleration(found, &format!("{path}.tolerations[{index}]")));
     }
     causes
 }
 
-fn toleration(found: &resource::DeviceToleration, path: &str) -> Vec<Cause> {
-    let (key, value) = (text(&found.key), text(&found.value));
+fn validate_toleration(toleration: &resource::DeviceToleration, path: &str) -> Vec<Cause> {
+    let (key, value) = (text(&toleration.key), text(&toleration.value));
     let mut causes = Vec::new();
     if !key.is_empty() {
         causes.extend(invalid_each(&format!("{path}.key"), key, format::qualified_name(key)));
     }
     let at = format!("{path}.value");
-    match text(&found.operator) {
+    match text(&toleration.operator) {
         "Exists" if !value.is_empty() => {
             causes.push(Cause::invalid(at, value, "must be empty for operator `Exists`"));
         }
         "Equal" => causes.extend(invalid_each(&at, value, format::label_value(value))),
-        _ => causes.extend(one_of(&format!("{path}.operator"), &found.operator, &["Equal", "Exists"])),
+        _ => causes.extend(one_of(&format!("{path}.operator"), &toleration.operator, &["Equal", "Exists"])),
     }
-    causes.extend(maybe_one_of(&format!("{path}.effect"), &found.effect, EFFECTS));
+    causes.extend(maybe_one_of(&format!("{path}.effect"), &toleration.effect, EFFECTS));
     causes
 }
 
-/// A taint of a device.
-pub fn taint(found: &resource::DeviceTaint, path: &str) -> Vec<Cause> {
-    let mut causes = invalid_each(&format!("{path}.key"), &found.key, format::qualified_name(&found.key));
-    let value = text(&found.value);
+pub fn validate_taint(taint: &resource::DeviceTaint, path: &str) -> Vec<Cause> {
+    let mut causes = invalid_each(&format!("{path}.key"), &taint.key, format::qualified_name(&taint.key));
+    let value = text(&taint.value);
     causes.extend(invalid_each(&format!("{path}.value"), value, format::label_value(value)));
-    causes.extend(one_of(&format!("{path}.effect"), &Some(found.effect.clone()), EFFECTS));
+    causes.extend(one_of(&format!("{path}.effect"), &Some(taint.effect.clone()), EFFECTS));
     causes
 }
 
-/// An expression that chooses devices.
-pub fn selector(found: &resource::DeviceSelector, path: &str) -> Vec<Cause> {
-    match &found.cel {
+/// Validates a CEL device selector.
+pub fn validate_selector(selector: &resource::DeviceSelector, path: &str) -> Vec<Cause> {
+    match &selector.cel {
         None => vec![Cause::required(format!("{path}.cel"), "")],
-        Some(cel) if cel.expression.len() > EXPRESSION_MOST => {
-            vec![Cause::too_long(format!("{path}.cel.expression"), EXPRESSION_MOST)]
+        Some(cel) if cel.expression.len() > MAX_EXPRESSION_LEN => {
+            vec![Cause::too_long(format!("{path}.cel.expression"), MAX_EXPRESSION_LEN)]
         }
         Some(cel) => {
             let environment = Environment::for_devices();
-            // An attribute may be one that says yes or no.
-            let results = ["bool", "dyn"];
+            // An attribute has type `dyn` and may be a boolean.
+            let result_types = ["bool", "dyn"];
             let at = format!("{path}.cel.expression");
-            expressions::check(&environment, &cel.expression, &results, &at).into_iter().collect()
+            expressions::check(&environment, &cel.expression, &result_types, &at).into_iter().collect()
         }
     }
 }
 
-/// Parameters that a driver alone understands.
-pub fn opaque(found: &Option<resource::OpaqueDeviceConfiguration>, path: &str) -> Vec<Cause> {
+/// Validates driver-specific configuration.
+pub fn validate_opaque(config: &Option<resource::OpaqueDeviceConfiguration>, path: &str) -> Vec<Cause> {
     let at = format!("{path}.opaque");
-    let Some(found) = found else {
+    let Some(config) = config else {
         return vec![Cause::required(at, "")];
     };
-    let mut causes = driver_name(&found.driver, &format!("{at}.driver"));
-    causes.extend(raw(&found.parameters.0, &format!("{at}.parameters"), PARAMETERS_MOST));
+    let mut causes = validate_driver_name(&config.driver, &format!("{at}.driver"));
+    causes.extend(validate_raw_extension(&config.parameters.0, &format!("{at}.parameters"), MAX_PARAMETERS_SIZE));
     causes
 }
 
-/// An object of no known type.
-pub fn raw(found: &Value, path: &str, most: usize) -> Vec<Cause> {
-    if found.is_null() {
+/// Validates a required JSON object of at most `limit` bytes.
+pub fn validate_raw_extension(value: &Value, path: &str, limit: usize) -> Vec<Cause> {
+    if value.is_null() {
         return vec![Cause::required(path, "")];
     }
-    if size_within(found, most).is_none() {
-        return vec![Cause::too_long(path, most)];
+    if size_within(value, limit).is_none() {
+        return vec![Cause::too_long(path, limit)];
     }
-    if found.is_object() {
+    if value.is_object() {
         return Vec::new();
     }
     vec![Cause::invalid(path, "<value omitted>", "must be a valid JSON object")]

@@ -1,11 +1,11 @@
-//! `ResourceSlice`: a part of the devices that a driver offers.
+//! `ResourceSlice`: a subset of the devices that a driver publishes.
 
-use super::{device, info, items, names, set, warnings};
+use super::{device, info, names, validate_items, validate_set, warnings};
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::kinds::csi::driver_name;
+use crate::kinds::csi::validate_driver_name;
 use crate::kinds::pod::node_selector;
 use crate::status::Cause;
 use crate::value::{At, list_mut, set_default};
@@ -13,14 +13,13 @@ use k8s_openapi::api::core::v1::NodeSelector;
 use k8s_openapi::api::resource::v1 as resource;
 use serde_json::{Value, json};
 
-/// Slices of devices.
 pub struct ResourceSlice;
 
-const DEVICES_MOST: usize = 128;
-/// With taints, shared counters or lists of attributes, which make devices larger.
-const LARGE_DEVICES_MOST: usize = 64;
-const COUNTER_SETS_MOST: usize = 8;
-const COUNTERS_MOST: usize = 32;
+const MAX_DEVICES: usize = 128;
+/// Applies if any device has taints, shared counters or list attributes, which make devices larger.
+const MAX_DEVICES_WITH_ADVANCED_FEATURES: usize = 64;
+const MAX_COUNTER_SETS: usize = 8;
+const MAX_COUNTERS: usize = 32;
 
 impl Kind for ResourceSlice {
     type Object = resource::ResourceSlice;
@@ -56,7 +55,7 @@ impl Kind for ResourceSlice {
 
     fn validate(object: &resource::ResourceSlice) -> Vec<Cause> {
         let spec = &object.spec;
-        let mut causes = driver_name(&spec.driver, "spec.driver");
+        let mut causes = validate_driver_name(&spec.driver, "spec.driver");
         causes.extend(names::pool(&spec.pool.name, "spec.pool.name"));
         if spec.pool.resource_slice_count <= 0 {
             let count = spec.pool.resource_slice_count;
@@ -66,24 +65,28 @@ impl Kind for ResourceSlice {
             let detail = "must be greater than or equal to zero";
             causes.push(Cause::invalid("spec.pool.generation", spec.pool.generation, detail));
         }
-        causes.extend(nodes(spec));
+        causes.extend(validate_node_selection(spec));
         if spec.shared_counters.is_some() && spec.devices.is_some() {
             causes.push(Cause::invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed"));
         }
         let devices = spec.devices.as_deref().unwrap_or_default();
-        let most = if devices.iter().any(device::is_large) { LARGE_DEVICES_MOST } else { DEVICES_MOST };
-        let by_device = spec.per_device_node_selection == Some(true);
-        let check = |found: &resource::Device, at: &str| device::validate(found, at, by_device);
-        causes.extend(set(devices, most, "spec.devices", |found| found.name.as_str(), check));
+        let limit = if devices.iter().any(device::uses_advanced_features) {
+            MAX_DEVICES_WITH_ADVANCED_FEATURES
+        } else {
+            MAX_DEVICES
+        };
+        let per_device = spec.per_device_node_selection == Some(true);
+        let check = |found: &resource::Device, at: &str| device::validate(found, at, per_device);
+        causes.extend(validate_set(devices, limit, "spec.devices", |found| found.name.as_str(), check));
         let counters = spec.shared_counters.as_deref().unwrap_or_default();
-        causes.extend(set(
+        causes.extend(validate_set(
             counters,
-            COUNTER_SETS_MOST,
+            MAX_COUNTER_SETS,
             "spec.sharedCounters",
             |found| found.name.as_str(),
             |found, at| {
                 let mut causes = names::label(&found.name, &format!("{at}.name"));
-                causes.extend(self::counters(found.counters.keys(), &format!("{at}.counters")));
+                causes.extend(self::validate_counters(found.counters.keys(), &format!("{at}.counters")));
                 causes
             },
         ));
@@ -104,9 +107,9 @@ impl Kind for ResourceSlice {
 
     fn warnings(object: &Value) -> Vec<String> {
         let driver = object.text("spec.driver");
-        let told =
+        let warning =
             || format!("spec.driver: driver names should be lowercase; \"{driver}\" contains uppercase characters");
-        (driver.to_lowercase() != driver).then(told).into_iter().chain(warnings::slice(object)).collect()
+        (driver.to_lowercase() != driver).then(warning).into_iter().chain(warnings::slice(object)).collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -121,53 +124,53 @@ impl Kind for ResourceSlice {
     }
 }
 
-/// Names of counters: some, and not too many.
-pub fn counters<'a>(counters: impl Iterator<Item = &'a String>, path: &str) -> Vec<Cause> {
+/// Validates counter names; at least one is required.
+pub fn validate_counters<'a>(counters: impl Iterator<Item = &'a String>, path: &str) -> Vec<Cause> {
     let counters: Vec<&String> = counters.collect();
     if counters.is_empty() {
         return vec![Cause::required(path, "")];
     }
-    items(&counters, COUNTERS_MOST, path, |name, _| names::label(name, path))
+    validate_items(&counters, MAX_COUNTERS, path, |name, _| names::label(name, path))
 }
 
-/// The ways to say which nodes have the devices, and which of them are used.
-pub struct Places<'a> {
+/// The mutually exclusive fields that select the nodes with access to a device.
+pub struct NodeSelection<'a> {
     pub name: &'a Option<String>,
     pub selector: &'a Option<NodeSelector>,
     pub all: Option<bool>,
 }
 
-impl Places<'_> {
-    /// The fields that say something, and what is wrong with them.
-    pub fn check(&self, path: &str, empty: &str) -> (Vec<&'static str>, Vec<Cause>) {
-        let (mut given, mut causes) = (Vec::new(), Vec::new());
+impl NodeSelection<'_> {
+    /// Returns the names of the fields that are set, and their validation errors.
+    pub fn check(&self, path: &str, empty_detail: &str) -> (Vec<&'static str>, Vec<Cause>) {
+        let (mut set_fields, mut causes) = (Vec::new(), Vec::new());
         match self.name.as_deref() {
             None => {}
-            Some("") => causes.push(Cause::invalid(format!("{path}.nodeName"), "", empty)),
+            Some("") => causes.push(Cause::invalid(format!("{path}.nodeName"), "", empty_detail)),
             Some(name) => {
-                given.push("`nodeName`");
+                set_fields.push("`nodeName`");
                 causes.extend(invalid_each(&format!("{path}.nodeName"), name, format::dns_subdomain(name)));
             }
         }
         if let Some(selector) = self.selector {
-            given.push("`nodeSelector`");
+            set_fields.push("`nodeSelector`");
             causes.extend(node_selector(selector, &format!("{path}.nodeSelector")));
         }
         match self.all {
             None => {}
-            Some(true) => given.push("`allNodes`"),
+            Some(true) => set_fields.push("`allNodes`"),
             Some(false) => {
                 let detail = "must be either unset or set to true";
                 causes.push(Cause::invalid(format!("{path}.allNodes"), false, detail));
             }
         }
-        (given, causes)
+        (set_fields, causes)
     }
 }
 
-fn nodes(spec: &resource::ResourceSliceSpec) -> Vec<Cause> {
-    let places = Places { name: &spec.node_name, selector: &spec.node_selector, all: spec.all_nodes };
-    let (mut given, mut causes) = places.check("spec", "must be either unset or set to a non-empty string");
+fn validate_node_selection(spec: &resource::ResourceSliceSpec) -> Vec<Cause> {
+    let selection = NodeSelection { name: &spec.node_name, selector: &spec.node_selector, all: spec.all_nodes };
+    let (mut set_fields, mut causes) = selection.check("spec", "must be either unset or set to a non-empty string");
     if let Some(selector) = spec.node_selector.as_ref().filter(|selector| selector.node_selector_terms.len() != 1) {
         let terms = json!(selector.node_selector_terms);
         let detail = "must have exactly one node selector term";
@@ -175,19 +178,19 @@ fn nodes(spec: &resource::ResourceSliceSpec) -> Vec<Cause> {
     }
     match spec.per_device_node_selection {
         None => {}
-        Some(true) => given.push("`perDeviceNodeSelection`"),
+        Some(true) => set_fields.push("`perDeviceNodeSelection`"),
         Some(false) => {
             let detail = "must be either unset or set to true";
             causes.push(Cause::invalid("spec.perDeviceNodeSelection", false, detail));
         }
     }
     let detail = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
-    match given.len() {
+    match set_fields.len() {
         0 => causes.push(Cause::required("spec", detail)),
         1 => {}
         _ => {
-            let given = format!("{{{}}}", given.join(", "));
-            causes.push(Cause::invalid("spec", given, format!("{detail}, but multiple fields are set")));
+            let set_fields = format!("{{{}}}", set_fields.join(", "));
+            causes.push(Cause::invalid("spec", set_fields, format!("{detail}, but multiple fields are set")));
         }
     }
     causes

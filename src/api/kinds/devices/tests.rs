@@ -1,15 +1,15 @@
-//! Defaults and messages, as the API server of Kubernetes has them.
+//! Checks that defaults and validation messages match kube-apiserver's.
 #![allow(clippy::unwrap_used)]
 
 use crate::kind::Subresource;
-use crate::kinds::strategy_tests::{create, refused, update, yaml};
+use crate::kinds::strategy_tests::{assert_rejected, create, update, yaml};
 use crate::value::{At, set};
 use serde_json::json;
 
 const CLAIM: &str = "{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: c, namespace: d}, spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpus, tolerations: [{key: a}]}}]}}}";
 
 #[test]
-fn a_claim_gets_upstreams_defaults_and_keeps_what_it_asks_for() {
+fn claim_gets_upstream_defaults_and_is_immutable() {
     let claim = create(&yaml(CLAIM)).unwrap();
     assert_eq!(
         claim["spec"]["devices"]["requests"][0]["exactly"],
@@ -28,23 +28,27 @@ fn a_claim_gets_upstreams_defaults_and_keeps_what_it_asks_for() {
     set(&mut status, "status.allocation.devices.results", json!([result]));
     set(&mut status, "status.devices", json!([device]));
     set(&mut status, "status.reservedFor", json!([{ "resource": "pods", "name": "p", "uid": "u" }]));
-    let part = Some(Subresource::Status);
-    let allocated = update(&status, &claim, part).unwrap();
+    let subresource = Some(Subresource::Status);
+    let allocated = update(&status, &claim, subresource).unwrap();
     let mut moved = allocated.clone();
     moved["status"]["allocation"]["devices"]["results"][0]["device"] = "gpu-1".into();
-    assert_eq!(update(&moved, &allocated, part).unwrap_err()[0].field, "status.allocation");
+    assert_eq!(update(&moved, &allocated, subresource).unwrap_err()[0].field, "status.allocation");
     let mut freed = allocated.clone();
     freed["status"] = json!({ "devices": allocated["status"]["devices"] });
-    assert_eq!(update(&freed, &allocated, part).unwrap()["status"], json!({}), "what was said of the device goes too");
-    let mut wrong = allocated.clone();
-    wrong["status"]["devices"][0]["device"] = "gpu-9".into();
-    let causes = update(&wrong, &allocated, part).unwrap_err();
+    assert_eq!(
+        update(&freed, &allocated, subresource).unwrap()["status"],
+        json!({}),
+        "deallocation drops the device status"
+    );
+    let mut invalid = allocated.clone();
+    invalid["status"]["devices"][0]["device"] = "gpu-9".into();
+    let causes = update(&invalid, &allocated, subresource).unwrap_err();
     assert_eq!(causes[0].message, "Invalid value: \"x.io/n1/gpu-9\": must be an allocated device in the claim");
 }
 
 #[test]
-fn claims_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_claims_get_upstream_errors() {
+    assert_rejected(
         "
 apiVersion: resource.k8s.io/v1
 kind: ResourceClaim
@@ -69,7 +73,7 @@ spec:
             "spec.devices.config[1].opaque: Required value",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: c}, spec: {extendedResourceName: cpu, selectors: [{}]}}",
         &[
             "spec.selectors[0].cel: Required value",
@@ -79,13 +83,13 @@ spec:
 }
 
 #[test]
-fn slices_are_refused_in_upstreams_words() {
+fn invalid_slices_get_upstream_errors() {
     let slice = create(&yaml(
         "{apiVersion: resource.k8s.io/v1, kind: ResourceSlice, metadata: {name: s}, spec: {driver: x.io, nodeName: n1, pool: {name: n1, resourceSliceCount: 1}, devices: [{name: a, taints: [{key: b, effect: NoSchedule}], attributes: {model: {string: x}, x.io/version: {version: 1.2.3}}}]}}",
     ))
     .unwrap();
     assert!(slice.list("spec.devices")[0].list("taints")[0].has("timeAdded"));
-    refused(
+    assert_rejected(
         "
 apiVersion: resource.k8s.io/v1
 kind: ResourceSlice

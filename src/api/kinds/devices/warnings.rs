@@ -1,23 +1,24 @@
-//! What of devices is valid and not carried out: whoever writes it is told so.
+//! Warnings for DRA fields that pass validation but are not implemented.
 
-use crate::kinds::unserved::{Rule, is_given, judge};
+use crate::kinds::unimplemented::{UnimplementedField, is_set, warn_unimplemented};
 use crate::value::At;
 use serde_json::Value;
 
-const NEVER: &str = "the device is never allocated";
+const NEVER_ALLOCATED: &str = "the device is never allocated";
 
-const DEVICE: &[Rule] = &[
-    ("consumesCounters", is_given, NEVER),
-    ("allowMultipleAllocations", |value| *value == true, NEVER),
-    ("bindingConditions", is_given, NEVER),
-    ("taints", evicts, "pods that have the device go on running"),
-    ("nodeAllocatableResourceMappings", is_given, "the device takes nothing of its node's resources"),
-    ("attributes", has_lists, "constraints take an attribute with a list of values for absent"),
+const DEVICE_FIELDS: &[UnimplementedField] = &[
+    ("consumesCounters", is_set, NEVER_ALLOCATED),
+    ("allowMultipleAllocations", |value| *value == true, NEVER_ALLOCATED),
+    ("bindingConditions", is_set, NEVER_ALLOCATED),
+    ("taints", has_no_execute, "pods that use the device are not evicted"),
+    ("nodeAllocatableResourceMappings", is_set, "the device does not count against the node's resources"),
+    ("attributes", has_lists, "constraints treat list-valued attributes as absent"),
 ];
 
-const CLASS: &[Rule] = &[("spec.extendedResourceName", is_given, "pods get its devices by claims only")];
+const CLASS_FIELDS: &[UnimplementedField] =
+    &[("spec.extendedResourceName", is_set, "pods can request its devices only through claims")];
 
-fn evicts(taints: &Value) -> bool {
+fn has_no_execute(taints: &Value) -> bool {
     taints.as_array().into_iter().flatten().any(|taint| taint.text("effect") == "NoExecute")
 }
 
@@ -26,23 +27,23 @@ fn has_lists(attributes: &Value) -> bool {
     all.any(|attribute| ["bools", "ints", "strings", "versions"].iter().any(|list| attribute.has(list)))
 }
 
-/// Those of a slice: of each kind the first, for its devices are mostly alike.
+/// Returns a slice's warnings. Each field is reported only for the first device, since devices are usually alike.
 pub fn slice(slice: &Value) -> Vec<String> {
-    let mut out = Vec::new();
-    for rule in DEVICE {
+    let mut warnings = Vec::new();
+    for field in DEVICE_FIELDS {
         let mut devices = slice.list("spec.devices").iter().enumerate();
-        if let Some((at, device)) = devices.find(|(_, device)| rule.1(device.at(rule.0))) {
-            judge(device, &format!("spec.devices[{at}]"), &[*rule], &mut out);
+        if let Some((at, device)) = devices.find(|(_, device)| field.1(device.at(field.0))) {
+            warn_unimplemented(device, &format!("spec.devices[{at}]"), &[*field], &mut warnings);
         }
     }
-    out
+    warnings
 }
 
-/// Those of a class.
+/// Returns a DeviceClass's warnings.
 pub fn class(class: &Value) -> Vec<String> {
-    let mut out = Vec::new();
-    judge(class, "", CLASS, &mut out);
-    out
+    let mut warnings = Vec::new();
+    warn_unimplemented(class, "", CLASS_FIELDS, &mut warnings);
+    warnings
 }
 
 #[cfg(test)]
@@ -50,15 +51,15 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_what_is_not_carried_out_is_warned_of() {
+    fn warns_only_about_unimplemented_fields() {
         let taint = |effect: &str| json!({"taints": [{"key": "k", "effect": effect}]});
-        let part = json!({"consumesCounters": [{"counterSet": "s"}]});
-        let devices = json!([taint("NoSchedule"), part, part, taint("NoExecute"), {"allowMultipleAllocations": false}]);
+        let partitioned = json!({"consumesCounters": [{"counterSet": "s"}]});
+        let devices = json!([taint("NoSchedule"), partitioned, partitioned, taint("NoExecute"), {"allowMultipleAllocations": false}]);
         assert_eq!(
             super::slice(&json!({"spec": {"devices": devices}})),
             [
-                "spec.devices[1].consumesCounters: accepted but not carried out: the device is never allocated",
-                "spec.devices[3].taints: accepted but not carried out: pods that have the device go on running",
+                "spec.devices[1].consumesCounters: accepted but not implemented: the device is never allocated",
+                "spec.devices[3].taints: accepted but not implemented: pods that use the device are not evicted",
             ]
         );
     }

@@ -1,6 +1,6 @@
-//! `PriorityLevelConfiguration`: how many requests of a priority are answered at once.
+//! `PriorityLevelConfiguration`: the concurrency share and queuing of a priority level.
 
-use super::{STATUS_KEEPS, conditions, info};
+use super::{STATUS_PRESERVED_FIELDS, info, validate_condition_types};
 use crate::flow_control::{self, EXEMPT};
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::columns::{self, AGE, NAME, NONE, text};
@@ -9,11 +9,10 @@ use crate::value::{At, remove, set, set_default};
 use k8s_openapi::api::flowcontrol::v1 as flow;
 use serde_json::{Value, json};
 
-/// Priority levels.
 pub struct PriorityLevelConfiguration;
 
-const QUEUES_MOST: i32 = 10_000_000;
-/// Bits of the hash that deals requests to queues.
+const MAX_QUEUES: i32 = 10_000_000;
+/// Bits of hash available for shuffle sharding.
 const HASH_BITS: f64 = 60.0;
 
 impl Kind for PriorityLevelConfiguration {
@@ -21,7 +20,7 @@ impl Kind for PriorityLevelConfiguration {
 
     const INFO: KindInfo =
         info("PriorityLevelConfiguration", "prioritylevelconfigurations", "prioritylevelconfiguration");
-    const STATUS_KEEPS: &'static [&'static str] = STATUS_KEEPS;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = STATUS_PRESERVED_FIELDS;
 
     const COLUMNS: &'static [Column] = &[
         NAME,
@@ -45,10 +44,10 @@ impl Kind for PriorityLevelConfiguration {
     fn default(object: &mut Value) {
         set_default(object, "spec", json!({}));
         set_default(object, "status", json!({}));
-        for (part, shares) in [("spec.exempt", 0), ("spec.limited", 30)] {
-            if object.has(part) {
-                set_default(object, &format!("{part}.nominalConcurrencyShares"), shares);
-                set_default(object, &format!("{part}.lendablePercent"), 0);
+        for (section, shares) in [("spec.exempt", 0), ("spec.limited", 30)] {
+            if object.has(section) {
+                set_default(object, &format!("{section}.nominalConcurrencyShares"), shares);
+                set_default(object, &format!("{section}.lendablePercent"), 0);
             }
         }
         let queuing = "spec.limited.limitResponse.queuing";
@@ -80,11 +79,9 @@ impl Kind for PriorityLevelConfiguration {
                 if limited.is_some() {
                     causes.push(Cause::forbidden("spec.limited", "must be nil if the type is not Limited"));
                 }
-                causes.extend(
-                    found.iter().flat_map(|found| {
-                        shares("spec.exempt", found.nominal_concurrency_shares, found.lendable_percent)
-                    }),
-                );
+                causes.extend(found.iter().flat_map(|found| {
+                    validate_shares("spec.exempt", found.nominal_concurrency_shares, found.lendable_percent)
+                }));
             }
             ("Limited", found, exempt) => {
                 if exempt.is_some() {
@@ -92,14 +89,14 @@ impl Kind for PriorityLevelConfiguration {
                 }
                 match found {
                     None => causes.push(Cause::required("spec.limited", "must not be empty when type is Limited")),
-                    Some(found) => causes.extend(limited(found)),
+                    Some(found) => causes.extend(validate_limited(found)),
                 }
             }
             _ => causes.push(Cause::not_supported("spec.type", kind, &["Exempt", "Limited"])),
         }
-        causes.extend(fixed(name, json!(spec)));
+        causes.extend(validate_mandatory(name, json!(spec)));
         let status = object.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        causes.extend(conditions(status.map(|condition| &condition.type_)));
+        causes.extend(validate_condition_types(status.map(|condition| &condition.type_)));
         causes
     }
 
@@ -121,18 +118,19 @@ impl Kind for PriorityLevelConfiguration {
     }
 }
 
-/// Of the levels that Kubernetes fixes, an administrator may set how much the exempt one lends.
-fn fixed(name: &str, spec: Value) -> Option<Cause> {
-    let fixed = flow_control::level(name)?;
+/// Checks that a mandatory level has its fixed spec. Only `spec.exempt` of the exempt level may be changed.
+fn validate_mandatory(name: &str, spec: Value) -> Option<Cause> {
+    let fixed = flow_control::mandatory_level(name)?;
     let mut found = spec.clone();
-    let but = if name == EXEMPT { " except the 'spec.exempt' field" } else { "" };
+    let exception = if name == EXEMPT { " except the 'spec.exempt' field" } else { "" };
     if name == EXEMPT {
         remove(&mut found, "exempt");
     }
-    (found != fixed).then(|| Cause::invalid("spec", spec, format!("spec of '{name}'{but} must equal the fixed value")))
+    (found != fixed)
+        .then(|| Cause::invalid("spec", spec, format!("spec of '{name}'{exception} must equal the fixed value")))
 }
 
-fn shares(path: &str, shares: Option<i32>, lendable: Option<i32>) -> Vec<Cause> {
+fn validate_shares(path: &str, shares: Option<i32>, lendable: Option<i32>) -> Vec<Cause> {
     let mut causes = Vec::new();
     if let Some(shares) = shares.filter(|shares| *shares < 0) {
         let at = format!("{path}.nominalConcurrencyShares");
@@ -145,9 +143,9 @@ fn shares(path: &str, shares: Option<i32>, lendable: Option<i32>) -> Vec<Cause> 
     causes
 }
 
-fn limited(limited: &flow::LimitedPriorityLevelConfiguration) -> Vec<Cause> {
+fn validate_limited(limited: &flow::LimitedPriorityLevelConfiguration) -> Vec<Cause> {
     let path = "spec.limited";
-    let mut causes = shares(path, limited.nominal_concurrency_shares, None);
+    let mut causes = validate_shares(path, limited.nominal_concurrency_shares, None);
     let response = limited.limit_response.clone().unwrap_or_default();
     let at = format!("{path}.limitResponse");
     match (response.type_.as_str(), &response.queuing) {
@@ -160,10 +158,10 @@ fn limited(limited: &flow::LimitedPriorityLevelConfiguration) -> Vec<Cause> {
             let detail = "must not be empty if limited.limitResponse.type is Limited";
             causes.push(Cause::required(format!("{at}.queuing"), detail));
         }
-        ("Queue", Some(found)) => causes.extend(queuing(found, &format!("{at}.queuing"))),
+        ("Queue", Some(found)) => causes.extend(validate_queuing(found, &format!("{at}.queuing"))),
         (other, _) => causes.push(Cause::not_supported(format!("{at}.type"), other, &["Queue", "Reject"])),
     }
-    causes.extend(shares(path, None, limited.lendable_percent));
+    causes.extend(validate_shares(path, None, limited.lendable_percent));
     if let Some(percent) = limited.borrowing_limit_percent.filter(|percent| *percent < 0) {
         let at = format!("{path}.borrowingLimitPercent");
         causes.push(Cause::invalid(at, percent, "if specified, must be a non-negative integer"));
@@ -171,30 +169,31 @@ fn limited(limited: &flow::LimitedPriorityLevelConfiguration) -> Vec<Cause> {
     causes
 }
 
-fn queuing(found: &flow::QueuingConfiguration, path: &str) -> Vec<Cause> {
+fn validate_queuing(queuing: &flow::QueuingConfiguration, path: &str) -> Vec<Cause> {
     let number = |number: Option<i32>| number.unwrap_or(0);
-    let (queues, hand, length) = (number(found.queues), number(found.hand_size), number(found.queue_length_limit));
+    let (queues, hand_size, length) =
+        (number(queuing.queues), number(queuing.hand_size), number(queuing.queue_length_limit));
     let mut causes = Vec::new();
-    let mut wrong = |field: &str, number: i32, detail: String| {
+    let mut invalid = |field: &str, number: i32, detail: String| {
         causes.push(Cause::invalid(format!("{path}.{field}"), number, detail));
     };
     if length <= 0 {
-        wrong("queueLengthLimit", length, "must be positive".to_owned());
+        invalid("queueLengthLimit", length, "must be positive".to_owned());
     }
     if queues <= 0 {
-        wrong("queues", queues, "must be positive".to_owned());
-    } else if queues > QUEUES_MOST {
-        wrong("queues", queues, format!("must not be greater than {QUEUES_MOST}"));
+        invalid("queues", queues, "must be positive".to_owned());
+    } else if queues > MAX_QUEUES {
+        invalid("queues", queues, format!("must not be greater than {MAX_QUEUES}"));
     }
-    if hand <= 0 {
-        wrong("handSize", hand, "must be positive".to_owned());
-    } else if hand > queues {
-        wrong("handSize", hand, format!("should not be greater than queues ({queues})"));
-    } else if (f64::from(queues).log2() * f64::from(hand)).ceil() > HASH_BITS {
+    if hand_size <= 0 {
+        invalid("handSize", hand_size, "must be positive".to_owned());
+    } else if hand_size > queues {
+        invalid("handSize", hand_size, format!("should not be greater than queues ({queues})"));
+    } else if (f64::from(queues).log2() * f64::from(hand_size)).ceil() > HASH_BITS {
         let detail = format!(
-            "required entropy bits of deckSize {queues} and handSize {hand} should not be greater than {HASH_BITS}"
+            "required entropy bits of deckSize {queues} and handSize {hand_size} should not be greater than {HASH_BITS}"
         );
-        wrong("handSize", hand, detail);
+        invalid("handSize", hand_size, detail);
     }
     causes
 }

@@ -1,4 +1,4 @@
-//! `flowcontrol.apiserver.k8s.io/v1`: whose requests wait for whose.
+//! `flowcontrol.apiserver.k8s.io/v1`: the kinds of API Priority and Fairness.
 
 mod level;
 mod rules;
@@ -13,8 +13,8 @@ use crate::kind::{KindInfo, Subresource};
 use crate::status::Cause;
 use std::collections::HashSet;
 
-/// What a write to `/status` leaves as it is.
-const STATUS_KEEPS: &[&str] = crate::kinds::check::ALL_BUT_STATUS;
+/// Fields that a write to `/status` preserves.
+const STATUS_PRESERVED_FIELDS: &[&str] = crate::kinds::check::ALL_BUT_STATUS;
 
 const fn info(kind: &'static str, plural: &'static str, singular: &'static str) -> KindInfo {
     KindInfo {
@@ -31,8 +31,8 @@ const fn info(kind: &'static str, plural: &'static str, singular: &'static str) 
     }
 }
 
-/// `status.conditions`, by their types.
-fn conditions<'a>(types: impl Iterator<Item = &'a Option<String>>) -> Vec<Cause> {
+/// Checks that the types in `status.conditions` are set and unique.
+fn validate_condition_types<'a>(types: impl Iterator<Item = &'a Option<String>>) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
     for (index, kind) in types.enumerate() {

@@ -1,4 +1,4 @@
-//! Which requests a flow schema is about: whose, and of what.
+//! Validation of FlowSchema rules: subjects, resource rules and non-resource rules.
 
 use crate::cause::invalid_each;
 use crate::format;
@@ -9,7 +9,7 @@ use k8s_openapi::api::flowcontrol::v1::{
 use serde_json::json;
 
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
-const KINDS: &[(&str, &str)] = &[("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
+const SUBJECT_KINDS: &[(&str, &str)] = &[("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
 
 pub fn validate(rule: &PolicyRulesWithSubjects, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
@@ -17,34 +17,34 @@ pub fn validate(rule: &PolicyRulesWithSubjects, path: &str) -> Vec<Cause> {
         causes.push(Cause::required(format!("{path}.subjects"), "subjects must contain at least one value"));
     }
     for (index, found) in rule.subjects.iter().enumerate() {
-        causes.extend(subject(found, &format!("{path}.subjects[{index}]")));
+        causes.extend(validate_subject(found, &format!("{path}.subjects[{index}]")));
     }
-    let (resources, others) =
+    let (resources, non_resources) =
         (rule.resource_rules.as_deref().unwrap_or_default(), rule.non_resource_rules.as_deref().unwrap_or_default());
-    if resources.is_empty() && others.is_empty() {
+    if resources.is_empty() && non_resources.is_empty() {
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         causes.push(Cause::required(path, detail));
     }
     for (index, found) in resources.iter().enumerate() {
-        causes.extend(of_resources(found, &format!("{path}.resourceRules[{index}]")));
+        causes.extend(validate_resource_rule(found, &format!("{path}.resourceRules[{index}]")));
     }
-    for (index, found) in others.iter().enumerate() {
-        causes.extend(of_urls(found, &format!("{path}.nonResourceRules[{index}]")));
+    for (index, found) in non_resources.iter().enumerate() {
+        causes.extend(validate_non_resource_rule(found, &format!("{path}.nonResourceRules[{index}]")));
     }
     causes
 }
 
-fn subject(subject: &Subject, path: &str) -> Vec<Cause> {
+fn validate_subject(subject: &Subject, path: &str) -> Vec<Cause> {
     let kind = subject.kind.as_str();
-    if !KINDS.iter().any(|(known, _)| *known == kind) {
-        let known: Vec<&str> = KINDS.iter().map(|(known, _)| *known).collect();
+    if !SUBJECT_KINDS.iter().any(|(known, _)| *known == kind) {
+        let known: Vec<&str> = SUBJECT_KINDS.iter().map(|(known, _)| *known).collect();
         return vec![Cause::not_supported(format!("{path}.kind"), kind, &known)];
     }
-    let given = [subject.group.is_some(), subject.service_account.is_some(), subject.user.is_some()];
+    let is_set = [subject.group.is_some(), subject.service_account.is_some(), subject.user.is_some()];
     let mut causes = Vec::new();
-    for ((known, field), given) in KINDS.iter().zip(given) {
+    for ((known, field), is_set) in SUBJECT_KINDS.iter().zip(is_set) {
         let at = format!("{path}.{field}");
-        match (*known == kind, given) {
+        match (*known == kind, is_set) {
             (true, false) => {
                 causes.push(Cause::required(at, &format!("{field} is required when subject kind is '{known}'")));
             }
@@ -62,14 +62,14 @@ fn subject(subject: &Subject, path: &str) -> Vec<Cause> {
             causes.push(Cause::required(format!("{path}.user.name"), ""));
         }
         ("ServiceAccount", _, _, Some(account)) => {
-            causes.extend(service_account(account, &format!("{path}.serviceAccount")));
+            causes.extend(validate_service_account(account, &format!("{path}.serviceAccount")));
         }
         _ => {}
     }
     causes
 }
 
-fn service_account(account: &ServiceAccountSubject, path: &str) -> Vec<Cause> {
+fn validate_service_account(account: &ServiceAccountSubject, path: &str) -> Vec<Cause> {
     let mut causes = match account.name.as_str() {
         "" => vec![Cause::required(format!("{path}.name"), "")],
         "*" => Vec::new(),
@@ -84,71 +84,71 @@ fn service_account(account: &ServiceAccountSubject, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn has_all(values: &[String]) -> bool {
+fn has_wildcard(values: &[String]) -> bool {
     values.iter().any(|value| value == "*")
 }
 
-/// `*` stands for all, and alone.
-fn alone(values: &[String], path: &str, others: &str) -> Vec<Cause> {
-    if values.len() < 2 || !has_all(values) {
+/// Checks that `*`, if present, is the only value.
+fn validate_wildcard(values: &[String], path: &str, others: &str) -> Vec<Cause> {
+    if values.len() < 2 || !has_wildcard(values) {
         return Vec::new();
     }
     vec![Cause::invalid(path, json!(values), format!("if '*' is present, must not specify other {others}"))]
 }
 
-fn verbs(verbs: &[String], path: &str) -> Vec<Cause> {
+fn validate_verbs(verbs: &[String], path: &str) -> Vec<Cause> {
     let at = format!("{path}.verbs");
     if verbs.is_empty() {
         return vec![Cause::required(at, "verbs must contain at least one value")];
     }
-    if !has_all(verbs) && verbs.iter().any(|verb| !VERBS.contains(&verb.as_str())) {
+    if !has_wildcard(verbs) && verbs.iter().any(|verb| !VERBS.contains(&verb.as_str())) {
         return vec![Cause::unsupported(at, verbs, VERBS)];
     }
-    alone(verbs, &at, "verbs")
+    validate_wildcard(verbs, &at, "verbs")
 }
 
-fn of_resources(rule: &ResourcePolicyRule, path: &str) -> Vec<Cause> {
-    let mut causes = verbs(&rule.verbs, path);
-    for (field, values, one, others) in [
+fn validate_resource_rule(rule: &ResourcePolicyRule, path: &str) -> Vec<Cause> {
+    let mut causes = validate_verbs(&rule.verbs, path);
+    for (field, values, singular, others) in [
         ("apiGroups", &rule.api_groups, "api group", "api groups"),
         ("resources", &rule.resources, "resource", "resources"),
     ] {
         let at = format!("{path}.{field}");
         if values.is_empty() {
-            causes.push(Cause::required(&at, &format!("resource rules must supply at least one {one}")));
+            causes.push(Cause::required(&at, &format!("resource rules must supply at least one {singular}")));
         }
-        causes.extend(alone(values, &at, others));
+        causes.extend(validate_wildcard(values, &at, others));
     }
     let (namespaces, at) = (rule.namespaces.as_deref().unwrap_or_default(), format!("{path}.namespaces"));
     if namespaces.is_empty() && rule.cluster_scope != Some(true) {
         let detail = "resource rules that are not cluster scoped must supply at least one namespace";
         causes.push(Cause::required(&at, detail));
     }
-    causes.extend(alone(namespaces, &at, "namespaces"));
-    for (index, name) in namespaces.iter().enumerate().filter(|_| !has_all(namespaces)) {
-        let wrong = format::dns_label(name).into_iter();
-        let wrong = wrong.map(|why| format!("each member of this list must be '*' or a DNS-1123 label; {why}"));
-        causes.extend(invalid_each(&format!("{at}[{index}]"), name, wrong.collect()));
+    causes.extend(validate_wildcard(namespaces, &at, "namespaces"));
+    for (index, name) in namespaces.iter().enumerate().filter(|_| !has_wildcard(namespaces)) {
+        let errors = format::dns_label(name).into_iter();
+        let errors = errors.map(|detail| format!("each member of this list must be '*' or a DNS-1123 label; {detail}"));
+        causes.extend(invalid_each(&format!("{at}[{index}]"), name, errors.collect()));
     }
     causes
 }
 
-fn of_urls(rule: &NonResourcePolicyRule, path: &str) -> Vec<Cause> {
-    let mut causes = verbs(&rule.verbs, path);
+fn validate_non_resource_rule(rule: &NonResourcePolicyRule, path: &str) -> Vec<Cause> {
+    let mut causes = validate_verbs(&rule.verbs, path);
     let (urls, at) = (&rule.non_resource_urls, format!("{path}.nonResourceURLs"));
     if urls.is_empty() {
         causes.push(Cause::required(&at, "nonResourceURLs must contain at least one value"));
     }
-    causes.extend(alone(urls, &at, "non-resource URLs"));
-    for (index, url) in urls.iter().enumerate().filter(|_| !has_all(urls)) {
-        if let Some(why) = url_fault(url) {
-            causes.push(Cause::invalid(format!("{at}[{index}]"), url.as_str(), why));
+    causes.extend(validate_wildcard(urls, &at, "non-resource URLs"));
+    for (index, url) in urls.iter().enumerate().filter(|_| !has_wildcard(urls)) {
+        if let Some(detail) = url_error(url) {
+            causes.push(Cause::invalid(format!("{at}[{index}]"), url.as_str(), detail));
         }
     }
     causes
 }
 
-fn url_fault(url: &str) -> Option<&'static str> {
+fn url_error(url: &str) -> Option<&'static str> {
     let inner = url.strip_suffix("/*").unwrap_or(url);
     match url {
         "" => Some("must not be empty"),

@@ -1,6 +1,6 @@
-//! `FlowSchema`: which requests are of which priority.
+//! `FlowSchema`: assigns requests to a priority level.
 
-use super::{STATUS_KEEPS, conditions, info, rules};
+use super::{STATUS_PRESERVED_FIELDS, info, rules, validate_condition_types};
 use crate::flow_control::{self, EXEMPT};
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::check::subdomain;
@@ -11,16 +11,15 @@ use crate::value::{At, set, set_default};
 use k8s_openapi::api::flowcontrol::v1 as flow;
 use serde_json::{Value, json};
 
-/// Flow schemas.
 pub struct FlowSchema;
 
-const PRECEDENCE_MOST: i32 = 10000;
+const MAX_PRECEDENCE: i32 = 10000;
 
 impl Kind for FlowSchema {
     type Object = flow::FlowSchema;
 
     const INFO: KindInfo = info("FlowSchema", "flowschemas", "flowschema");
-    const STATUS_KEEPS: &'static [&'static str] = STATUS_KEEPS;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = STATUS_PRESERVED_FIELDS;
 
     const COLUMNS: &'static [Column] = &[
         NAME,
@@ -57,8 +56,8 @@ impl Kind for FlowSchema {
         let detail = match precedence {
             ..=0 => "must be a positive value".to_owned(),
             1 if name != EXEMPT => "only the schema named 'exempt' may have matchingPrecedence 1".to_owned(),
-            1..=PRECEDENCE_MOST => String::new(),
-            _ => format!("must not be greater than {PRECEDENCE_MOST}"),
+            1..=MAX_PRECEDENCE => String::new(),
+            _ => format!("must not be greater than {MAX_PRECEDENCE}"),
         };
         if !detail.is_empty() {
             causes.push(Cause::invalid("spec.matchingPrecedence", precedence, detail));
@@ -79,11 +78,11 @@ impl Kind for FlowSchema {
             causes.extend(rules::validate(rule, &format!("spec.rules[{index}]")));
         }
         let found = json!(spec);
-        if flow_control::schema(name).is_some_and(|fixed| fixed != found) {
+        if flow_control::mandatory_schema(name).is_some_and(|fixed| fixed != found) {
             causes.push(Cause::invalid("spec", found, format!("spec of '{name}' must equal the fixed value")));
         }
         let status = object.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        causes.extend(conditions(status.map(|condition| &condition.type_)));
+        causes.extend(validate_condition_types(status.map(|condition| &condition.type_)));
         causes
     }
 

@@ -1,11 +1,11 @@
-//! Defaults and messages, as the API server of Kubernetes has them.
+//! Checks that defaults and validation messages match kube-apiserver's.
 #![allow(clippy::unwrap_used)]
 
-use crate::kinds::strategy_tests::{create, refused, yaml};
+use crate::kinds::strategy_tests::{assert_rejected, create, yaml};
 use serde_json::json;
 
 #[test]
-fn levels_get_upstreams_defaults_and_rules() {
+fn levels_get_upstream_defaults_and_errors() {
     let level = create(&yaml(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: l}, spec: {type: Limited, limited: {limitResponse: {type: Queue, queuing: {queues: 32}}}}}",
     ))
@@ -17,14 +17,14 @@ fn levels_get_upstreams_defaults_and_rules() {
             "limitResponse": { "type": "Queue", "queuing": { "queues": 32, "handSize": 8, "queueLengthLimit": 50 } },
         } })
     );
-    refused(
+    assert_rejected(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: l}, spec: {type: Limited, limited: {lendablePercent: 101, limitResponse: {type: Queue, queuing: {queues: 1024, handSize: 7}}}}}",
         &[
             "spec.limited.limitResponse.queuing.handSize: Invalid value: 7: required entropy bits of deckSize 1024 and handSize 7 should not be greater than 60",
             "spec.limited.lendablePercent: Invalid value: 101: must be between 0 and 100, inclusive",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: exempt}, spec: {type: Limited}}",
         &[
             "spec.type: Invalid value: \"Limited\": must be 'Exempt' if and only if `name` is 'exempt'",
@@ -37,13 +37,13 @@ fn levels_get_upstreams_defaults_and_rules() {
 }
 
 #[test]
-fn schemas_get_upstreams_defaults_and_rules() {
+fn schemas_get_upstream_defaults_and_errors() {
     let schema = create(&yaml(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: FlowSchema, metadata: {name: s}, spec: {priorityLevelConfiguration: {name: exempt}}}",
     ))
     .unwrap();
     assert_eq!(schema["spec"]["matchingPrecedence"], 1000);
-    refused(
+    assert_rejected(
         "
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
@@ -74,7 +74,7 @@ spec:
             "spec.rules[1].nonResourceRules[0].nonResourceURLs[2]: Invalid value: \"x\": must start with slash",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: FlowSchema, metadata: {name: catch-all}, spec: {priorityLevelConfiguration: {name: a}}}",
         &["spec: Invalid value: {"],
     );

@@ -1,6 +1,6 @@
 //! `autoscaling/v2 HorizontalPodAutoscaler`.
 
-mod cells;
+mod printer;
 mod v1;
 mod validate;
 
@@ -13,7 +13,6 @@ use crate::value::{At, set, set_default};
 use k8s_openapi::api::autoscaling::v2 as autoscaling;
 use serde_json::{Value, json};
 
-/// Horizontal pod autoscalers.
 pub struct HorizontalPodAutoscaler;
 
 impl Kind for HorizontalPodAutoscaler {
@@ -66,12 +65,12 @@ impl Kind for HorizontalPodAutoscaler {
         }
         if object.has("spec.behavior") {
             let pods = json!({ "type": "Pods", "value": 4, "periodSeconds": 15 });
-            let double = json!({ "type": "Percent", "value": 100, "periodSeconds": 15 });
+            let percent = json!({ "type": "Percent", "value": 100, "periodSeconds": 15 });
             set_default(object, "spec.behavior.scaleUp.stabilizationWindowSeconds", 0);
-            set_default(object, "spec.behavior.scaleUp.policies", json!([pods, double]));
-            set_default(object, "spec.behavior.scaleDown.policies", json!([double]));
-            for way in ["scaleUp", "scaleDown"] {
-                set_default(object, &format!("spec.behavior.{way}.selectPolicy"), "Max");
+            set_default(object, "spec.behavior.scaleUp.policies", json!([pods, percent]));
+            set_default(object, "spec.behavior.scaleDown.policies", json!([percent]));
+            for direction in ["scaleUp", "scaleDown"] {
+                set_default(object, &format!("spec.behavior.{direction}.selectPolicy"), "Max");
             }
         }
     }
@@ -87,10 +86,10 @@ impl Kind for HorizontalPodAutoscaler {
     fn validate_update(
         new: &autoscaling::HorizontalPodAutoscaler,
         _: &autoscaling::HorizontalPodAutoscaler,
-        part: Option<Subresource>,
+        subresource: Option<Subresource>,
     ) -> Vec<Cause> {
         match &new.status {
-            Some(status) if part == Some(Subresource::Status) => validate::status(status),
+            Some(status) if subresource == Some(Subresource::Status) => validate::status(status),
             _ => Vec::new(),
         }
     }
@@ -98,12 +97,12 @@ impl Kind for HorizontalPodAutoscaler {
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         let reference =
             format!("{}/{}", object.text("spec.scaleTargetRef.kind"), object.text("spec.scaleTargetRef.name"));
-        let least = object.int("spec.minReplicas").map_or_else(|| "<unset>".to_owned(), |least| least.to_string());
+        let min = object.int("spec.minReplicas").map_or_else(|| "<unset>".to_owned(), |min| min.to_string());
         vec![
             columns::name(object),
             reference.into(),
-            cells::targets(object.list("spec.metrics"), object.list("status.currentMetrics")).into(),
-            least.into(),
+            printer::format_targets(object.list("spec.metrics"), object.list("status.currentMetrics")).into(),
+            min.into(),
             object.int("spec.maxReplicas").unwrap_or(0).into(),
             object.int("status.currentReplicas").unwrap_or(0).into(),
             columns::age(object, now),

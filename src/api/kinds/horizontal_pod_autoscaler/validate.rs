@@ -1,4 +1,4 @@
-//! What is wrong with an autoscaler.
+//! HorizontalPodAutoscaler validation.
 
 use crate::cause::invalid_each;
 use crate::format;
@@ -12,8 +12,8 @@ use k8s_openapi::api::autoscaling::v2::{
 use k8s_openapi::apimachinery::pkg::api::resource;
 use serde_json::json;
 
-const WINDOW_MOST: i32 = 3600;
-const PERIOD_MOST: i32 = 1800;
+const MAX_STABILIZATION_WINDOW_SECONDS: i32 = 3600;
+const MAX_PERIOD_SECONDS: i32 = 1800;
 const SOURCES: &[&str] = &["ContainerResource", "External", "Object", "Pods", "Resource"];
 
 pub(super) fn status(status: &HorizontalPodAutoscalerStatus) -> Vec<Cause> {
@@ -24,36 +24,36 @@ pub(super) fn status(status: &HorizontalPodAutoscalerStatus) -> Vec<Cause> {
 
 pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let (least, most) = (spec.min_replicas, spec.max_replicas);
-    if let Some(least) = least.filter(|least| *least < 1) {
-        causes.push(Cause::invalid("spec.minReplicas", least, "must be greater than or equal to 1"));
+    let (min, max) = (spec.min_replicas, spec.max_replicas);
+    if let Some(min) = min.filter(|min| *min < 1) {
+        causes.push(Cause::invalid("spec.minReplicas", min, "must be greater than or equal to 1"));
     }
-    match most {
+    match max {
         0 => causes.push(Cause::required("spec.maxReplicas", "must be set and greater than 0")),
-        most if most < 0 => {
-            causes.push(Cause::invalid("spec.maxReplicas", most, "must be greater than or equal to 1"));
+        max if max < 0 => {
+            causes.push(Cause::invalid("spec.maxReplicas", max, "must be greater than or equal to 1"));
         }
         _ => {}
     }
-    if least.is_some_and(|least| most < least) {
-        causes.push(Cause::invalid("spec.maxReplicas", most, "must be greater than or equal to `minReplicas`"));
+    if min.is_some_and(|min| max < min) {
+        causes.push(Cause::invalid("spec.maxReplicas", max, "must be greater than or equal to `minReplicas`"));
     }
-    let core = spec.scale_target_ref.kind == "ReplicationController";
-    causes.extend(reference(&spec.scale_target_ref, "spec.scaleTargetRef", core));
+    let allow_core_group = spec.scale_target_ref.kind == "ReplicationController";
+    causes.extend(validate_reference(&spec.scale_target_ref, "spec.scaleTargetRef", allow_core_group));
     for (index, metric) in spec.metrics.iter().flatten().enumerate() {
-        causes.extend(self::metric(metric, &format!("spec.metrics[{index}]")));
+        causes.extend(self::validate_metric(metric, &format!("spec.metrics[{index}]")));
     }
     if let Some(behavior) = &spec.behavior {
-        causes.extend(rules(behavior.scale_up.as_ref(), "spec.behavior.scaleUp"));
-        causes.extend(rules(behavior.scale_down.as_ref(), "spec.behavior.scaleDown"));
+        causes.extend(validate_scaling_rules(behavior.scale_up.as_ref(), "spec.behavior.scaleUp"));
+        causes.extend(validate_scaling_rules(behavior.scale_down.as_ref(), "spec.behavior.scaleDown"));
     }
     causes
 }
 
-/// What is wrong with a reference. `core`: it may lead to the group without a name.
-fn reference(to: &CrossVersionObjectReference, path: &str, core: bool) -> Vec<Cause> {
+/// Validates an object reference. With `allow_core_group`, `apiVersion` may omit the group.
+fn validate_reference(reference: &CrossVersionObjectReference, path: &str, allow_core_group: bool) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for (field, value) in [("kind", &to.kind), ("name", &to.name)] {
+    for (field, value) in [("kind", &reference.kind), ("name", &reference.name)] {
         let at = format!("{path}.{field}");
         if value.is_empty() {
             causes.push(Cause::required(at, ""));
@@ -61,17 +61,17 @@ fn reference(to: &CrossVersionObjectReference, path: &str, core: bool) -> Vec<Ca
             causes.extend(invalid_each(&at, value, format::path_segment(value)));
         }
     }
-    let version = to.api_version.as_deref().unwrap_or("");
-    let wrong = match version.matches('/').count() {
-        0 if !core => "apiVersion must specify API group".to_owned(),
+    let version = reference.api_version.as_deref().unwrap_or("");
+    let detail = match version.matches('/').count() {
+        0 if !allow_core_group => "apiVersion must specify API group".to_owned(),
         0 | 1 => return causes,
         _ => format!("unexpected GroupVersion string: {version}"),
     };
-    causes.push(Cause::invalid(format!("{path}.apiVersion"), version, wrong));
+    causes.push(Cause::invalid(format!("{path}.apiVersion"), version, detail));
     causes
 }
 
-fn metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
+fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let kind = metric.type_.as_str();
     if kind.is_empty() {
@@ -87,22 +87,26 @@ fn metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
         ("resource", "Resource", metric.resource.is_some()),
         ("containerResource", "ContainerResource", metric.container_resource.is_some()),
     ];
-    // Of several sources the first is looked into.
-    match sources.iter().find(|(_, _, given)| *given).map(|(field, _, _)| *field) {
+    // If several sources are set, only the first is validated.
+    match sources.iter().find(|(_, _, is_set)| *is_set).map(|(field, _, _)| *field) {
         Some("object") => causes.extend(metric.object.iter().flat_map(|source| {
             let at = format!("{path}.object");
-            let mut causes = reference(&source.described_object, &format!("{at}.describedObject"), true);
-            causes.extend(identifier(&source.metric, &at));
-            causes.extend(target(&source.target, &at));
-            causes.extend(either(&source.target, &at, "must set either a target value or averageValue"));
+            let mut causes = validate_reference(&source.described_object, &format!("{at}.describedObject"), true);
+            causes.extend(validate_identifier(&source.metric, &at));
+            causes.extend(validate_target(&source.target, &at));
+            causes.extend(require_value_or_average(
+                &source.target,
+                &at,
+                "must set either a target value or averageValue",
+            ));
             causes
         })),
         Some("external") => causes.extend(metric.external.iter().flat_map(|source| {
             let at = format!("{path}.external");
-            let mut causes = identifier(&source.metric, &at);
-            causes.extend(target(&source.target, &at));
+            let mut causes = validate_identifier(&source.metric, &at);
+            causes.extend(validate_target(&source.target, &at));
             let detail = "must set either a target value for metric or a per-pod target";
-            causes.extend(either(&source.target, &at, detail));
+            causes.extend(require_value_or_average(&source.target, &at, detail));
             if source.target.value.is_some() && source.target.average_value.is_some() {
                 let detail = "may not set both a target value for metric and a per-pod target";
                 causes.push(Cause::forbidden(format!("{at}.target.value"), detail));
@@ -111,8 +115,8 @@ fn metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
         })),
         Some("pods") => causes.extend(metric.pods.iter().flat_map(|source| {
             let at = format!("{path}.pods");
-            let mut causes = identifier(&source.metric, &at);
-            causes.extend(target(&source.target, &at));
+            let mut causes = validate_identifier(&source.metric, &at);
+            causes.extend(validate_target(&source.target, &at));
             if source.target.average_value.is_none() {
                 let detail = "must specify a positive target averageValue";
                 causes.push(Cause::required(format!("{at}.target.averageValue"), detail));
@@ -123,27 +127,27 @@ fn metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
             metric
                 .resource
                 .iter()
-                .flat_map(|source| resource(&source.name, &source.target, &format!("{path}.resource"))),
+                .flat_map(|source| validate_resource(&source.name, &source.target, &format!("{path}.resource"))),
         ),
         Some(_) => causes.extend(metric.container_resource.iter().flat_map(|source| {
             let at = format!("{path}.containerResource");
-            let mut causes = resource(&source.name, &source.target, &at);
+            let mut causes = validate_resource(&source.name, &source.target, &at);
             if source.container.is_empty() {
                 causes.push(Cause::required(format!("{at}.container"), "must specify a container"));
             } else {
-                let wrong = format::dns_label(&source.container);
-                causes.extend(invalid_each(&format!("{at}.container"), &source.container, wrong));
+                let errors = format::dns_label(&source.container);
+                causes.extend(invalid_each(&format!("{at}.container"), &source.container, errors));
             }
             causes
         })),
         None => {}
     }
-    let is_one = sources.iter().filter(|(_, _, given)| *given).count() == 1;
-    for (field, of, given) in sources {
-        if of == kind && !given {
+    let has_one_source = sources.iter().filter(|(_, _, is_set)| *is_set).count() == 1;
+    for (field, source_type, is_set) in sources {
+        if source_type == kind && !is_set {
             let detail = "must populate information for the given metric source";
             causes.push(Cause::required(format!("{path}.{field}"), detail));
-        } else if of != kind && given && !is_one {
+        } else if source_type != kind && is_set && !has_one_source {
             let detail = "must populate the given metric source only";
             causes.push(Cause::forbidden(format!("{path}.{field}"), detail));
         }
@@ -151,7 +155,7 @@ fn metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn identifier(metric: &MetricIdentifier, path: &str) -> Vec<Cause> {
+fn validate_identifier(metric: &MetricIdentifier, path: &str) -> Vec<Cause> {
     let at = format!("{path}.metric.name");
     if metric.name.is_empty() {
         return vec![Cause::required(at, "must specify a metric name")];
@@ -159,18 +163,18 @@ fn identifier(metric: &MetricIdentifier, path: &str) -> Vec<Cause> {
     invalid_each(&at, &metric.name, format::path_segment(&metric.name))
 }
 
-fn either(target: &MetricTarget, path: &str, detail: &str) -> Option<Cause> {
+fn require_value_or_average(target: &MetricTarget, path: &str, detail: &str) -> Option<Cause> {
     let none = target.value.is_none() && target.average_value.is_none();
     none.then(|| Cause::required(format!("{path}.target.averageValue"), detail))
 }
 
-fn resource(name: &str, to_be: &MetricTarget, path: &str) -> Vec<Cause> {
+fn validate_resource(name: &str, metric_target: &MetricTarget, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     if name.is_empty() {
         causes.push(Cause::required(format!("{path}.name"), "must specify a resource name"));
     }
-    causes.extend(target(to_be, path));
-    match (to_be.average_utilization, &to_be.average_value) {
+    causes.extend(validate_target(metric_target, path));
+    match (metric_target.average_utilization, &metric_target.average_value) {
         (None, None) => {
             let detail = "must set either a target raw value or a target utilization";
             causes.push(Cause::required(format!("{path}.target.averageUtilization"), detail));
@@ -184,7 +188,7 @@ fn resource(name: &str, to_be: &MetricTarget, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn target(target: &MetricTarget, path: &str) -> Vec<Cause> {
+fn validate_target(target: &MetricTarget, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let kind = target.type_.as_str();
     if kind.is_empty() {
@@ -214,7 +218,7 @@ fn is_positive(quantity: &resource::Quantity) -> bool {
     !amount.is_zero() && !amount.is_negative()
 }
 
-fn rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Cause> {
+fn validate_scaling_rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Cause> {
     let Some(rules) = rules else {
         return Vec::new();
     };
@@ -222,8 +226,12 @@ fn rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Cause> {
     let at = format!("{path}.stabilizationWindowSeconds");
     match rules.stabilization_window_seconds {
         Some(window) if window < 0 => causes.push(Cause::invalid(at, window, "must be greater than or equal to zero")),
-        Some(window) if window > WINDOW_MOST => {
-            causes.push(Cause::invalid(at, window, format!("must be less than or equal to {WINDOW_MOST}")));
+        Some(window) if window > MAX_STABILIZATION_WINDOW_SECONDS => {
+            causes.push(Cause::invalid(
+                at,
+                window,
+                format!("must be less than or equal to {MAX_STABILIZATION_WINDOW_SECONDS}"),
+            ));
         }
         _ => {}
     }
@@ -247,8 +255,8 @@ fn rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Cause> {
         let period = policy.period_seconds;
         if period <= 0 {
             causes.push(Cause::invalid(format!("{at}.periodSeconds"), period, "must be greater than zero"));
-        } else if period > PERIOD_MOST {
-            let detail = format!("must be less than or equal to {PERIOD_MOST}");
+        } else if period > MAX_PERIOD_SECONDS {
+            let detail = format!("must be less than or equal to {MAX_PERIOD_SECONDS}");
             causes.push(Cause::invalid(format!("{at}.periodSeconds"), period, detail));
         }
     }

@@ -19,10 +19,9 @@ use crate::value::{At, list_mut, set, set_default};
 use k8s_openapi::api::batch::v1 as batch;
 use serde_json::{Map, Value, json};
 
-/// Jobs.
 pub struct Job;
 
-/// The labels that tell a job's pods from those of another: by uid and by name, in their two spellings.
+/// Labels that identify a Job's pods by UID and by name, each in its prefixed and its legacy form.
 const UID_LABELS: &[&str] = &["batch.kubernetes.io/controller-uid", "controller-uid"];
 const NAME_LABELS: &[&str] = &["batch.kubernetes.io/job-name", "job-name"];
 
@@ -77,7 +76,7 @@ impl Kind for Job {
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({}));
         if !object.flag("spec.manualSelector") {
-            own_selector(object);
+            generate_selector(object);
         }
         default_labels(object);
     }
@@ -86,8 +85,12 @@ impl Kind for Job {
         validate::job(object)
     }
 
-    fn validate_update(new: &batch::Job, old: &batch::Job, part: Option<Subresource>) -> Vec<Cause> {
-        if part == Some(Subresource::Status) { status::validate(new, old) } else { update::validate(new, old, part) }
+    fn validate_update(new: &batch::Job, old: &batch::Job, subresource: Option<Subresource>) -> Vec<Cause> {
+        if subresource == Some(Subresource::Status) {
+            status::validate(new, old)
+        } else {
+            update::validate(new, old, subresource)
+        }
     }
 
     fn warnings(object: &Value) -> Vec<String> {
@@ -102,18 +105,18 @@ impl Kind for Job {
         let (names, images) = columns::containers(object.at("spec.template.spec"));
         vec![
             columns::name(object),
-            state(object).into(),
-            completions(object).into(),
-            lasted(object, now).into(),
+            format_status(object).into(),
+            format_completions(object).into(),
+            format_duration(object, now).into(),
             columns::age(object, now),
             names,
             images,
-            Selector::shown(object.at("spec.selector")).into(),
+            Selector::format_json(object.at("spec.selector")).into(),
         ]
     }
 }
 
-/// Defaults of the policies of a job's spec at this path.
+/// Applies defaults to the policies of the Job spec at `path`.
 pub(super) fn default_policies(object: &mut Value, path: &str) {
     for rule in list_mut(object, &format!("{path}.podFailurePolicy.rules")) {
         for condition in list_mut(rule, "onPodConditions") {
@@ -122,17 +125,17 @@ pub(super) fn default_policies(object: &mut Value, path: &str) {
     }
 }
 
-/// A job without labels gets its template's.
+/// A Job without labels inherits those of its template.
 fn default_labels(object: &mut Value) {
     let labels = object.at("spec.template.metadata.labels").clone();
-    let given = |labels: &Map<String, Value>| !labels.is_empty();
-    if labels.as_object().is_some_and(given) && !object.map("metadata.labels").is_some_and(given) {
+    let non_empty = |labels: &Map<String, Value>| !labels.is_empty();
+    if labels.as_object().is_some_and(non_empty) && !object.map("metadata.labels").is_some_and(non_empty) {
         set(object, "metadata.labels", labels);
     }
 }
 
-/// The selector and the labels that make a job's pods its own (upstream `generateSelector`).
-fn own_selector(object: &mut Value) {
+/// Generates the selector and labels that identify the Job's pods (upstream `generateSelector`).
+fn generate_selector(object: &mut Value) {
     let (uid, name) = (meta::uid(object).to_owned(), meta::name(object).to_owned());
     for (labels, value) in [(UID_LABELS, &uid), (NAME_LABELS, &name)] {
         for label in labels {
@@ -146,36 +149,36 @@ fn own_selector(object: &mut Value) {
     }
 }
 
-fn state(object: &Value) -> &'static str {
-    let is = |kind: &str| meta::condition_is_true(object, kind);
-    if is("Complete") {
+fn format_status(object: &Value) -> &'static str {
+    let has_condition = |kind: &str| meta::condition_is_true(object, kind);
+    if has_condition("Complete") {
         "Complete"
-    } else if is("Failed") {
+    } else if has_condition("Failed") {
         "Failed"
     } else if meta::is_deleting(object) {
         "Terminating"
-    } else if is("Suspended") {
+    } else if has_condition("Suspended") {
         "Suspended"
-    } else if is("FailureTarget") {
+    } else if has_condition("FailureTarget") {
         "FailureTarget"
-    } else if is("SuccessCriteriaMet") {
+    } else if has_condition("SuccessCriteriaMet") {
         "SuccessCriteriaMet"
     } else {
         "Running"
     }
 }
 
-fn completions(object: &Value) -> String {
+fn format_completions(object: &Value) -> String {
     let succeeded = object.int("status.succeeded").unwrap_or(0);
     let parallelism = object.int("spec.parallelism").unwrap_or(0);
     match object.int("spec.completions") {
-        Some(wanted) => format!("{succeeded}/{wanted}"),
+        Some(completions) => format!("{succeeded}/{completions}"),
         None if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),
         None => format!("{succeeded}/1"),
     }
 }
 
-fn lasted(object: &Value, now: &str) -> String {
+fn format_duration(object: &Value, now: &str) -> String {
     let end = match object.text("status.completionTime") {
         "" => now,
         end => end,

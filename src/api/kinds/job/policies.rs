@@ -1,21 +1,20 @@
-//! What is wrong with a Job's policies.
+//! Validation of a Job's pod failure, success and pod replacement policies.
 
 use super::validate::is_indexed;
 use crate::cause::invalid_each;
 use crate::format;
-use crate::indexes::Indexes;
+use crate::indexes::IndexSet;
 use crate::status::Cause;
 use k8s_openapi::api::batch::v1::{
     JobSpec, PodFailurePolicyOnExitCodesRequirement as ExitCodes, PodFailurePolicyRule as Rule,
 };
 use serde_json::json;
 
-const RULES_MOST: usize = 20;
-const VALUES_MOST: usize = 255;
+const MAX_RULES: usize = 20;
+const MAX_EXIT_CODES: usize = 255;
 const ACTIONS: &[&str] = &["Count", "FailIndex", "FailJob", "Ignore"];
 
-/// `podFailurePolicy`.
-pub(super) fn failure(spec: &JobSpec) -> Vec<Cause> {
+pub(super) fn validate_failure_policy(spec: &JobSpec) -> Vec<Cause> {
     let Some(policy) = &spec.pod_failure_policy else {
         return Vec::new();
     };
@@ -26,16 +25,16 @@ pub(super) fn failure(spec: &JobSpec) -> Vec<Cause> {
         causes.push(Cause::invalid("spec.template.spec.restartPolicy", restart, detail));
     }
     let at = "spec.podFailurePolicy.rules";
-    if policy.rules.len() > RULES_MOST {
-        causes.push(Cause::too_many(at, policy.rules.len(), RULES_MOST));
+    if policy.rules.len() > MAX_RULES {
+        causes.push(Cause::too_many(at, policy.rules.len(), MAX_RULES));
     }
     for (index, rule) in policy.rules.iter().enumerate() {
-        causes.extend(self::rule(spec, rule, &format!("{at}[{index}]")));
+        causes.extend(self::validate_rule(spec, rule, &format!("{at}[{index}]")));
     }
     causes
 }
 
-fn rule(spec: &JobSpec, rule: &Rule, at: &str) -> Vec<Cause> {
+fn validate_rule(spec: &JobSpec, rule: &Rule, at: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let action = format!("{at}.action");
     match rule.action.as_str() {
@@ -59,10 +58,10 @@ fn rule(spec: &JobSpec, rule: &Rule, at: &str) -> Vec<Cause> {
         _ => {}
     }
     if let Some(codes) = &rule.on_exit_codes {
-        causes.extend(exit_codes(spec, codes, &format!("{at}.onExitCodes")));
+        causes.extend(validate_exit_codes(spec, codes, &format!("{at}.onExitCodes")));
     }
-    if conditions.len() > RULES_MOST {
-        causes.push(Cause::too_many(format!("{at}.onPodConditions"), conditions.len(), RULES_MOST));
+    if conditions.len() > MAX_RULES {
+        causes.push(Cause::too_many(format!("{at}.onPodConditions"), conditions.len(), MAX_RULES));
     }
     for (index, pattern) in conditions.iter().enumerate() {
         let at = format!("{at}.onPodConditions[{index}]");
@@ -75,7 +74,7 @@ fn rule(spec: &JobSpec, rule: &Rule, at: &str) -> Vec<Cause> {
     causes
 }
 
-fn exit_codes(spec: &JobSpec, codes: &ExitCodes, at: &str) -> Vec<Cause> {
+fn validate_exit_codes(spec: &JobSpec, codes: &ExitCodes, at: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     if !matches!(codes.operator.as_str(), "In" | "NotIn") {
         causes.push(Cause::not_supported(format!("{at}.operator"), &codes.operator, &["In", "NotIn"]));
@@ -93,8 +92,8 @@ fn exit_codes(spec: &JobSpec, codes: &ExitCodes, at: &str) -> Vec<Cause> {
     let values = format!("{at}.values");
     if codes.values.is_empty() {
         causes.push(Cause::invalid(&values, json!(codes.values), "at least one value is required"));
-    } else if codes.values.len() > VALUES_MOST {
-        causes.push(Cause::too_many(&values, codes.values.len(), VALUES_MOST));
+    } else if codes.values.len() > MAX_EXIT_CODES {
+        causes.push(Cause::too_many(&values, codes.values.len(), MAX_EXIT_CODES));
     }
     for (index, value) in codes.values.iter().enumerate() {
         if *value == 0 && codes.operator == "In" {
@@ -110,8 +109,7 @@ fn exit_codes(spec: &JobSpec, codes: &ExitCodes, at: &str) -> Vec<Cause> {
     causes
 }
 
-/// `successPolicy`.
-pub(super) fn success(spec: &JobSpec) -> Vec<Cause> {
+pub(super) fn validate_success_policy(spec: &JobSpec) -> Vec<Cause> {
     let Some(policy) = &spec.success_policy else {
         return Vec::new();
     };
@@ -122,8 +120,8 @@ pub(super) fn success(spec: &JobSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
     if policy.rules.is_empty() {
         causes.push(Cause::required(at, "at least one rules must be specified when the successPolicy is specified"));
-    } else if policy.rules.len() > RULES_MOST {
-        causes.push(Cause::too_many(at, policy.rules.len(), RULES_MOST));
+    } else if policy.rules.len() > MAX_RULES {
+        causes.push(Cause::too_many(at, policy.rules.len(), MAX_RULES));
     }
     let completions = spec.completions.unwrap_or(0);
     for (index, rule) in policy.rules.iter().enumerate() {
@@ -131,14 +129,14 @@ pub(super) fn success(spec: &JobSpec) -> Vec<Cause> {
         if rule.succeeded_count.is_none() && rule.succeeded_indexes.is_none() {
             causes.push(Cause::required(&at, "at least one of succeededCount or succeededIndexes must be specified"));
         }
-        let mut most = completions;
+        let mut limit = completions;
         if let Some(text) = &rule.succeeded_indexes {
-            match Indexes::parse(text, u32::try_from(completions).unwrap_or(0)) {
-                Ok(indexes) => most = i32::try_from(indexes.len()).unwrap_or(i32::MAX),
-                Err(why) => causes.push(Cause::invalid(
+            match IndexSet::parse(text, u32::try_from(completions).unwrap_or(0)) {
+                Ok(indexes) => limit = i32::try_from(indexes.len()).unwrap_or(i32::MAX),
+                Err(error) => causes.push(Cause::invalid(
                     format!("{at}.succeededIndexes"),
                     text.as_str(),
-                    format!("error parsing succeededIndexes: {why}"),
+                    format!("error parsing succeededIndexes: {error}"),
                 )),
             }
         }
@@ -150,8 +148,8 @@ pub(super) fn success(spec: &JobSpec) -> Vec<Cause> {
                     "must be greater than or equal to 1",
                 ));
             }
-            Some(count) if count > most => {
-                let detail = format!("must be less than or equal to {most} (the number of specified indexes)");
+            Some(count) if count > limit => {
+                let detail = format!("must be less than or equal to {limit} (the number of specified indexes)");
                 causes.push(Cause::invalid(format!("{at}.succeededCount"), count, detail));
             }
             _ => {}
@@ -160,8 +158,7 @@ pub(super) fn success(spec: &JobSpec) -> Vec<Cause> {
     causes
 }
 
-/// `podReplacementPolicy`.
-pub(super) fn replacement(spec: &JobSpec) -> Vec<Cause> {
+pub(super) fn validate_replacement_policy(spec: &JobSpec) -> Vec<Cause> {
     let path = "spec.podReplacementPolicy";
     match spec.pod_replacement_policy.as_deref() {
         None | Some("Failed") => Vec::new(),

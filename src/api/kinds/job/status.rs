@@ -1,12 +1,12 @@
-//! What may change in a Job's status. Whoever writes it (`spec.managedBy` names others than ours), its readers rely on this:
-//! what is over stays over, and what was counted stays counted. Judged is only what the write changes.
+//! Validation of Job status updates. Whichever controller writes the status (see `spec.managedBy`), clients rely on a
+//! finished Job staying finished and on counters never decreasing. Only fields that the update changes are checked.
 
 use super::validate::is_indexed;
 use crate::status::Cause;
 use k8s_openapi::api::batch::v1::{Job, JobSpec, JobStatus};
 use serde_json::json;
 
-/// Conditions that nothing takes back.
+/// Conditions that cannot be reverted once true.
 const TERMINAL: &[&str] = &["Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"];
 /// Conditions that contradict each other.
 const EXCLUSIVE: &[(&str, &str)] = &[
@@ -16,15 +16,15 @@ const EXCLUSIVE: &[(&str, &str)] = &[
     ("SuccessCriteriaMet", "FailureTarget"),
 ];
 
-fn is(status: &JobStatus, kind: &str) -> bool {
+fn has_condition(status: &JobStatus, kind: &str) -> bool {
     status.conditions.iter().flatten().any(|condition| condition.type_ == kind && condition.status == "True")
 }
 
-fn is_over(status: &JobStatus) -> bool {
-    is(status, "Complete") || is(status, "Failed")
+fn is_finished(status: &JobStatus) -> bool {
+    has_condition(status, "Complete") || has_condition(status, "Failed")
 }
 
-fn conditions(detail: String) -> Cause {
+fn invalid_conditions(detail: String) -> Cause {
     let message = format!("Invalid value: {detail}");
     Cause { reason: "FieldValueInvalid".to_owned(), message, field: "status.conditions".to_owned() }
 }
@@ -33,15 +33,15 @@ pub(super) fn validate(new: &Job, old: &Job) -> Vec<Cause> {
     let (Some(spec), Some(status)) = (&new.spec, &new.status) else {
         return Vec::new();
     };
-    let before = old.status.clone().unwrap_or_default();
-    let mut causes = counters(spec, status, &before);
-    causes.extend(ends(status, &before));
-    causes.extend(times(spec, status, &before));
-    causes.extend(indexes(spec, status, &before));
+    let old_status = old.status.clone().unwrap_or_default();
+    let mut causes = validate_counters(spec, status, &old_status);
+    causes.extend(validate_terminal_state(status, &old_status));
+    causes.extend(validate_times(spec, status, &old_status));
+    causes.extend(validate_indexes(spec, status, &old_status));
     causes
 }
 
-fn counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
+fn validate_counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (field, count) in [
         ("active", new.active),
@@ -58,7 +58,7 @@ fn counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     if count(new.failed) < count(old.failed) {
         causes.push(Cause::invalid("status.failed", count(new.failed), "cannot decrease the failed counter"));
     }
-    // A job that may shrink forgets the indexes beyond its end.
+    // An elastic Indexed Job drops the indexes beyond `completions` when it is scaled down.
     let elastic = is_indexed(spec) && spec.completions == spec.parallelism;
     if count(new.succeeded) < count(old.succeeded) && !elastic {
         causes.push(Cause::invalid("status.succeeded", count(new.succeeded), "cannot decrease the succeeded counter"));
@@ -82,34 +82,38 @@ fn counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     causes
 }
 
-/// How a job ends.
-fn ends(new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
+/// Validates the terminal conditions and the status of a finished Job.
+fn validate_terminal_state(new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for kind in TERMINAL.iter().filter(|kind| is(old, kind) && !is(new, kind)) {
-        causes.push(conditions(format!("cannot disable the terminal {kind}=True condition")));
+    for kind in TERMINAL.iter().filter(|kind| has_condition(old, kind) && !has_condition(new, kind)) {
+        causes.push(invalid_conditions(format!("cannot disable the terminal {kind}=True condition")));
     }
-    let changed = |kind: &str| is(new, kind) != is(old, kind);
-    for (one, other) in EXCLUSIVE {
-        if is(new, one) && is(new, other) && (changed(one) || changed(other)) {
-            causes.push(conditions(format!("cannot set {one}=True and {other}=true conditions")));
+    let changed = |kind: &str| has_condition(new, kind) != has_condition(old, kind);
+    for (kind, other) in EXCLUSIVE {
+        if has_condition(new, kind) && has_condition(new, other) && (changed(kind) || changed(other)) {
+            causes.push(invalid_conditions(format!("cannot set {kind}=True and {other}=true conditions")));
         }
     }
-    if !is_over(new) {
+    if !is_finished(new) {
         return causes;
     }
-    let ended = !is_over(old);
-    for (end, first) in [("Complete", "SuccessCriteriaMet"), ("Failed", "FailureTarget")] {
-        if is(new, end) && changed(end) && !is(new, first) {
-            causes.push(conditions(format!("cannot set {end}=True condition without the {first}=true condition")));
+    let just_finished = !is_finished(old);
+    for (end, prerequisite) in [("Complete", "SuccessCriteriaMet"), ("Failed", "FailureTarget")] {
+        if has_condition(new, end) && changed(end) && !has_condition(new, prerequisite) {
+            causes.push(invalid_conditions(format!(
+                "cannot set {end}=True condition without the {prerequisite}=true condition"
+            )));
         }
     }
-    for (field, count, was) in [("active", new.active, old.active), ("terminating", new.terminating, old.terminating)] {
-        if let Some(count) = count.filter(|count| *count > 0 && (ended || Some(*count) != was)) {
+    for (field, count, old_count) in
+        [("active", new.active, old.active), ("terminating", new.terminating, old.terminating)]
+    {
+        if let Some(count) = count.filter(|count| *count > 0 && (just_finished || Some(*count) != old_count)) {
             let detail = format!("{field}>0 is invalid for finished job");
             causes.push(Cause::invalid(format!("status.{field}"), count, detail));
         }
     }
-    if new.start_time.is_none() && (ended || old.start_time.is_some()) {
+    if new.start_time.is_none() && (just_finished || old.start_time.is_some()) {
         causes.push(Cause::required("status.startTime", "startTime is required for finished job"));
     }
     let uncounted = new
@@ -117,7 +121,7 @@ fn ends(new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
         .as_ref()
         .filter(|uncounted| uncounted.succeeded.iter().chain(&uncounted.failed).any(|list| !list.is_empty()));
     if let Some(uncounted) =
-        uncounted.filter(|_| ended || new.uncounted_terminated_pods != old.uncounted_terminated_pods)
+        uncounted.filter(|_| just_finished || new.uncounted_terminated_pods != old.uncounted_terminated_pods)
     {
         let detail = "uncountedTerminatedPods needs to be empty for finished job";
         causes.push(Cause::invalid("status.uncountedTerminatedPods", json!(uncounted), detail));
@@ -125,12 +129,12 @@ fn ends(new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     causes
 }
 
-fn times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
+fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
     let (started, ended) = (&new.start_time, &new.completion_time);
-    // A job that is resumed starts anew.
-    let rests = spec.suspend == Some(true) || is(old, "Suspended");
-    if old.start_time.is_some() && *started != old.start_time && !rests {
+    // Resuming a Job resets its start time.
+    let suspended = spec.suspend == Some(true) || has_condition(old, "Suspended");
+    if old.start_time.is_some() && *started != old.start_time && !suspended {
         let detail = match started {
             None => "startTime cannot be removed for unsuspended job",
             Some(_) => "startTime cannot be updated for unsuspended job",
@@ -140,8 +144,8 @@ fn times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     if old.completion_time.is_some() && *ended != old.completion_time {
         causes.push(Cause::invalid("status.completionTime", json!(ended), "completionTime cannot be mutated"));
     }
-    let complete = is(new, "Complete");
-    if complete != is(old, "Complete") || *ended != old.completion_time {
+    let complete = has_condition(new, "Complete");
+    if complete != has_condition(old, "Complete") || *ended != old.completion_time {
         match ended {
             Some(time) if !complete => {
                 let detail = "cannot set completionTime when there is no Complete=True condition";
@@ -164,47 +168,49 @@ fn times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     causes
 }
 
-fn indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
+fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
     let text = |indexes: &Option<String>| indexes.clone().unwrap_or_default();
-    let (done, given_up) = (text(&new.completed_indexes), text(&new.failed_indexes));
-    let done_changed = done != text(&old.completed_indexes);
-    let given_up_changed = new.failed_indexes != old.failed_indexes;
-    let mut refuse = |field: &str, value: &str, detail: String| {
+    let (completed, failed) = (text(&new.completed_indexes), text(&new.failed_indexes));
+    let completed_changed = completed != text(&old.completed_indexes);
+    let failed_changed = new.failed_indexes != old.failed_indexes;
+    let mut reject = |field: &str, value: &str, detail: String| {
         causes.push(Cause::invalid(format!("status.{field}"), value, detail));
     };
-    let most = spec.completions.unwrap_or(i32::MAX);
-    let (done_ranges, given_up_ranges) = (ranges(&done, most), ranges(&given_up, most));
-    if done_changed {
-        if !done.is_empty() && !is_indexed(spec) {
+    let limit = spec.completions.unwrap_or(i32::MAX);
+    let (completed_ranges, failed_ranges) = (parse_ranges(&completed, limit), parse_ranges(&failed, limit));
+    if completed_changed {
+        if !completed.is_empty() && !is_indexed(spec) {
             let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
-            refuse("completedIndexes", &done, detail.to_owned());
-        } else if let Err(why) = &done_ranges {
-            refuse("completedIndexes", &done, format!("error parsing completedIndexes: {why}"));
+            reject("completedIndexes", &completed, detail.to_owned());
+        } else if let Err(error) = &completed_ranges {
+            reject("completedIndexes", &completed, format!("error parsing completedIndexes: {error}"));
         }
     }
-    if given_up_changed {
+    if failed_changed {
         if new.failed_indexes.is_some() && spec.backoff_limit_per_index.is_none() {
             let detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
-            refuse("failedIndexes", &given_up, detail.to_owned());
-        } else if let Err(why) = &given_up_ranges {
-            refuse("failedIndexes", &given_up, format!("error parsing failedIndexes: {why}"));
+            reject("failedIndexes", &failed, detail.to_owned());
+        } else if let Err(error) = &failed_ranges {
+            reject("failedIndexes", &failed, format!("error parsing failedIndexes: {error}"));
         }
     }
-    if let (true, Ok(done), Ok(lost)) = (done_changed || given_up_changed, &done_ranges, &given_up_ranges) {
-        let both = lost.iter().find_map(|(from, to)| {
-            let shared = done.iter().find(|(first, last)| first <= to && from <= last)?;
+    if let (true, Ok(completed), Ok(failed_list)) =
+        (completed_changed || failed_changed, &completed_ranges, &failed_ranges)
+    {
+        let overlap = failed_list.iter().find_map(|(from, to)| {
+            let shared = completed.iter().find(|(first, last)| first <= to && from <= last)?;
             Some(*from.max(&shared.0))
         });
-        if let Some(index) = both {
-            refuse("failedIndexes", &given_up, format!("failedIndexes and completedIndexes overlap at index: {index}"));
+        if let Some(index) = overlap {
+            reject("failedIndexes", &failed, format!("failedIndexes and completedIndexes overlap at index: {index}"));
         }
     }
     causes
 }
 
-/// The ranges of `1,3-5,7`, each above the one before it and below `most`.
-fn ranges(text: &str, most: i32) -> Result<Vec<(i32, i32)>, String> {
+/// Parses ranges such as `1,3-5,7`, which must be increasing and below `limit`.
+fn parse_ranges(text: &str, limit: i32) -> Result<Vec<(i32, i32)>, String> {
     let mut ranges: Vec<(i32, i32)> = Vec::new();
     if text.is_empty() {
         return Ok(ranges);
@@ -213,7 +219,7 @@ fn ranges(text: &str, most: i32) -> Result<Vec<(i32, i32)>, String> {
         let number = |text: &str| {
             let number =
                 text.parse::<i32>().map_err(|_| format!("cannot convert string to integer for index: {text:?}"))?;
-            if (0..most).contains(&number) { Ok(number) } else { Err(format!("invalid index: {text:?}")) }
+            if (0..limit).contains(&number) { Ok(number) } else { Err(format!("invalid index: {text:?}")) }
         };
         let (first, last) = match part.split_once('-') {
             Some((first, last)) => (number(first)?, number(last)?),
@@ -243,25 +249,25 @@ mod tests {
         serde_json::from_value(job).unwrap()
     }
 
-    fn with(mut status: Value, kinds: &[&str]) -> Value {
+    fn with_conditions(mut status: Value, kinds: &[&str]) -> Value {
         let conditions: Vec<Value> = kinds.iter().map(|kind| json!({ "type": kind, "status": "True" })).collect();
         status["conditions"] = conditions.into();
         status
     }
 
     #[test]
-    fn what_readers_rely_on_is_kept() {
+    fn enforces_status_invariants() {
         let (start, end) = ("2026-01-01T00:00:00Z", "2026-01-01T00:01:00Z");
-        let well = ["SuccessCriteriaMet", "Complete"];
-        let badly = ["FailureTarget", "Failed"];
-        let done = with(json!({ "startTime": start, "completionTime": end, "succeeded": 1 }), &well);
+        let success = ["SuccessCriteriaMet", "Complete"];
+        let failure = ["FailureTarget", "Failed"];
+        let done = with_conditions(json!({ "startTime": start, "completionTime": end, "succeeded": 1 }), &success);
         let indexed =
             json!({ "completionMode": "Indexed", "completions": 5, "parallelism": 2, "backoffLimitPerIndex": 1 });
         let elastic = json!({ "completionMode": "Indexed", "completions": 2, "parallelism": 2 });
         let plain = json!({});
         for (spec, old, new, expected) in [
             (&plain, json!({}), done.clone(), ""),
-            (&plain, json!({}), with(json!({ "startTime": start, "failed": 1 }), &badly), ""),
+            (&plain, json!({}), with_conditions(json!({ "startTime": start, "failed": 1 }), &failure), ""),
             (&plain, json!({ "failed": 2 }), json!({ "failed": 1 }), "cannot decrease the failed counter"),
             (&plain, json!({ "succeeded": 2 }), json!({}), "cannot decrease the succeeded counter"),
             (&elastic, json!({ "succeeded": 2 }), json!({ "succeeded": 1 }), ""),
@@ -276,38 +282,51 @@ mod tests {
             (
                 &plain,
                 json!({}),
-                with(done.clone(), &["SuccessCriteriaMet", "Complete", "Failed"]),
+                with_conditions(done.clone(), &["SuccessCriteriaMet", "Complete", "Failed"]),
                 "Complete=True and Failed=true",
             ),
             (
                 &plain,
                 json!({}),
-                with(json!({}), &["SuccessCriteriaMet", "FailureTarget"]),
+                with_conditions(json!({}), &["SuccessCriteriaMet", "FailureTarget"]),
                 "SuccessCriteriaMet=True and FailureTarget",
             ),
-            (&plain, json!({}), with(done.clone(), &["Complete"]), "without the SuccessCriteriaMet=true condition"),
-            (&plain, json!({}), with(json!({ "startTime": start }), &well), "completionTime is required"),
             (
                 &plain,
                 json!({}),
-                with(json!({ "completionTime": end }), &well),
+                with_conditions(done.clone(), &["Complete"]),
+                "without the SuccessCriteriaMet=true condition",
+            ),
+            (&plain, json!({}), with_conditions(json!({ "startTime": start }), &success), "completionTime is required"),
+            (
+                &plain,
+                json!({}),
+                with_conditions(json!({ "completionTime": end }), &success),
                 "startTime is required for finished job",
             ),
             (&plain, json!({}), json!({ "completionTime": end }), "no Complete=True condition"),
-            (&plain, json!({}), with(json!({ "startTime": end, "completionTime": start }), &well), "before startTime"),
-            (&plain, json!({ "startTime": start }), json!({ "startTime": end }), "cannot be updated for unsuspended"),
-            (&json!({ "suspend": true }), json!({ "startTime": start }), json!({}), ""),
-            (&plain, with(json!({ "startTime": start }), &["Suspended"]), json!({ "startTime": end }), ""),
             (
                 &plain,
                 json!({}),
-                with(json!({ "startTime": start, "active": 1 }), &badly),
+                with_conditions(json!({ "startTime": end, "completionTime": start }), &success),
+                "before startTime",
+            ),
+            (&plain, json!({ "startTime": start }), json!({ "startTime": end }), "cannot be updated for unsuspended"),
+            (&json!({ "suspend": true }), json!({ "startTime": start }), json!({}), ""),
+            (&plain, with_conditions(json!({ "startTime": start }), &["Suspended"]), json!({ "startTime": end }), ""),
+            (
+                &plain,
+                json!({}),
+                with_conditions(json!({ "startTime": start, "active": 1 }), &failure),
                 "active>0 is invalid for finished job",
             ),
             (
                 &plain,
                 json!({}),
-                with(json!({ "startTime": start, "uncountedTerminatedPods": { "failed": ["u"] } }), &badly),
+                with_conditions(
+                    json!({ "startTime": start, "uncountedTerminatedPods": { "failed": ["u"] } }),
+                    &failure,
+                ),
                 "needs to be empty for finished job",
             ),
             (
@@ -324,18 +343,21 @@ mod tests {
             (&elastic, json!({}), json!({ "failedIndexes": "1" }), "when backoffLimitPerIndex is null"),
         ] {
             let causes = validate(&job(spec.clone(), new.clone()), &job(spec.clone(), old));
-            let told: Vec<_> = causes.iter().map(|cause| cause.message.as_str()).collect();
-            let met =
-                if expected.is_empty() { told.is_empty() } else { told.iter().any(|told| told.contains(expected)) };
-            assert!(met, "{new}: expected {expected:?}, got {told:?}");
+            let messages: Vec<_> = causes.iter().map(|cause| cause.message.as_str()).collect();
+            let matched = if expected.is_empty() {
+                messages.is_empty()
+            } else {
+                messages.iter().any(|messages| messages.contains(expected))
+            };
+            assert!(matched, "{new}: expected {expected:?}, got {messages:?}");
         }
     }
 
     #[test]
-    fn what_was_wrong_before_holds_up_nothing_else() {
-        let wrong = with(json!({ "active": 2 }), &["Complete", "Failed"]);
-        let mut more = wrong.clone();
-        more["failed"] = 1.into();
-        assert!(validate(&job(json!({}), more), &job(json!({}), wrong)).is_empty());
+    fn existing_violations_do_not_block_other_changes() {
+        let invalid = with_conditions(json!({ "active": 2 }), &["Complete", "Failed"]);
+        let mut updated = invalid.clone();
+        updated["failed"] = 1.into();
+        assert!(validate(&job(json!({}), updated), &job(json!({}), invalid)).is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! What is wrong with a Job.
+//! Job validation.
 
 use super::policies;
 use crate::cause::invalid_each;
@@ -11,7 +11,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 /// Upstream's `maxParallelismForIndexedJob`.
-const INDEXED_MOST: i32 = 100_000;
+const MAX_INDEXED_PARALLELISM: i32 = 100_000;
 
 pub(super) fn is_indexed(spec: &JobSpec) -> bool {
     spec.completion_mode.as_deref() == Some("Indexed")
@@ -21,15 +21,15 @@ pub(super) fn job(job: &Job) -> Vec<Cause> {
     let Some(spec) = &job.spec else {
         return vec![Cause::required("spec.template", "")];
     };
-    let mut causes = selector(job, spec);
+    let mut causes = validate_selector(job, spec);
     causes.extend(self::spec(spec));
     if is_indexed(spec) {
-        causes.extend(hostname(job, spec));
+        causes.extend(validate_pod_hostname(job, spec));
     }
     causes
 }
 
-/// What is wrong with what a job is to do, whoever makes it.
+/// Validates a Job spec, also as part of a CronJob's template.
 pub(in crate::kinds) fn spec(spec: &JobSpec) -> Vec<Cause> {
     let mut causes = nonnegative("spec.parallelism", spec.parallelism);
     causes.extend(nonnegative("spec.completions", spec.completions));
@@ -40,21 +40,21 @@ pub(in crate::kinds) fn spec(spec: &JobSpec) -> Vec<Cause> {
     if let Some(deadline) = spec.active_deadline_seconds.filter(|deadline| *deadline < 0) {
         causes.push(Cause::invalid("spec.activeDeadlineSeconds", deadline, "must be greater than or equal to 0"));
     }
-    causes.extend(mode(spec));
-    if let Some(by) = spec.managed_by.as_deref()
-        && !by.contains('/')
+    causes.extend(validate_completion_mode(spec));
+    if let Some(managed_by) = spec.managed_by.as_deref()
+        && !managed_by.contains('/')
     {
         let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
-        causes.push(Cause::invalid("spec.managedBy", by, detail));
+        causes.push(Cause::invalid("spec.managedBy", managed_by, detail));
     }
-    causes.extend(policies::failure(spec));
-    causes.extend(policies::success(spec));
-    causes.extend(policies::replacement(spec));
-    causes.extend(template(spec));
+    causes.extend(policies::validate_failure_policy(spec));
+    causes.extend(policies::validate_success_policy(spec));
+    causes.extend(policies::validate_replacement_policy(spec));
+    causes.extend(validate_template(spec));
     causes
 }
 
-fn template(spec: &JobSpec) -> Vec<Cause> {
+fn validate_template(spec: &JobSpec) -> Vec<Cause> {
     let selector = spec.selector.as_ref().and_then(|selector| Selector::from_label_selector(selector).ok());
     let mut causes = validate_pod_template(&spec.template, selector.as_ref());
     let policy = spec.template.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).unwrap_or("");
@@ -65,8 +65,8 @@ fn template(spec: &JobSpec) -> Vec<Cause> {
     causes
 }
 
-/// A generated selector is the generated one; a manual one is there.
-fn selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
+/// Requires a selector, which must be the generated one unless `manualSelector` is set.
+fn validate_selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
     let Some(selector) = &spec.selector else {
         return vec![Cause::required("spec.selector", "")];
     };
@@ -77,9 +77,9 @@ fn selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
     let uid = job.metadata.uid.as_deref().unwrap_or("");
     let labels = spec.template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     let expected = BTreeMap::from([(super::UID_LABELS[0].to_owned(), uid.to_owned())]);
-    let old = BTreeMap::from([(super::UID_LABELS[1].to_owned(), uid.to_owned())]);
+    let legacy = BTreeMap::from([(super::UID_LABELS[1].to_owned(), uid.to_owned())]);
     let found = selector.match_labels.as_ref();
-    let generated = found == Some(&expected) || found == Some(&old);
+    let generated = found == Some(&expected) || found == Some(&legacy);
     if !generated || selector.match_expressions.as_ref().is_some_and(|all| !all.is_empty()) {
         causes.push(Cause::invalid("spec.selector", json!(selector), "`selector` not auto-generated"));
     }
@@ -94,7 +94,7 @@ fn selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
     causes
 }
 
-fn mode(spec: &JobSpec) -> Vec<Cause> {
+fn validate_completion_mode(spec: &JobSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
     let found = spec.completion_mode.as_deref().unwrap_or("");
     if !matches!(found, "NonIndexed" | "Indexed") {
@@ -104,12 +104,12 @@ fn mode(spec: &JobSpec) -> Vec<Cause> {
         if spec.completions.is_none() {
             causes.push(Cause::required("spec.completions", "when completion mode is Indexed"));
         }
-        let detail = format!("must be less than or equal to {INDEXED_MOST} when completion mode is Indexed");
-        if let Some(parallelism) = spec.parallelism.filter(|number| *number > INDEXED_MOST) {
+        let detail = format!("must be less than or equal to {MAX_INDEXED_PARALLELISM} when completion mode is Indexed");
+        if let Some(parallelism) = spec.parallelism.filter(|number| *number > MAX_INDEXED_PARALLELISM) {
             causes.push(Cause::invalid("spec.parallelism", parallelism, &detail));
         }
-        if let Some(most) = spec.max_failed_indexes.filter(|most| *most > INDEXED_MOST) {
-            causes.push(Cause::invalid("spec.maxFailedIndexes", most, &detail));
+        if let Some(max_failed) = spec.max_failed_indexes.filter(|max_failed| *max_failed > MAX_INDEXED_PARALLELISM) {
+            causes.push(Cause::invalid("spec.maxFailedIndexes", max_failed, &detail));
         }
     } else {
         for (field, value) in
@@ -120,25 +120,29 @@ fn mode(spec: &JobSpec) -> Vec<Cause> {
             }
         }
     }
-    if let Some(most) = spec.max_failed_indexes {
+    if let Some(max_failed) = spec.max_failed_indexes {
         if spec.backoff_limit_per_index.is_none() {
             causes.push(Cause::required("spec.backoffLimitPerIndex", "when maxFailedIndexes is specified"));
         }
-        if spec.completions.is_some_and(|completions| most > completions) {
-            causes.push(Cause::invalid("spec.maxFailedIndexes", most, "must be less than or equal to completions"));
+        if spec.completions.is_some_and(|completions| max_failed > completions) {
+            causes.push(Cause::invalid(
+                "spec.maxFailedIndexes",
+                max_failed,
+                "must be less than or equal to completions",
+            ));
         }
     }
     causes
 }
 
-/// The last index's hostname must be one.
-fn hostname(job: &Job, spec: &JobSpec) -> Vec<Cause> {
+/// Checks that the host name of the pod with the highest index is a valid DNS label.
+fn validate_pod_hostname(job: &Job, spec: &JobSpec) -> Vec<Cause> {
     let (Some(name), Some(last)) = (job.metadata.name.as_deref(), spec.completions.filter(|count| *count > 0)) else {
         return Vec::new();
     };
     let host = format!("{name}-{}", last - 1);
-    let wrong = format::dns_label(&host);
-    let wrong =
-        wrong.into_iter().map(|why| format!("will not able to create pod with invalid DNS label {host}: {why}"));
-    invalid_each("metadata.name", name, wrong.collect())
+    let errors = format::dns_label(&host);
+    let errors =
+        errors.into_iter().map(|error| format!("will not able to create pod with invalid DNS label {host}: {error}"));
+    invalid_each("metadata.name", name, errors.collect())
 }

@@ -1,4 +1,4 @@
-//! What is wrong with `affinity`.
+//! Validation of node and pod affinity.
 
 use crate::cause::invalid_each;
 use crate::format;
@@ -14,10 +14,10 @@ pub fn validate(affinity: &Affinity, path: &str) -> Vec<Cause> {
             causes.extend(node_selector(required, &format!("{at}.requiredDuringSchedulingIgnoredDuringExecution")));
         }
         let preferred = node.preferred_during_scheduling_ignored_during_execution.iter().flatten();
-        for (index, found) in preferred.enumerate() {
+        for (index, term) in preferred.enumerate() {
             let at = format!("{at}.preferredDuringSchedulingIgnoredDuringExecution[{index}]");
-            causes.extend(weight(found.weight, &at));
-            causes.extend(term(&found.preference, &format!("{at}.preference")));
+            causes.extend(validate_weight(term.weight, &at));
+            causes.extend(validate_node_term(&term.preference, &format!("{at}.preference")));
         }
     }
     if let Some(pods) = &affinity.pod_affinity {
@@ -25,75 +25,76 @@ pub fn validate(affinity: &Affinity, path: &str) -> Vec<Cause> {
             &pods.required_during_scheduling_ignored_during_execution,
             &pods.preferred_during_scheduling_ignored_during_execution,
         );
-        causes.extend(pod_terms(required, preferred, &format!("{path}.podAffinity")));
+        causes.extend(validate_pod_terms(required, preferred, &format!("{path}.podAffinity")));
     }
     if let Some(pods) = &affinity.pod_anti_affinity {
         let (required, preferred) = (
             &pods.required_during_scheduling_ignored_during_execution,
             &pods.preferred_during_scheduling_ignored_during_execution,
         );
-        causes.extend(pod_terms(required, preferred, &format!("{path}.podAntiAffinity")));
+        causes.extend(validate_pod_terms(required, preferred, &format!("{path}.podAntiAffinity")));
     }
     causes
 }
 
-/// What is wrong with a selector of nodes.
+/// Validates a node selector.
 pub fn node_selector(selector: &NodeSelector, path: &str) -> Vec<Cause> {
     let at = format!("{path}.nodeSelectorTerms");
     if selector.node_selector_terms.is_empty() {
         return vec![Cause::required(at, "must have at least one node selector term")];
     }
     let terms = selector.node_selector_terms.iter().enumerate();
-    terms.flat_map(|(index, found)| term(found, &format!("{at}[{index}]"))).collect()
+    terms.flat_map(|(index, term)| validate_node_term(term, &format!("{at}[{index}]"))).collect()
 }
 
-fn weight(weight: i32, path: &str) -> Vec<Cause> {
+fn validate_weight(weight: i32, path: &str) -> Vec<Cause> {
     if (1..=100).contains(&weight) {
         return Vec::new();
     }
     vec![Cause::invalid(format!("{path}.weight"), weight, "must be in the range 1-100")]
 }
 
-fn pod_terms(
+fn validate_pod_terms(
     required: &Option<Vec<PodAffinityTerm>>,
     preferred: &Option<Vec<WeightedPodAffinityTerm>>,
     path: &str,
 ) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for (index, found) in required.iter().flatten().enumerate() {
-        causes.extend(pod_term(found, &format!("{path}.requiredDuringSchedulingIgnoredDuringExecution[{index}]")));
+    for (index, term) in required.iter().flatten().enumerate() {
+        causes.extend(validate_pod_term(
+            term,
+            &format!("{path}.requiredDuringSchedulingIgnoredDuringExecution[{index}]"),
+        ));
     }
-    for (index, found) in preferred.iter().flatten().enumerate() {
+    for (index, term) in preferred.iter().flatten().enumerate() {
         let at = format!("{path}.preferredDuringSchedulingIgnoredDuringExecution[{index}]");
-        causes.extend(weight(found.weight, &at));
-        causes.extend(pod_term(&found.pod_affinity_term, &format!("{at}.podAffinityTerm")));
+        causes.extend(validate_weight(term.weight, &at));
+        causes.extend(validate_pod_term(&term.pod_affinity_term, &format!("{at}.podAffinityTerm")));
     }
     causes
 }
 
-fn pod_term(found: &PodAffinityTerm, path: &str) -> Vec<Cause> {
+fn validate_pod_term(term: &PodAffinityTerm, path: &str) -> Vec<Cause> {
     let at = format!("{path}.topologyKey");
-    let mut causes = if found.topology_key.is_empty() {
+    let mut causes = if term.topology_key.is_empty() {
         vec![Cause::required(at, "can not be empty")]
     } else {
-        invalid_each(&at, &found.topology_key, format::qualified_name(&found.topology_key))
+        invalid_each(&at, &term.topology_key, format::qualified_name(&term.topology_key))
     };
-    for namespace in found.namespaces.iter().flatten() {
+    for namespace in term.namespaces.iter().flatten() {
         causes.extend(invalid_each(&format!("{path}.namespaces"), namespace, format::dns_label(namespace)));
     }
-    for (keys, field) in
-        [(&found.match_label_keys, "matchLabelKeys"), (&found.mismatch_label_keys, "mismatchLabelKeys")]
+    for (keys, field) in [(&term.match_label_keys, "matchLabelKeys"), (&term.mismatch_label_keys, "mismatchLabelKeys")]
     {
         let (keys, at) = (keys.as_deref().unwrap_or_default(), format!("{path}.{field}"));
-        if !keys.is_empty() && found.label_selector.is_none() {
+        if !keys.is_empty() && term.label_selector.is_none() {
             causes.push(Cause::forbidden(&at, "must not be specified when labelSelector is not set"));
         }
         for (index, key) in keys.iter().enumerate() {
             causes.extend(invalid_each(&format!("{at}[{index}]"), key, format::qualified_name(key)));
         }
     }
-    for (selector, field) in
-        [(&found.label_selector, "labelSelector"), (&found.namespace_selector, "namespaceSelector")]
+    for (selector, field) in [(&term.label_selector, "labelSelector"), (&term.namespace_selector, "namespaceSelector")]
     {
         if let Some(selector) = selector {
             causes.extend(label_selector(selector, &format!("{path}.{field}")));
@@ -102,9 +103,9 @@ fn pod_term(found: &PodAffinityTerm, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn term(found: &NodeSelectorTerm, path: &str) -> Vec<Cause> {
+fn validate_node_term(term: &NodeSelectorTerm, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for (index, requirement) in found.match_expressions.iter().flatten().enumerate() {
+    for (index, requirement) in term.match_expressions.iter().flatten().enumerate() {
         let at = format!("{path}.matchExpressions[{index}]");
         let values = requirement.values.as_deref().unwrap_or(&[]);
         match requirement.operator.as_str() {
@@ -123,7 +124,7 @@ fn term(found: &NodeSelectorTerm, path: &str) -> Vec<Cause> {
         }
         causes.extend(invalid_each(&format!("{at}.key"), &requirement.key, format::qualified_name(&requirement.key)));
     }
-    for (index, requirement) in found.match_fields.iter().flatten().enumerate() {
+    for (index, requirement) in term.match_fields.iter().flatten().enumerate() {
         let at = format!("{path}.matchFields[{index}]");
         if requirement.key != "metadata.name" {
             causes.push(Cause::invalid(

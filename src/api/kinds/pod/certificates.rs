@@ -1,17 +1,17 @@
-//! What is wrong with projections of trust anchors and of a pod's own certificate.
+//! Validation of `clusterTrustBundle` and `podCertificate` projections.
 
-use super::volume::file_path;
+use super::volume::validate_file_path;
 use crate::cause::invalid_each;
 use crate::certificates::KEY_TYPES;
-use crate::kinds::pod_certificate_request::{lifetimes, user_annotations};
-use crate::kinds::signing_request::signer;
+use crate::kinds::pod_certificate_request::{allowed_lifetimes, validate_user_annotations};
+use crate::kinds::signing_request::validate_signer_name;
 use crate::kinds::template::label_selector;
-use crate::kinds::trust_bundle::wrong_name;
+use crate::kinds::trust_bundle::name_errors;
 use crate::status::Cause;
 use k8s_openapi::api::core::v1::{ClusterTrustBundleProjection, PodCertificateProjection};
 use serde_json::json;
 
-pub fn trust_bundle(source: &ClusterTrustBundleProjection, path: &str) -> Vec<Cause> {
+pub fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &str) -> Vec<Cause> {
     let at = |field| format!("{path}.{field}");
     let mut causes = Vec::new();
     match (&source.name, &source.signer_name) {
@@ -19,31 +19,31 @@ pub fn trust_bundle(source: &ClusterTrustBundleProjection, path: &str) -> Vec<Ca
             causes.push(Cause::invalid(path, json!(source), "only one of name and signerName may be used"));
         }
         (Some(name), None) => {
-            let of = name.rsplit_once(':').map_or_else(String::new, |(signer, _)| signer.replace(':', "/"));
-            causes.extend(invalid_each(&at("name"), name, wrong_name(name, &of)));
+            let signer_name = name.rsplit_once(':').map_or_else(String::new, |(signer, _)| signer.replace(':', "/"));
+            causes.extend(invalid_each(&at("name"), name, name_errors(name, &signer_name)));
             if let Some(selector) = &source.label_selector {
                 let detail = "labelSelector must be unset if name is specified";
                 causes.push(Cause::invalid(at("labelSelector"), json!(selector), detail));
             }
         }
         (None, Some(name)) => {
-            causes.extend(signer(name, &at("signerName")));
+            causes.extend(validate_signer_name(name, &at("signerName")));
             causes.extend(source.label_selector.iter().flat_map(|found| label_selector(found, &at("labelSelector"))));
         }
         (None, None) => causes.push(Cause::required(path, "either name or signerName must be specified")),
     }
-    causes.extend(file_path(&source.path, &at("path")));
+    causes.extend(validate_file_path(&source.path, &at("path")));
     causes
 }
 
-pub fn certificate(source: &PodCertificateProjection, path: &str) -> Vec<Cause> {
+pub fn validate_pod_certificate(source: &PodCertificateProjection, path: &str) -> Vec<Cause> {
     let at = |field| format!("{path}.{field}");
-    let mut causes = signer(&source.signer_name, &at("signerName"));
-    causes.extend(user_annotations(&source.user_annotations, &at("userAnnotations")));
+    let mut causes = validate_signer_name(&source.signer_name, &at("signerName"));
+    causes.extend(validate_user_annotations(&source.user_annotations, &at("userAnnotations")));
     if !KEY_TYPES.contains(&source.key_type.as_str()) {
         causes.push(Cause::not_supported(at("keyType"), &source.key_type, KEY_TYPES));
     }
-    let allowed = lifetimes(&source.signer_name);
+    let allowed = allowed_lifetimes(&source.signer_name);
     if let Some(seconds) = source.max_expiration_seconds.filter(|seconds| !allowed.contains(seconds)) {
         let (sign, bound) = if seconds < *allowed.start() { (">=", allowed.start()) } else { ("<=", allowed.end()) };
         let detail = format!("if provided, maxExpirationSeconds must be {sign} {bound}");
@@ -64,6 +64,6 @@ pub fn certificate(source: &PodCertificateProjection, path: &str) -> Vec<Cause> 
             "specify at least one of credentialBundlePath, keyPath, and certificateChainPath",
         ));
     }
-    causes.extend(files.into_iter().flat_map(|(field, file)| file_path(file, &at(field))));
+    causes.extend(files.into_iter().flat_map(|(field, file)| validate_file_path(file, &at(field))));
     causes
 }

@@ -1,4 +1,4 @@
-//! A pod's claims of devices, and the containers that name them.
+//! Validation of a pod's `resourceClaims` and of the containers' references to them.
 
 use crate::cause::invalid_each;
 use crate::format;
@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{PodResourceClaim, PodSpec, ResourceClaim};
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// What is wrong with them in a spec that stands at `path`.
+/// Validates the resource claims of the pod spec at `path`.
 pub fn validate(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let (mut causes, mut names) = (Vec::new(), BTreeSet::new());
     for (index, entry) in spec.resource_claims.iter().flatten().enumerate() {
@@ -20,32 +20,36 @@ pub fn validate(spec: &PodSpec, path: &str) -> Vec<Cause> {
         } else {
             causes.extend(invalid_each(&field, name, format::dns_label(name)));
         }
-        causes.extend(source(entry, &at));
+        causes.extend(validate_source(entry, &at));
     }
     let lists = [("containers", Some(&spec.containers)), ("initContainers", spec.init_containers.as_ref())];
     for (list, containers) in lists {
         for (index, container) in containers.into_iter().flatten().enumerate() {
             if let Some(claims) = container.resources.as_ref().and_then(|resources| resources.claims.as_ref()) {
-                causes.extend(named(claims, &names, &format!("{path}.{list}[{index}].resources.claims")));
+                causes.extend(validate_container_claims(
+                    claims,
+                    &names,
+                    &format!("{path}.{list}[{index}].resources.claims"),
+                ));
             }
         }
     }
     causes
 }
 
-fn source(entry: &PodResourceClaim, path: &str) -> Vec<Cause> {
-    let wrong = |detail: &str| vec![Cause::invalid(path, json!(entry), detail)];
+fn validate_source(entry: &PodResourceClaim, path: &str) -> Vec<Cause> {
+    let invalid = |detail: &str| vec![Cause::invalid(path, json!(entry), detail)];
     let (field, name) = match (&entry.resource_claim_name, &entry.resource_claim_template_name) {
         (Some(name), None) => ("resourceClaimName", name),
         (None, Some(name)) => ("resourceClaimTemplateName", name),
-        (None, None) => return wrong("must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"),
-        _ => return wrong("at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"),
+        (None, None) => return invalid("must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"),
+        _ => return invalid("at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"),
     };
     invalid_each(&format!("{path}.{field}"), name, format::dns_subdomain(name))
 }
 
-/// A container names a claim as a whole, or some of its requests.
-fn named(claims: &[ResourceClaim], known: &BTreeSet<&str>, path: &str) -> Vec<Cause> {
+/// Validates a container's claims: each refers to a whole claim or to some of its requests.
+fn validate_container_claims(claims: &[ResourceClaim], known: &BTreeSet<&str>, path: &str) -> Vec<Cause> {
     let (mut causes, mut seen, mut requests) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for (index, claim) in claims.iter().enumerate() {
         let (at, name, request) =
@@ -63,11 +67,11 @@ fn named(claims: &[ResourceClaim], known: &BTreeSet<&str>, path: &str) -> Vec<Ca
             causes.extend(invalid_each(&format!("{at}.request"), request, format::dns_label(request)));
         }
         if !known.contains(name) {
-            // Not all of them: each wrong name would repeat a list of any length.
-            let some = Vec::from_iter(known.iter().copied().take(32)).join(", ");
-            let which = if known.is_empty() { " which is empty".to_owned() } else { format!(": {some}") };
+            // Capped, because the list is unbounded and is repeated for every invalid name.
+            let listed = Vec::from_iter(known.iter().copied().take(32)).join(", ");
+            let suffix = if known.is_empty() { " which is empty".to_owned() } else { format!(": {listed}") };
             let mut cause = Cause::not_found(at, name);
-            cause.message.push_str(&format!(": must be one of the names in pod.spec.resourceClaims{which}"));
+            cause.message.push_str(&format!(": must be one of the names in pod.spec.resourceClaims{suffix}"));
             causes.push(cause);
         }
     }
@@ -80,10 +84,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_container_names_each_of_its_pods_claims_once_and_each_has_one_source() {
-        let named = json!([{"name": "a", "request": "x"}, {"name": "a", "request": "y"}, {"name": "a"}, {"name": "c"}]);
+    fn rejects_duplicate_unknown_and_sourceless_claims() {
+        let references =
+            json!([{"name": "a", "request": "x"}, {"name": "a", "request": "y"}, {"name": "a"}, {"name": "c"}]);
         let spec = json!({
-            "containers": [{"name": "c", "resources": {"claims": named}}],
+            "containers": [{"name": "c", "resources": {"claims": references}}],
             "resourceClaims": [{"name": "a", "resourceClaimName": "a"}, {"name": "b"}, {"name": "a", "resourceClaimTemplateName": "t"}],
         });
         let causes = super::validate(&serde_json::from_value(spec).unwrap(), "spec");

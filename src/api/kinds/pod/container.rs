@@ -1,4 +1,4 @@
-//! What is wrong with containers.
+//! Container validation.
 
 use super::spec::{maybe_one_of, one_of, text};
 use super::{env, probe, resize, resources, restart, security, volume};
@@ -8,7 +8,7 @@ use crate::status::Cause;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use std::collections::HashSet;
 
-/// All containers of a pod. `volumes` are the names that mounts may use.
+/// Validates the containers and init containers of a pod. `volumes` holds the names that mounts may refer to.
 pub fn validate_all(spec: &PodSpec, path: &str, volumes: &HashSet<String>) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut names = HashSet::new();
@@ -20,14 +20,14 @@ pub fn validate_all(spec: &PodSpec, path: &str, volumes: &HashSet<String>) -> Ve
     for (index, container) in spec.containers.iter().enumerate() {
         let at = format!("{at}[{index}]");
         causes.extend(validate(container, &at, spec, volumes, &mut names));
-        causes.extend(ports(container, &at, spec, &mut host_ports));
+        causes.extend(validate_ports(container, &at, spec, &mut host_ports));
     }
     for (index, container) in spec.init_containers.iter().flatten().enumerate() {
         let at = format!("{path}.initContainers[{index}]");
         causes.extend(validate(container, &at, spec, volumes, &mut names));
-        // They run one after the other: a port may be another's before or afterwards.
-        causes.extend(ports(container, &at, spec, &mut HashSet::new()));
-        causes.extend(init_only(container, &at));
+        // Init containers run one at a time, so their host ports do not conflict with those of other containers.
+        causes.extend(validate_ports(container, &at, spec, &mut HashSet::new()));
+        causes.extend(validate_init_container(container, &at));
     }
     if spec.ephemeral_containers.as_ref().is_some_and(|list| !list.is_empty()) {
         causes.push(Cause::forbidden(format!("{path}.ephemeralContainers"), "not allowed in a pod template"));
@@ -35,7 +35,7 @@ pub fn validate_all(spec: &PodSpec, path: &str, volumes: &HashSet<String>) -> Ve
     causes
 }
 
-/// `spec.ephemeralContainers` of a pod, which come later, by their own subresource.
+/// Validates `spec.ephemeralContainers`, which can be added only after creation, through their subresource.
 pub fn validate_ephemeral(spec: &PodSpec, generation: Option<i64>) -> Vec<Cause> {
     let path = "spec.ephemeralContainers";
     let ephemeral = spec.ephemeral_containers.as_deref().unwrap_or_default();
@@ -60,7 +60,7 @@ pub fn validate_ephemeral(spec: &PodSpec, generation: Option<i64>) -> Vec<Cause>
             ("lifecycle", container.lifecycle.is_some()),
             ("resources", container.resources.as_ref().is_some_and(|resources| *resources != Default::default())),
         ];
-        for (field, _) in forbidden.into_iter().filter(|(_, given)| *given) {
+        for (field, _) in forbidden.into_iter().filter(|(_, is_set)| *is_set) {
             causes.push(Cause::forbidden(format!("{at}.{field}"), "cannot be set for an Ephemeral Container"));
         }
         match serde_json::to_value(container).and_then(serde_json::from_value::<Container>) {
@@ -71,7 +71,7 @@ pub fn validate_ephemeral(spec: &PodSpec, generation: Option<i64>) -> Vec<Cause>
     causes
 }
 
-fn init_only(container: &Container, path: &str) -> Vec<Cause> {
+fn validate_init_container(container: &Container, path: &str) -> Vec<Cause> {
     if text(&container.restart_policy) == "Always" {
         return Vec::new();
     }
@@ -83,12 +83,12 @@ fn init_only(container: &Container, path: &str) -> Vec<Cause> {
         ("startupProbe", container.startup_probe.is_some()),
     ]
     .into_iter()
-    .filter(|(_, given)| *given)
+    .filter(|(_, is_set)| *is_set)
     .map(|(field, _)| Cause::forbidden(format!("{path}.{field}"), forbidden))
     .collect()
 }
 
-fn name(name: &str, path: &str, names: &mut HashSet<String>) -> Vec<Cause> {
+fn validate_name(name: &str, path: &str, names: &mut HashSet<String>) -> Vec<Cause> {
     let at = format!("{path}.name");
     if name.is_empty() {
         return vec![Cause::required(at, "")];
@@ -100,7 +100,7 @@ fn name(name: &str, path: &str, names: &mut HashSet<String>) -> Vec<Cause> {
     causes
 }
 
-fn image(image: &Option<String>, path: &str) -> Vec<Cause> {
+fn validate_image(image: &Option<String>, path: &str) -> Vec<Cause> {
     let at = format!("{path}.image");
     let image = text(image);
     if image.is_empty() {
@@ -119,8 +119,8 @@ fn validate(
     volumes: &HashSet<String>,
     names: &mut HashSet<String>,
 ) -> Vec<Cause> {
-    let mut causes = name(&container.name, path, names);
-    causes.extend(image(&container.image, path));
+    let mut causes = validate_name(&container.name, path, names);
+    causes.extend(validate_image(&container.image, path));
     causes.extend(one_of(
         &format!("{path}.terminationMessagePolicy"),
         &container.termination_message_policy,
@@ -132,9 +132,9 @@ fn validate(
         &["Always", "Never", "IfNotPresent"],
     ));
     causes.extend(env::validate(container, path, spec));
-    causes.extend(volume::mounts(container, path, volumes));
-    causes.extend(volume::devices(container, path, spec));
-    causes.extend(resize::policies(container, path, spec));
+    causes.extend(volume::validate_mounts(container, path, volumes));
+    causes.extend(volume::validate_devices(container, path, spec));
+    causes.extend(resize::validate_policies(container, path, spec));
     causes.extend(probe::validate_all(container, path, spec.termination_grace_period_seconds));
     causes.extend(restart::validate(container, path));
     if let Some(found) = &container.resources {
@@ -146,7 +146,7 @@ fn validate(
     causes
 }
 
-fn ports(
+fn validate_ports(
     container: &Container,
     path: &str,
     spec: &PodSpec,
@@ -162,21 +162,21 @@ fn ports(
                 causes.push(Cause::duplicate(format!("{at}.name"), name));
             }
         }
-        let number = |field: &str, value: i32| -> Vec<Cause> {
-            let wrong = format::port_number(value).into_iter();
-            wrong.map(|why| Cause::invalid(format!("{at}.{field}"), value, why)).collect()
+        let check_port = |field: &str, value: i32| -> Vec<Cause> {
+            let errors = format::port_number(value).into_iter();
+            errors.map(|detail| Cause::invalid(format!("{at}.{field}"), value, detail)).collect()
         };
         if port.container_port == 0 {
             causes.push(Cause::required(format!("{at}.containerPort"), ""));
         } else {
-            causes.extend(number("containerPort", port.container_port));
+            causes.extend(check_port("containerPort", port.container_port));
         }
         let protocol = text(&port.protocol);
         causes.extend(one_of(&format!("{at}.protocol"), &port.protocol, &["TCP", "UDP", "SCTP"]));
         let Some(host_port) = port.host_port.filter(|port| *port != 0) else {
             continue;
         };
-        causes.extend(number("hostPort", host_port));
+        causes.extend(check_port("hostPort", host_port));
         if spec.host_network == Some(true) && host_port != port.container_port {
             let detail = "must match `containerPort` when `hostNetwork` is true";
             causes.push(Cause::invalid(format!("{at}.hostPort"), host_port, detail));

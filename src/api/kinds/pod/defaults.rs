@@ -4,7 +4,7 @@ use crate::kinds::volume::default_source;
 use crate::value::{At, at_mut, ensure, list_mut, set, set_default};
 use serde_json::{Map, Value, json};
 
-/// A pod: its spec's defaults, and what only pods (not templates) get.
+/// Applies the spec defaults, and those that apply to pods but not to templates.
 pub fn default_pod(object: &mut Value) {
     let Some(spec) = object.get_mut("spec") else {
         return;
@@ -16,10 +16,10 @@ pub fn default_pod(object: &mut Value) {
             requests_from_limits(container);
         }
     }
-    requests_of_the_whole(spec);
+    default_pod_level_requests(spec);
 }
 
-/// What a container may use is what it asks for, unless it says otherwise.
+/// Defaults a container's missing requests to its limits.
 fn requests_from_limits(container: &mut Value) {
     let Some(limits) = container.map("resources.limits").cloned() else {
         return;
@@ -32,26 +32,27 @@ fn requests_from_limits(container: &mut Value) {
     }
 }
 
-/// A pod that has limits as a whole asks for what its containers do, and where none of them does for all it may use (KEP-2837).
-fn requests_of_the_whole(spec: &mut Value) {
+/// If the pod has pod-level limits, defaults its pod-level requests to the sum of the container requests, or else to
+/// the limits (KEP-2837).
+fn default_pod_level_requests(spec: &mut Value) {
     let Some(limits) = spec.map("resources.limits").filter(|limits| !limits.is_empty()).cloned() else {
         return;
     };
-    let asked = crate::pod::of_containers(spec, "requests");
+    let requested = crate::pod::container_totals(spec, "requests");
     let Some(requests) = ensure(spec, "resources.requests") else {
         return;
     };
-    let shared = |name: &str| matches!(name, "cpu" | "memory");
-    let asked = asked.into_iter().filter(|(name, _)| shared(name));
-    let asked = asked.map(|(name, amount)| (name, Value::from(amount.to_string())));
-    // Huge pages are asked for as they are limited.
-    let limits = limits.into_iter().filter(|(name, _)| shared(name) || name.starts_with("hugepages-"));
-    for (resource, amount) in asked.chain(limits) {
+    let is_cpu_or_memory = |name: &str| matches!(name, "cpu" | "memory");
+    let requested = requested.into_iter().filter(|(name, _)| is_cpu_or_memory(name));
+    let requested = requested.map(|(name, amount)| (name, Value::from(amount.to_string())));
+    // Huge page requests default to their limits.
+    let limits = limits.into_iter().filter(|(name, _)| is_cpu_or_memory(name) || name.starts_with("hugepages-"));
+    for (resource, amount) in requested.chain(limits) {
         requests.entry(resource).or_insert(amount);
     }
 }
 
-/// A pod spec, in a pod or in a template.
+/// Applies defaults to the spec of a pod or template.
 pub fn default_spec(spec: &mut Value) {
     if !spec.is_object() {
         return;
@@ -66,7 +67,7 @@ pub fn default_spec(spec: &mut Value) {
         set(spec, "serviceAccountName", name);
     }
     if spec.has("serviceAccountName") {
-        // The deprecated alias always says the same.
+        // Keep the deprecated alias in sync.
         let name = spec.at("serviceAccountName").clone();
         set(spec, "serviceAccount", name);
     }
@@ -119,7 +120,7 @@ fn default_container(container: &mut Value, host_network: bool) {
     }
 }
 
-/// The image names no digest, and no tag or `latest`.
+/// Whether the image has no digest, and either no tag or `latest`.
 fn is_latest(image: &str) -> bool {
     if image.contains('@') {
         return false;

@@ -1,10 +1,10 @@
-//! What is wrong with environment variables.
+//! Validation of environment variables.
 
 use super::spec::text;
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kinds::check::subdomain;
-use crate::kinds::volume::no_parent;
+use crate::kinds::volume::validate_no_backsteps;
 use crate::status::Cause;
 use k8s_openapi::api::core::v1::{
     Container, EnvVar, EnvVarSource, FileKeySelector, ObjectFieldSelector, PodSpec, ResourceFieldSelector,
@@ -29,8 +29,8 @@ const RESOURCES: &[&str] = &[
     "requests.ephemeral-storage",
     "requests.memory",
 ];
-const CPUS: &[&str] = &["1m", "1"];
-const BYTES: &[&str] = &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
+const CPU_DIVISORS: &[&str] = &["1m", "1"];
+const BYTE_DIVISORS: &[&str] = &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
 
 pub fn validate(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
@@ -41,9 +41,9 @@ pub fn validate(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause>
         } else {
             causes.extend(invalid_each(&format!("{at}.name"), &variable.name, format::env_name(&variable.name)));
         }
-        causes.extend(value_from(variable, &format!("{at}.valueFrom")));
+        causes.extend(validate_value_from(variable, &format!("{at}.valueFrom")));
         if let Some(file) = variable.value_from.as_ref().and_then(|source| source.file_key_ref.as_ref()) {
-            causes.extend(file_key_ref(file, &format!("{at}.valueFrom.fileKeyRef"), spec));
+            causes.extend(validate_file_key_ref(file, &format!("{at}.valueFrom.fileKeyRef"), spec));
         }
     }
     for (index, source) in container.env_from.iter().flatten().enumerate() {
@@ -66,19 +66,19 @@ pub fn validate(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause>
     causes
 }
 
-fn value_from(variable: &EnvVar, path: &str) -> Vec<Cause> {
+fn validate_value_from(variable: &EnvVar, path: &str) -> Vec<Cause> {
     let Some(source) = &variable.value_from else {
         return Vec::new();
     };
-    let mut causes = sources(source, path);
-    let given = [
+    let mut causes = validate_sources(source, path);
+    let is_set = [
         source.field_ref.is_some(),
         source.resource_field_ref.is_some(),
         source.config_map_key_ref.is_some(),
         source.secret_key_ref.is_some(),
         source.file_key_ref.is_some(),
     ];
-    let count = given.iter().filter(|given| **given).count();
+    let count = is_set.iter().filter(|is_set| **is_set).count();
     if count == 0 {
         let detail =
             "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`";
@@ -91,8 +91,8 @@ fn value_from(variable: &EnvVar, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn file_key_ref(file: &FileKeySelector, path: &str, spec: &PodSpec) -> Vec<Cause> {
-    let (key, volume, place) = (format!("{path}.key"), format!("{path}.volumeName"), format!("{path}.path"));
+fn validate_file_key_ref(file: &FileKeySelector, path: &str, spec: &PodSpec) -> Vec<Cause> {
+    let (key, volume, file_path) = (format!("{path}.key"), format!("{path}.volumeName"), format!("{path}.path"));
     let mut causes = Vec::new();
     if file.key.is_empty() {
         causes.push(Cause::required(key, ""));
@@ -109,59 +109,61 @@ fn file_key_ref(file: &FileKeySelector, path: &str, spec: &PodSpec) -> Vec<Cause
         Some(_) => {}
     }
     if file.path.is_empty() {
-        causes.push(Cause::required(place, ""));
+        causes.push(Cause::required(file_path, ""));
     } else {
-        causes.extend(no_parent(&file.path, &place));
+        causes.extend(validate_no_backsteps(&file.path, &file_path));
     }
     causes
 }
 
-/// A field of the pod; `known` are those that may be named here.
-pub fn field_ref(field: &ObjectFieldSelector, path: &str, known: &[&str]) -> Vec<Cause> {
+/// Validates a downward API field reference. `supported` lists the fields allowed in this context.
+pub fn validate_field_ref(field: &ObjectFieldSelector, path: &str, supported: &[&str]) -> Vec<Cause> {
     let at = format!("{path}.fieldPath");
     let subscript = ["metadata.labels['", "metadata.annotations['"]
         .iter()
         .any(|start| field.field_path.strip_prefix(start).is_some_and(|rest| rest.ends_with("']")));
     if field.field_path.is_empty() {
         vec![Cause::required(at, "")]
-    } else if !subscript && !known.contains(&field.field_path.as_str()) {
-        vec![Cause::not_supported(at, &field.field_path, known)]
+    } else if !subscript && !supported.contains(&field.field_path.as_str()) {
+        vec![Cause::not_supported(at, &field.field_path, supported)]
     } else {
         Vec::new()
     }
 }
 
-/// What a container may use or asks for, in units of `divisor`.
-pub fn resource_ref(field: &ResourceFieldSelector, path: &str) -> Vec<Cause> {
+/// Validates a reference to a container's request or limit, and its `divisor`.
+pub fn validate_resource_ref(field: &ResourceFieldSelector, path: &str) -> Vec<Cause> {
     let at = format!("{path}.resource");
     let resource = field.resource.as_str();
-    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|start| resource.starts_with(start));
+    let is_hugepages = ["limits.hugepages-", "requests.hugepages-"].iter().any(|start| resource.starts_with(start));
     if resource.is_empty() {
         return vec![Cause::required(at, "")];
     }
-    if !huge && !RESOURCES.contains(&resource) {
+    if !is_hugepages && !RESOURCES.contains(&resource) {
         return vec![Cause::not_supported(at, resource, RESOURCES)];
     }
-    let (units, of) = match resource.split_once('.') {
-        Some((_, "cpu")) => (CPUS, "cpu"),
-        Some((_, "memory")) => (BYTES, "memory"),
-        Some((_, "ephemeral-storage")) => (BYTES, "local ephemeral storage"),
-        _ => (BYTES, "hugepages"),
+    let (units, resource_kind) = match resource.split_once('.') {
+        Some((_, "cpu")) => (CPU_DIVISORS, "cpu"),
+        Some((_, "memory")) => (BYTE_DIVISORS, "memory"),
+        Some((_, "ephemeral-storage")) => (BYTE_DIVISORS, "local ephemeral storage"),
+        _ => (BYTE_DIVISORS, "hugepages"),
     };
     let divisor = field.divisor.as_ref().map_or("0", |divisor| divisor.0.as_str());
     if matches!(divisor, "" | "0") || units.contains(&divisor) {
         return Vec::new();
     }
-    let listed = if of == "cpu" { "1m and 1".to_owned() } else { units.join(", ") };
-    let detail = format!("only divisor's values {listed} are supported with the {of} resource");
+    let listed = if resource_kind == "cpu" { "1m and 1".to_owned() } else { units.join(", ") };
+    let detail = format!("only divisor's values {listed} are supported with the {resource_kind} resource");
     vec![Cause::invalid(format!("{path}.divisor"), resource, detail)]
 }
 
-fn sources(source: &EnvVarSource, path: &str) -> Vec<Cause> {
+fn validate_sources(source: &EnvVarSource, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    causes.extend(source.field_ref.iter().flat_map(|found| field_ref(found, &format!("{path}.fieldRef"), FIELDS)));
+    causes.extend(
+        source.field_ref.iter().flat_map(|found| validate_field_ref(found, &format!("{path}.fieldRef"), FIELDS)),
+    );
     let resource = source.resource_field_ref.iter();
-    causes.extend(resource.flat_map(|found| resource_ref(found, &format!("{path}.resourceFieldRef"))));
+    causes.extend(resource.flat_map(|found| validate_resource_ref(found, &format!("{path}.resourceFieldRef"))));
     let config = source.config_map_key_ref.as_ref().map(|found| ("configMapKeyRef", &found.name, &found.key));
     let secret = source.secret_key_ref.as_ref().map(|found| ("secretKeyRef", &found.name, &found.key));
     for (field, name, key) in config.into_iter().chain(secret) {

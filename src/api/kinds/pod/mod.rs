@@ -1,9 +1,7 @@
 //! `v1 Pod`.
 
 mod affinity;
-mod alike;
 mod app_armor;
-mod cells;
 mod certificates;
 mod claims;
 mod container;
@@ -11,28 +9,30 @@ mod defaults;
 mod env;
 mod overlaps;
 mod ports;
+mod printer;
 mod probe;
 mod projection;
 mod resize;
 mod resources;
 mod restart;
 mod security;
-mod slips;
 mod spec;
 mod update;
-mod users;
+mod upstream_warnings;
+mod user_namespace;
+mod validation_cache;
 mod volume;
 mod warnings;
 
 pub use affinity::node_selector;
 pub use defaults::default_spec;
 pub use resources::{name as resource_name, validate as validate_resources};
-pub use slips::annotations as annotation_warnings;
 pub use spec::{tolerations, validate_spec};
+pub use upstream_warnings::annotations as annotation_warnings;
 pub use warnings::spec_warnings;
 
 use crate::fencing;
-use crate::kind::{Column, Deciding, DeletionGrace, Kind, KindInfo, Subresource, judged};
+use crate::kind::{CacheKey, Column, DeletionGrace, Kind, KindInfo, Subresource, validate_cached};
 use crate::kinds::template::name_warning;
 use crate::status::Cause;
 use crate::value::{At, set};
@@ -41,9 +41,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
-const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+const DELETION_COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// Pods.
 pub struct Pod;
 
 impl Kind for Pod {
@@ -75,7 +74,7 @@ impl Kind for Pod {
 
     const RETURNS_DELETED: bool = true;
 
-    const COLUMNS: &'static [Column] = cells::COLUMNS;
+    const COLUMNS: &'static [Column] = printer::COLUMNS;
 
     const SELECTABLE: &'static [&'static str] = &[
         "spec.nodeName",
@@ -89,7 +88,7 @@ impl Kind for Pod {
         "status.nominatedNodeName",
     ];
 
-    const STATUS_KEEPS: &'static [&'static str] = &["spec", "metadata.ownerReferences"];
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = &["spec", "metadata.ownerReferences"];
 
     fn default(object: &mut Value) {
         defaults::default_pod(object);
@@ -103,12 +102,12 @@ impl Kind for Pod {
         set(object, "status", json!({ "phase": "Pending", "qosClass": qos }));
     }
 
-    fn prepare_update(object: &mut Value, old: &Value, part: Option<Subresource>) {
-        if part == Some(Subresource::Status) && !object.has("status.qosClass") && old.has("status.qosClass") {
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource == Some(Subresource::Status) && !object.has("status.qosClass") && old.has("status.qosClass") {
             set(object, "status.qosClass", old.at("status.qosClass").clone());
         }
-        if part == Some(Subresource::Resize) {
-            resize::restrict(object, old);
+        if subresource == Some(Subresource::Resize) {
+            resize::keep_only_resize_changes(object, old);
         }
     }
 
@@ -117,14 +116,14 @@ impl Kind for Pod {
             return vec![Cause::required("spec.containers", "")];
         };
         let mut causes = container::validate_ephemeral(spec, object.metadata.generation);
-        let made = match spec.ephemeral_containers {
+        let without_ephemeral = match spec.ephemeral_containers {
             Some(_) => Cow::Owned(core::PodSpec { ephemeral_containers: None, ..spec.clone() }),
             None => Cow::Borrowed(spec),
         };
-        causes.extend(validate_spec(&made, "spec"));
-        causes.extend(chosen_fencing(object));
+        causes.extend(validate_spec(&without_ephemeral, "spec"));
+        causes.extend(validate_fencing_annotation(object));
         causes.extend(app_armor::validate(object));
-        causes.extend(deletion_cost(object));
+        causes.extend(validate_deletion_cost(object));
         if spec.node_name.is_some() && spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty()) {
             let detail = "cannot be set until all schedulingGates have been cleared";
             causes.push(Cause::forbidden("spec.nodeName", detail));
@@ -132,24 +131,24 @@ impl Kind for Pod {
         causes
     }
 
-    fn deciding(object: &Value) -> Option<Deciding<'_>> {
-        alike::deciding(object)
+    fn validation_cache_key(object: &Value) -> Option<CacheKey<'_>> {
+        validation_cache::key(object)
     }
 
-    fn keeps_all(object: &Value, old: &Value, part: Option<Subresource>) -> bool {
-        part.is_none() && alike::keeps_all(object, old)
+    fn skip_update_validation(object: &Value, old: &Value, subresource: Option<Subresource>) -> bool {
+        subresource.is_none() && validation_cache::skip_update_validation(object, old)
     }
 
-    fn validate_update(object: &core::Pod, old: &core::Pod, part: Option<Subresource>) -> Vec<Cause> {
-        [update::validate(object, old, part), app_armor::validate_update(object, old)].concat()
+    fn validate_update(object: &core::Pod, old: &core::Pod, subresource: Option<Subresource>) -> Vec<Cause> {
+        [update::validate(object, old, subresource), app_armor::validate_update(object, old)].concat()
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let mut out: Vec<String> = name_warning(object, "the Pod's hostname").into_iter().collect();
-        out.extend(annotation_warnings(object, "metadata"));
+        let mut warnings: Vec<String> = name_warning(object, "the Pod's hostname").into_iter().collect();
+        warnings.extend(annotation_warnings(object, "metadata"));
         let spec = object.at("spec");
-        out.extend(judged(&[("what is warned of", spec)], || spec_warnings(spec, "spec")));
-        out
+        warnings.extend(validate_cached(&[("what is warned of", spec)], || spec_warnings(spec, "spec")));
+        warnings
     }
 
     fn field(object: &Value, path: &'static str) -> String {
@@ -166,11 +165,11 @@ impl Kind for Pod {
             "" => {}
             node => index.push(("pod-node", node.to_owned())),
         }
-        // What a controller with a matching selector may adopt.
+        // Orphans, which a controller with a matching selector may adopt.
         if crate::meta::controller(object).is_none() {
             index.push(("pod-orphan", crate::meta::namespace(object).to_owned()));
         }
-        // Who uses a claim: it is not removed under them.
+        // Pods by claim, so that a claim in use is not removed.
         for volume in object.list("spec.volumes") {
             let claim = if volume.has("ephemeral") {
                 format!("{}-{}", crate::meta::name(object), volume.text("name"))
@@ -186,16 +185,16 @@ impl Kind for Pod {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        cells::cells(object, now)
+        printer::cells(object, now)
     }
 
     fn deletion_grace(object: &Value) -> DeletionGrace {
-        // A pod that no node has, or that has ended, has nobody to wait for.
+        // An unscheduled or terminated pod has no containers to stop.
         if object.text("spec.nodeName").is_empty() || crate::pod::is_terminal(object) {
             return DeletionGrace::Immediate;
         }
         match object.int("spec.terminationGracePeriodSeconds").unwrap_or(30) {
-            // The next pod of the same identity waits until the node has ended this one.
+            // A replacement with the same identity must wait until the node has stopped this pod.
             0 if core::Pod::deserialize(object).is_ok_and(|pod| !fencing::has_identity(&pod)) => {
                 DeletionGrace::Seconds(0)
             }
@@ -204,17 +203,17 @@ impl Kind for Pod {
     }
 }
 
-/// What the pod chose for itself is one of the words that mean something.
-fn chosen_fencing(pod: &core::Pod) -> Option<Cause> {
+/// Checks that the fencing annotation, if set, has a supported value.
+fn validate_fencing_annotation(pod: &core::Pod) -> Option<Cause> {
     let field = format!("metadata.annotations[{}]", fencing::ANNOTATION);
-    let chosen = pod.metadata.annotations.as_ref()?.get(fencing::ANNOTATION)?;
-    let words = [fencing::FREEZE, fencing::KUBERNETES];
-    (!words.contains(&chosen.as_str())).then(|| Cause::not_supported(field, chosen, &words))
+    let mode = pod.metadata.annotations.as_ref()?.get(fencing::ANNOTATION)?;
+    let supported = [fencing::FREEZE, fencing::KUBERNETES];
+    (!supported.contains(&mode.as_str())).then(|| Cause::not_supported(field, mode, &supported))
 }
 
-/// What its controller compares when it has too many is a number.
-fn deletion_cost(pod: &core::Pod) -> Option<Cause> {
-    let cost = pod.metadata.annotations.as_ref()?.get(DELETION_COST)?;
-    let field = format!("metadata.annotations[{DELETION_COST}]");
+/// Checks that the deletion cost, by which controllers order pods when scaling down, is an integer.
+fn validate_deletion_cost(pod: &core::Pod) -> Option<Cause> {
+    let cost = pod.metadata.annotations.as_ref()?.get(DELETION_COST_ANNOTATION)?;
+    let field = format!("metadata.annotations[{DELETION_COST_ANNOTATION}]");
     cost.parse::<i32>().is_err().then(|| Cause::invalid(field, cost.as_str(), "must be a 32bit integer"))
 }

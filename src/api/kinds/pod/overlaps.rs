@@ -1,9 +1,9 @@
-//! Files of one volume that stand in each other's way; worded as upstream words it.
+//! Warnings for overlapping file paths within a volume, in upstream's wording.
 
 use crate::value::At;
 use serde_json::Value;
 
-/// A file, and what it comes from where a volume has several sources.
+/// A file of a volume. `source` is set only in projected volumes, which have several.
 #[derive(Clone, PartialEq)]
 struct File {
     path: String,
@@ -11,12 +11,12 @@ struct File {
 }
 
 impl File {
-    fn shown(&self) -> String {
+    fn display(&self) -> String {
         if self.source.is_empty() { format!("{:?}", self.path) } else { format!("{:?} ({})", self.path, self.source) }
     }
 
-    /// One of them would have to be a directory for the other, or they are the same.
-    fn hits(&self, other: &File) -> bool {
+    /// Whether the paths are equal or one is a parent directory of the other.
+    fn overlaps_with(&self, other: &File) -> bool {
         let (own, other) = (format!("{}/", self.path), format!("{}/", other.path));
         own.starts_with(&other) || other.starts_with(&own)
     }
@@ -28,18 +28,20 @@ fn files(items: &[Value], source: &str) -> Vec<File> {
 }
 
 fn collisions(files: &[File]) -> Vec<String> {
-    let mut out = Vec::new();
+    let mut warnings = Vec::new();
     for (index, file) in files.iter().enumerate().filter(|(_, file)| !file.path.is_empty()) {
         let before = files.iter().take(index).filter(|other| !other.path.is_empty());
-        out.extend(
-            before.filter(|other| file.hits(other)).map(|other| format!("{} with {}", file.shown(), other.shown())),
+        warnings.extend(
+            before
+                .filter(|other| file.overlaps_with(other))
+                .map(|other| format!("{} with {}", file.display(), other.display())),
         );
     }
-    out
+    warnings
 }
 
-fn of_source(source: &Value) -> Vec<File> {
-    let one = |path: &str, name: String| files(&[serde_json::json!({ "path": path })], &name);
+fn projected_files(source: &Value) -> Vec<File> {
+    let single_file = |path: &str, name: String| files(&[serde_json::json!({ "path": path })], &name);
     let name = |path: &str| format!("{:?}", source.text(path));
     if source.has("configMap") {
         files(source.list("configMap.items"), &format!("ConfigMap {}", name("configMap.name")))
@@ -48,19 +50,19 @@ fn of_source(source: &Value) -> Vec<File> {
     } else if source.has("downwardAPI") {
         files(source.list("downwardAPI.items"), "DownwardAPI")
     } else if source.has("serviceAccountToken") {
-        one(source.text("serviceAccountToken.path"), "ServiceAccountToken".to_owned())
+        single_file(source.text("serviceAccountToken.path"), "ServiceAccountToken".to_owned())
     } else if source.has("clusterTrustBundle") {
         let field = if source.has("clusterTrustBundle.name") { "name" } else { "signerName" };
         let bundle = format!("ClusterTrustBundle {}", name(&format!("clusterTrustBundle.{field}")));
-        one(source.text("clusterTrustBundle.path"), bundle)
+        single_file(source.text("clusterTrustBundle.path"), bundle)
     } else {
         Vec::new()
     }
 }
 
-/// The warnings for the volumes of a pod.
-pub fn overlaps(volumes: &[Value]) -> Vec<String> {
-    let mut out = Vec::new();
+/// Returns the warnings for a pod's volumes.
+pub fn overlap_warnings(volumes: &[Value]) -> Vec<String> {
+    let mut warnings = Vec::new();
     for volume in volumes {
         let name = volume.text("name");
         let (source, found) = if volume.has("configMap") {
@@ -72,13 +74,15 @@ pub fn overlaps(volumes: &[Value]) -> Vec<String> {
         } else {
             let sources = volume.list("projected.sources");
             let empty = sources.iter().filter(|source| source.as_object().is_some_and(serde_json::Map::is_empty));
-            out.extend(empty.map(|_| format!("volume {name:?} (Projected) has no sources provided")));
-            ("Projected".to_owned(), sources.iter().flat_map(of_source).collect())
+            warnings.extend(empty.map(|_| format!("volume {name:?} (Projected) has no sources provided")));
+            ("Projected".to_owned(), sources.iter().flat_map(projected_files).collect())
         };
-        let told = collisions(&found).into_iter();
-        out.extend(told.map(|collision| format!("volume {name:?} ({source}): overlapping paths: {collision}")));
+        let found_collisions = collisions(&found).into_iter();
+        warnings.extend(
+            found_collisions.map(|collision| format!("volume {name:?} ({source}): overlapping paths: {collision}")),
+        );
     }
-    out
+    warnings
 }
 
 #[cfg(test)]
@@ -87,7 +91,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn files_in_each_others_way_are_told() {
+    fn warns_about_overlapping_paths() {
         let volumes = json!([
             { "name": "a", "configMap": { "name": "m", "items": [{ "path": "x" }, { "path": "x/y" }, { "path": "xy" }] } },
             { "name": "b", "projected": { "sources": [
@@ -95,7 +99,7 @@ mod tests {
             ] } },
         ]);
         assert_eq!(
-            overlaps(volumes.as_array().unwrap_or(&Vec::new())),
+            overlap_warnings(volumes.as_array().unwrap_or(&Vec::new())),
             [
                 r#"volume "a" (ConfigMap "m"): overlapping paths: "x/y" with "x""#,
                 r#"volume "b" (Projected) has no sources provided"#,

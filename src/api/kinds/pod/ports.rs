@@ -1,4 +1,4 @@
-//! Ports of a pod's containers that get in each other's way; worded as upstream words it.
+//! Warnings for conflicting container ports, in upstream's wording.
 
 use crate::value::At;
 use serde_json::Value;
@@ -13,12 +13,12 @@ impl Port<'_> {
         (self.value.int("hostPort").unwrap_or(0), self.value.text("hostIP"))
     }
 
-    fn same(&self, other: &Port<'_>) -> bool {
+    fn same_container_port(&self, other: &Port<'_>) -> bool {
         ["containerPort", "protocol"].iter().all(|field| self.value.at(field) == other.value.at(field))
     }
 
-    /// What is odd about having both.
-    fn beside(&self, other: &Port<'_>) -> Option<&'static str> {
+    /// Returns the kind of conflict between two definitions of the same container port, if any.
+    fn conflict_with(&self, other: &Port<'_>) -> Option<&'static str> {
         let ((port, ip), (other_port, other_ip)) = (self.host(), other.host());
         if (port, ip) == (other_port, other_ip) {
             Some("duplicate")
@@ -32,10 +32,10 @@ impl Port<'_> {
     }
 }
 
-/// The warnings for the containers of the spec that stands at `path`.
-pub fn ports(spec: &Value, path: &str) -> Vec<String> {
+/// Returns the port warnings for the pod spec at `path`.
+pub fn port_warnings(spec: &Value, path: &str) -> Vec<String> {
     let mut all: Vec<Port<'_>> = Vec::new();
-    let (mut out, mut names) = (Vec::new(), Vec::new());
+    let (mut warnings, mut name_warnings) = (Vec::new(), Vec::new());
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         for (index, container) in spec.list(list).iter().enumerate() {
             for (at, value) in container.list("ports").iter().enumerate() {
@@ -45,20 +45,20 @@ pub fn ports(spec: &Value, path: &str) -> Vec<String> {
                 {
                     let (name, number) = (value.text("name"), value.int("containerPort").unwrap_or(0));
                     let protocol = value.text("protocol");
-                    out.push(format!(
+                    warnings.push(format!(
                         "{}: hostIP set without hostPort: {{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{ip}}}",
                         port.at
                     ));
                 }
-                for other in all.iter().filter(|other| port.same(other)) {
-                    if let Some(odd) = port.beside(other) {
-                        out.push(format!("{}: {odd} port definition with {}", port.at, other.at));
+                for other in all.iter().filter(|other| port.same_container_port(other)) {
+                    if let Some(conflict) = port.conflict_with(other) {
+                        warnings.push(format!("{}: {conflict} port definition with {}", port.at, other.at));
                     }
                 }
                 let name = value.text("name");
                 let first = all.iter().find(|other| !name.is_empty() && other.value.text("name") == name);
                 if let Some(first) = first.map(|first| &first.at) {
-                    names.push(format!(
+                    name_warnings.push(format!(
                         "{}: duplicate port name {name:?} with {first}, services and probes that select ports by name will use {first}",
                         port.at
                     ));
@@ -67,8 +67,8 @@ pub fn ports(spec: &Value, path: &str) -> Vec<String> {
             }
         }
     }
-    out.append(&mut names);
-    out
+    warnings.append(&mut name_warnings);
+    warnings
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn ports_in_each_others_way_are_told() {
+    fn warns_about_conflicting_ports() {
         let spec = json!({ "containers": [
             { "ports": [{ "containerPort": 80, "protocol": "TCP", "name": "web" }, { "containerPort": 80, "protocol": "UDP" }] },
             { "ports": [
@@ -87,7 +87,7 @@ mod tests {
             ] },
         ] });
         assert_eq!(
-            ports(&spec, "spec"),
+            port_warnings(&spec, "spec"),
             [
                 "spec.containers[1].ports[0]: duplicate port definition with spec.containers[0].ports[0]",
                 "spec.containers[1].ports[1]: overlapping port definition with spec.containers[0].ports[0]",

@@ -1,4 +1,4 @@
-//! What is wrong with probes and lifecycle hooks.
+//! Validation of probes and lifecycle hooks.
 
 use super::spec::nonnegative;
 use crate::cause::invalid_each;
@@ -8,7 +8,7 @@ use crate::value::At;
 use k8s_openapi::api::core::v1::{Container, Probe};
 use serde_json::{Value, json};
 
-/// `grace` is the time that the pod has to stop.
+/// Validates a container's probes and hooks. `grace` is the pod's termination grace period in seconds.
 pub fn validate_all(container: &Container, path: &str, grace: Option<i64>) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (field, probe) in [
@@ -36,7 +36,7 @@ pub fn validate_all(container: &Container, path: &str, grace: Option<i64>) -> Ve
     ] {
         let Some(hook) = hook else { continue };
         let at = format!("{path}.lifecycle.{field}");
-        causes.extend(handler(&json!(hook), &at));
+        causes.extend(validate_handler(&json!(hook), &at));
         if let (Some(sleep), Some(grace)) = (&hook.sleep, grace)
             && !(0..=grace).contains(&sleep.seconds)
         {
@@ -47,26 +47,27 @@ pub fn validate_all(container: &Container, path: &str, grace: Option<i64>) -> Ve
     causes
 }
 
-/// Exactly one handler, whole in itself: upstream reads them in this order and refuses those behind the first.
-fn handler(holder: &Value, path: &str) -> Vec<Cause> {
-    let mut given = ["exec", "httpGet", "tcpSocket", "grpc", "sleep"].into_iter().filter(|kind| holder.has(kind));
-    let Some(kind) = given.next() else {
+/// Requires exactly one valid handler. Like upstream, validates the first in this order and forbids the rest.
+fn validate_handler(handler: &Value, path: &str) -> Vec<Cause> {
+    let mut kinds = ["exec", "httpGet", "tcpSocket", "grpc", "sleep"].into_iter().filter(|kind| handler.has(kind));
+    let Some(kind) = kinds.next() else {
         return vec![Cause::required(path, "must specify a handler type")];
     };
-    let (found, at) = (holder.at(kind), format!("{path}.{kind}"));
+    let (action, at) = (handler.at(kind), format!("{path}.{kind}"));
     let mut causes = match kind {
-        "exec" if found.list("command").is_empty() => vec![Cause::required(format!("{at}.command"), "")],
-        "httpGet" => http_get(found, &at),
-        "tcpSocket" | "grpc" => port(found.at("port"), &format!("{at}.port")),
+        "exec" if action.list("command").is_empty() => vec![Cause::required(format!("{at}.command"), "")],
+        "httpGet" => validate_http_get(action, &at),
+        "tcpSocket" | "grpc" => validate_port(action.at("port"), &format!("{at}.port")),
         _ => Vec::new(),
     };
-    let more = given.map(|kind| Cause::forbidden(format!("{path}.{kind}"), "may not specify more than 1 handler type"));
-    causes.extend(more);
+    let extra =
+        kinds.map(|kind| Cause::forbidden(format!("{path}.{kind}"), "may not specify more than 1 handler type"));
+    causes.extend(extra);
     causes
 }
 
 fn validate(probe: &Probe, path: &str) -> Vec<Cause> {
-    let mut causes = handler(&json!(probe), path);
+    let mut causes = validate_handler(&json!(probe), path);
     for (field, number) in [
         ("initialDelaySeconds", probe.initial_delay_seconds),
         ("timeoutSeconds", probe.timeout_seconds),
@@ -85,12 +86,12 @@ fn validate(probe: &Probe, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn http_get(http: &Value, path: &str) -> Vec<Cause> {
+fn validate_http_get(http: &Value, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     if http.text("path").is_empty() {
         causes.push(Cause::required(format!("{path}.path"), ""));
     }
-    causes.extend(port(http.at("port"), &format!("{path}.port")));
+    causes.extend(validate_port(http.at("port"), &format!("{path}.port")));
     let scheme = http.text("scheme");
     if !scheme.is_empty() && !["HTTP", "HTTPS"].contains(&scheme) {
         causes.push(Cause::not_supported(format!("{path}.scheme"), scheme, &["HTTP", "HTTPS"]));
@@ -102,7 +103,7 @@ fn http_get(http: &Value, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn port(port: &Value, path: &str) -> Vec<Cause> {
+fn validate_port(port: &Value, path: &str) -> Vec<Cause> {
     if let Some(name) = port.as_str() {
         return invalid_each(path, name, format::port_name(name));
     }

@@ -1,11 +1,11 @@
-//! What is wrong with a container's own `restartPolicy` and its rules.
+//! Validation of a container's `restartPolicy` and `restartPolicyRules`.
 
 use super::spec::{maybe_one_of, text};
 use crate::status::Cause;
 use k8s_openapi::api::core::v1::Container;
 
-const RULES_MOST: usize = 20;
-const CODES_MOST: usize = 255;
+const MAX_RULES: usize = 20;
+const MAX_EXIT_CODES: usize = 255;
 
 pub fn validate(container: &Container, path: &str) -> Vec<Cause> {
     let at = format!("{path}.restartPolicy");
@@ -15,8 +15,8 @@ pub fn validate(container: &Container, path: &str) -> Vec<Cause> {
         causes.push(Cause::required(at, "must specify restartPolicy when restart rules are used"));
     }
     let at = format!("{path}.restartPolicyRules");
-    if rules.len() > RULES_MOST {
-        causes.push(Cause::too_many(&at, rules.len(), RULES_MOST));
+    if rules.len() > MAX_RULES {
+        causes.push(Cause::too_many(&at, rules.len(), MAX_RULES));
     }
     for (index, rule) in rules.iter().enumerate() {
         let at = format!("{at}[{index}]");
@@ -32,9 +32,9 @@ pub fn validate(container: &Container, path: &str) -> Vec<Cause> {
         if !["In", "NotIn"].contains(&codes.operator.as_str()) {
             causes.push(Cause::not_supported(format!("{at}.operator"), &codes.operator, &["In", "NotIn"]));
         }
-        let many = codes.values.as_ref().map_or(0, Vec::len);
-        if many > CODES_MOST {
-            causes.push(Cause::too_many(format!("{at}.values"), many, CODES_MOST));
+        let count = codes.values.as_ref().map_or(0, Vec::len);
+        if count > MAX_EXIT_CODES {
+            causes.push(Cause::too_many(format!("{at}.values"), count, MAX_EXIT_CODES));
         }
     }
     causes

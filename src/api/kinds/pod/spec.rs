@@ -1,4 +1,4 @@
-//! What is wrong with a pod spec, in a pod or in a template.
+//! Validation of the spec of a pod or pod template.
 
 use super::{affinity, container, resources, security, volume};
 use crate::cause::invalid_each;
@@ -10,10 +10,9 @@ use k8s_openapi::api::core::v1::{PodSpec, Toleration};
 use serde_json::json;
 use std::collections::HashSet;
 
-/// What the kernel takes.
-const HOST_NAME_MOST: usize = 64;
+/// The kernel's limit.
+const MAX_HOSTNAME_LEN: usize = 64;
 
-/// Not below zero.
 pub(super) fn nonnegative(path: &str, value: Option<i64>) -> Vec<Cause> {
     match value {
         Some(number) if number < 0 => vec![Cause::invalid(path, number, "must be greater than or equal to 0")],
@@ -21,30 +20,29 @@ pub(super) fn nonnegative(path: &str, value: Option<i64>) -> Vec<Cause> {
     }
 }
 
-/// A name that must be a DNS subdomain if it is there.
-fn subdomain(path: String, value: &Option<String>) -> Vec<Cause> {
+fn optional_subdomain(path: String, value: &Option<String>) -> Vec<Cause> {
     match text(value) {
         "" => Vec::new(),
         found => invalid_each(&path, found, format::dns_subdomain(found)),
     }
 }
 
-fn label(path: String, value: &Option<String>) -> Vec<Cause> {
+fn optional_label(path: String, value: &Option<String>) -> Vec<Cause> {
     match text(value) {
         "" => Vec::new(),
         found => invalid_each(&path, found, format::dns_label(found)),
     }
 }
 
-/// Everything that can be said of a pod spec by itself. `path` is where it stands: `spec`, `spec.template.spec`.
+/// Validates a pod spec on its own. `path` is its location, such as `spec` or `spec.template.spec`.
 pub fn validate_spec(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let (volumes, mut causes) = volume::validate(spec, &format!("{path}.volumes"));
     causes.extend(container::validate_all(spec, path, &volumes));
     causes.extend(resources::validate_pod(spec, path));
     causes.extend(security::validate_pod(spec, &format!("{path}.securityContext")));
     causes.extend(one_of(&format!("{path}.restartPolicy"), &spec.restart_policy, &["Always", "OnFailure", "Never"]));
-    causes.extend(dns(spec, path));
-    causes.extend(super::users::validate(spec, path));
+    causes.extend(validate_dns(spec, path));
+    causes.extend(super::user_namespace::validate(spec, path));
     causes.extend(super::claims::validate(spec, path));
     if let Some(deadline) = spec.active_deadline_seconds
         && !(1..=i64::from(i32::MAX)).contains(&deadline)
@@ -60,20 +58,20 @@ pub fn validate_spec(spec: &PodSpec, path: &str) -> Vec<Cause> {
         causes.extend(invalid_each(&at, key, format::qualified_name(key)));
         causes.extend(invalid_each(&at, value, format::label_value(value)));
     }
-    causes.extend(subdomain(format!("{path}.nodeName"), &spec.node_name));
-    causes.extend(subdomain(format!("{path}.serviceAccountName"), &spec.service_account_name));
-    causes.extend(subdomain(format!("{path}.priorityClassName"), &spec.priority_class_name));
-    causes.extend(subdomain(format!("{path}.runtimeClassName"), &spec.runtime_class_name));
-    causes.extend(label(format!("{path}.hostname"), &spec.hostname));
-    causes.extend(label(format!("{path}.subdomain"), &spec.subdomain));
+    causes.extend(optional_subdomain(format!("{path}.nodeName"), &spec.node_name));
+    causes.extend(optional_subdomain(format!("{path}.serviceAccountName"), &spec.service_account_name));
+    causes.extend(optional_subdomain(format!("{path}.priorityClassName"), &spec.priority_class_name));
+    causes.extend(optional_subdomain(format!("{path}.runtimeClassName"), &spec.runtime_class_name));
+    causes.extend(optional_label(format!("{path}.hostname"), &spec.hostname));
+    causes.extend(optional_label(format!("{path}.subdomain"), &spec.subdomain));
     causes.extend(maybe_one_of(
         &format!("{path}.preemptionPolicy"),
         &spec.preemption_policy,
         &["PreemptLowerPriority", "Never"],
     ));
-    causes.extend(host(spec, path));
+    causes.extend(validate_host_settings(spec, path));
     causes.extend(tolerations(spec.tolerations.as_deref(), &format!("{path}.tolerations")));
-    causes.extend(spreads(spec, &format!("{path}.topologySpreadConstraints")));
+    causes.extend(validate_topology_spread(spec, &format!("{path}.topologySpreadConstraints")));
     if let Some(affinity) = &spec.affinity {
         causes.extend(affinity::validate(affinity, &format!("{path}.affinity")));
     }
@@ -95,7 +93,7 @@ pub fn validate_spec(spec: &PodSpec, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn dns(spec: &PodSpec, path: &str) -> Vec<Cause> {
+fn validate_dns(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut causes = one_of(
         &format!("{path}.dnsPolicy"),
         &spec.dns_policy,
@@ -124,11 +122,11 @@ fn dns(spec: &PodSpec, path: &str) -> Vec<Cause> {
         causes.push(Cause::invalid(&at, json!(searches), "must not have more than 32 search paths"));
     }
     for (index, search) in searches.iter().enumerate().filter(|(_, search)| **search != ".") {
-        // Names of services begin with an underscore, and capitals mean nothing to a resolver.
-        let plain = search.strip_suffix('.').unwrap_or(search).replace('_', "a").to_lowercase();
-        causes.extend(invalid_each(&format!("{at}[{index}]"), search, format::dns_subdomain(&plain)));
+        // Service labels start with an underscore, and resolvers ignore case.
+        let normalized = search.strip_suffix('.').unwrap_or(search).replace('_', "a").to_lowercase();
+        causes.extend(invalid_each(&format!("{at}[{index}]"), search, format::dns_subdomain(&normalized)));
     }
-    // With a space between two.
+    // Counts one separating space between entries.
     if searches.iter().map(|search| search.len() + 1).sum::<usize>() > 2049 {
         let detail = "must not have more than 2048 characters (including spaces) in the search list";
         causes.push(Cause::invalid(at, json!(searches), detail));
@@ -140,16 +138,16 @@ fn dns(spec: &PodSpec, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn host(spec: &PodSpec, path: &str) -> Vec<Cause> {
+fn validate_host_settings(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let (name, at) = (text(&spec.hostname_override), format!("{path}.hostnameOverride"));
     if !name.is_empty() {
         causes.extend(invalid_each(&at, name, format::dns_subdomain(name)));
-        if name.len() > HOST_NAME_MOST {
-            causes.push(Cause::too_long(&at, HOST_NAME_MOST));
+        if name.len() > MAX_HOSTNAME_LEN {
+            causes.push(Cause::too_long(&at, MAX_HOSTNAME_LEN));
         }
-        for (field, given) in [("hostNetwork", spec.host_network), ("setHostnameAsFQDN", spec.set_hostname_as_fqdn)] {
-            if given == Some(true) {
+        for (field, enabled) in [("hostNetwork", spec.host_network), ("setHostnameAsFQDN", spec.set_hostname_as_fqdn)] {
+            if enabled == Some(true) {
                 causes.push(Cause::forbidden(&at, format!("may not be specified when {field} is true")));
             }
         }
@@ -168,7 +166,6 @@ fn host(spec: &PodSpec, path: &str) -> Vec<Cause> {
     causes
 }
 
-/// What is wrong with `tolerations`.
 pub fn tolerations(tolerations: Option<&[Toleration]>, path: &str) -> Vec<Cause> {
     let all = tolerations.unwrap_or_default().iter().enumerate();
     all.flat_map(|(index, toleration)| validate_toleration(toleration, &format!("{path}[{index}]"))).collect()
@@ -207,7 +204,7 @@ fn validate_toleration(toleration: &Toleration, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn spreads(spec: &PodSpec, path: &str) -> Vec<Cause> {
+fn validate_topology_spread(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
     for (index, spread) in spec.topology_spread_constraints.iter().flatten().enumerate() {
@@ -223,15 +220,15 @@ fn spreads(spec: &PodSpec, path: &str) -> Vec<Cause> {
         }
         let when = Some(spread.when_unsatisfiable.clone());
         causes.extend(one_of(&format!("{at}.whenUnsatisfiable"), &when, &["DoNotSchedule", "ScheduleAnyway"]));
-        if let Some(least) = spread.min_domains {
+        if let Some(min_domains) = spread.min_domains {
             let at = format!("{at}.minDomains");
-            if least <= 0 {
-                causes.push(Cause::invalid(&at, least, "must be greater than zero"));
+            if min_domains <= 0 {
+                causes.push(Cause::invalid(&at, min_domains, "must be greater than zero"));
             }
             if spread.when_unsatisfiable != "DoNotSchedule" {
                 let when = &spread.when_unsatisfiable;
                 let detail = format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {when}");
-                causes.push(Cause::invalid(at, least, detail));
+                causes.push(Cause::invalid(at, min_domains, detail));
             }
         }
         for (field, policy) in

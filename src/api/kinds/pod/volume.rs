@@ -1,19 +1,19 @@
-//! What is wrong with volumes and mounts.
+//! Validation of a pod's volumes, volume mounts and volume devices.
 
 use super::projection;
 use super::spec::{maybe_one_of, nonnegative, text};
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kinds::claim;
-use crate::kinds::volume::{no_parent, sources};
+use crate::kinds::volume::{validate_no_backsteps, validate_source};
 use crate::status::Cause;
 use k8s_openapi::api::core::v1::{Container, KeyToPath, PodSpec, Volume, VolumeMount};
 use serde_json::json;
 use std::collections::HashSet;
 
-const PORTAL_MOST: usize = 64;
+const MAX_ISCSI_PORTAL_LEN: usize = 64;
 
-/// The names that mounts may use, and what is wrong.
+/// Validates the volumes, and also returns the names that mounts may refer to.
 pub fn validate(spec: &PodSpec, path: &str) -> (HashSet<String>, Vec<Cause>) {
     let mut names = HashSet::new();
     let mut causes = Vec::new();
@@ -27,45 +27,45 @@ pub fn validate(spec: &PodSpec, path: &str) -> (HashSet<String>, Vec<Cause>) {
                 causes.push(Cause::duplicate(format!("{at}.name"), volume.name.as_str()));
             }
         }
-        causes.extend(source(volume, &at));
+        causes.extend(validate_volume(volume, &at));
     }
     (names, causes)
 }
 
-/// No way out of the volume.
-pub(super) fn local_path(value: &str, path: &str) -> Vec<Cause> {
+/// Checks that a path is relative and cannot escape the volume.
+pub(super) fn validate_local_path(value: &str, path: &str) -> Vec<Cause> {
     if value.starts_with('/') {
         return vec![Cause::invalid(path, value, "must be a relative path")];
     }
-    no_parent(value, path)
+    validate_no_backsteps(value, path)
 }
 
-/// Where a file is to stand in its volume.
-pub(super) fn file_path(value: &str, path: &str) -> Vec<Cause> {
+/// Validates the required path of a file within its volume.
+pub(super) fn validate_file_path(value: &str, path: &str) -> Vec<Cause> {
     if value.is_empty() {
         return vec![Cause::required(path, "")];
     }
-    let mut causes = local_path(value, path);
+    let mut causes = validate_local_path(value, path);
     if causes.is_empty() && value.starts_with("..") {
         causes.push(Cause::invalid(path, value, "must not start with '..'"));
     }
     causes
 }
 
-pub(super) fn items(items: &Option<Vec<KeyToPath>>, path: &str) -> Vec<Cause> {
+pub(super) fn validate_items(items: &Option<Vec<KeyToPath>>, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, item) in items.iter().flatten().enumerate() {
         let at = format!("{path}.items[{index}]");
         if item.key.is_empty() {
             causes.push(Cause::required(format!("{at}.key"), ""));
         }
-        causes.extend(file_path(&item.path, &format!("{at}.path")));
-        causes.extend(mode(item.mode, &format!("{at}.mode")));
+        causes.extend(validate_file_path(&item.path, &format!("{at}.path")));
+        causes.extend(validate_mode(item.mode, &format!("{at}.mode")));
     }
     causes
 }
 
-pub(super) fn mode(mode: Option<i32>, path: &str) -> Vec<Cause> {
+pub(super) fn validate_mode(mode: Option<i32>, path: &str) -> Vec<Cause> {
     match mode {
         Some(mode) if !(0..=0o777).contains(&mode) => {
             vec![Cause::invalid(path, mode, "must be a number between 0 and 0777 (octal), both inclusive")]
@@ -74,26 +74,26 @@ pub(super) fn mode(mode: Option<i32>, path: &str) -> Vec<Cause> {
     }
 }
 
-fn source(volume: &Volume, path: &str) -> Vec<Cause> {
-    let mut causes = sources(&json!(volume), path, false);
+fn validate_volume(volume: &Volume, path: &str) -> Vec<Cause> {
+    let mut causes = validate_source(&json!(volume), path, false);
     if let Some(config) = &volume.config_map {
         if config.name.is_empty() {
             causes.push(Cause::required(format!("{path}.configMap.name"), ""));
         }
-        causes.extend(mode(config.default_mode, &format!("{path}.configMap.defaultMode")));
-        causes.extend(items(&config.items, &format!("{path}.configMap")));
+        causes.extend(validate_mode(config.default_mode, &format!("{path}.configMap.defaultMode")));
+        causes.extend(validate_items(&config.items, &format!("{path}.configMap")));
     }
     if let Some(secret) = &volume.secret {
         if text(&secret.secret_name).is_empty() {
             causes.push(Cause::required(format!("{path}.secret.secretName"), ""));
         }
-        causes.extend(mode(secret.default_mode, &format!("{path}.secret.defaultMode")));
-        causes.extend(items(&secret.items, &format!("{path}.secret")));
+        causes.extend(validate_mode(secret.default_mode, &format!("{path}.secret.defaultMode")));
+        causes.extend(validate_items(&secret.items, &format!("{path}.secret")));
     }
     causes.extend(volume.downward_api.iter().flat_map(|found| {
         let at = format!("{path}.downwardAPI");
-        let mut causes = mode(found.default_mode, &format!("{at}.defaultMode"));
-        causes.extend(projection::downward(&found.items, &at));
+        let mut causes = validate_mode(found.default_mode, &format!("{at}.defaultMode"));
+        causes.extend(projection::validate_downward_api(&found.items, &at));
         causes
     }));
     causes.extend(volume.projected.iter().flat_map(|found| projection::validate(found, &format!("{path}.projected"))));
@@ -104,7 +104,7 @@ fn source(volume: &Volume, path: &str) -> Vec<Cause> {
         causes.extend(nonnegative(&format!("{path}.emptyDir.sizeLimit"), Some(bytes)));
     }
     if let Some(iscsi) = volume.iscsi.as_ref().filter(|iscsi| iscsi.initiator_name.is_some())
-        && volume.name.len() + 1 + iscsi.target_portal.len() > PORTAL_MOST
+        && volume.name.len() + 1 + iscsi.target_portal.len() > MAX_ISCSI_PORTAL_LEN
     {
         let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
         causes.push(Cause::invalid(format!("{path}.name"), volume.name.as_str(), detail));
@@ -123,10 +123,10 @@ fn source(volume: &Volume, path: &str) -> Vec<Cause> {
     causes
 }
 
-/// Mounts of one container.
-pub fn mounts(container: &Container, path: &str, volumes: &HashSet<String>) -> Vec<Cause> {
+/// Validates a container's `volumeMounts`.
+pub fn validate_mounts(container: &Container, path: &str, volumes: &HashSet<String>) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let mut places = HashSet::new();
+    let mut paths = HashSet::new();
     for (index, mount) in container.volume_mounts.iter().flatten().enumerate() {
         let at = format!("{path}.volumeMounts[{index}]");
         if mount.name.is_empty() {
@@ -136,17 +136,17 @@ pub fn mounts(container: &Container, path: &str, volumes: &HashSet<String>) -> V
         }
         if mount.mount_path.is_empty() {
             causes.push(Cause::required(format!("{at}.mountPath"), ""));
-        } else if !places.insert(mount.mount_path.as_str()) {
+        } else if !paths.insert(mount.mount_path.as_str()) {
             causes.push(Cause::invalid(format!("{at}.mountPath"), mount.mount_path.as_str(), "must be unique"));
         }
         let (sub_path, expression) = (text(&mount.sub_path), text(&mount.sub_path_expr));
-        causes.extend(local_path(sub_path, &format!("{at}.subPath")));
-        causes.extend(local_path(expression, &format!("{at}.subPathExpr")));
+        causes.extend(validate_local_path(sub_path, &format!("{at}.subPath")));
+        causes.extend(validate_local_path(expression, &format!("{at}.subPathExpr")));
         if !sub_path.is_empty() && !expression.is_empty() {
             let detail = "subPathExpr and subPath are mutually exclusive";
             causes.push(Cause::invalid(format!("{at}.subPathExpr"), expression, detail));
         }
-        causes.extend(recursive_read_only(mount, &format!("{at}.recursiveReadOnly")));
+        causes.extend(validate_recursive_read_only(mount, &format!("{at}.recursiveReadOnly")));
         if let Some(propagation) = &mount.mount_propagation {
             let supported = ["Bidirectional", "HostToContainer", "None"];
             if !supported.contains(&propagation.as_str()) {
@@ -162,7 +162,7 @@ pub fn mounts(container: &Container, path: &str, volumes: &HashSet<String>) -> V
     causes
 }
 
-fn recursive_read_only(mount: &VolumeMount, path: &str) -> Vec<Cause> {
+fn validate_recursive_read_only(mount: &VolumeMount, path: &str) -> Vec<Cause> {
     let mut causes = maybe_one_of(path, &mount.recursive_read_only, &["Disabled", "Enabled", "IfPossible"]);
     if matches!(text(&mount.recursive_read_only), "Enabled" | "IfPossible") {
         if mount.read_only != Some(true) {
@@ -175,9 +175,9 @@ fn recursive_read_only(mount: &VolumeMount, path: &str) -> Vec<Cause> {
     causes
 }
 
-/// Block devices of one container.
-pub fn devices(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
-    let (mut causes, mut names, mut places) = (Vec::new(), HashSet::new(), HashSet::new());
+/// Validates a container's `volumeDevices`.
+pub fn validate_devices(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
+    let (mut causes, mut names, mut paths) = (Vec::new(), HashSet::new(), HashSet::new());
     let mounts = container.volume_mounts.as_deref().unwrap_or_default();
     for (index, device) in container.volume_devices.iter().flatten().enumerate() {
         let (name, at) = (device.name.as_str(), format!("{path}.volumeDevices[{index}].name"));
@@ -189,20 +189,20 @@ pub fn devices(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> 
             }
             None => causes.push(Cause::not_found(at, name)),
             Some(volume) if volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none() => {
-                let why = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
-                causes.push(Cause::invalid(at, name, why));
+                let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
+                causes.push(Cause::invalid(at, name, detail));
             }
             Some(_) => {}
         }
-        let (place, at) = (device.device_path.as_str(), format!("{path}.volumeDevices[{index}].devicePath"));
-        if place.is_empty() {
+        let (device_path, at) = (device.device_path.as_str(), format!("{path}.volumeDevices[{index}].devicePath"));
+        if device_path.is_empty() {
             causes.push(Cause::required(at, ""));
-        } else if !places.insert(place) {
-            causes.push(Cause::invalid(at, place, "must be unique"));
-        } else if mounts.iter().any(|mount| mount.mount_path == place) {
-            causes.push(Cause::invalid(at, place, "must not already exist as a path in volumeMounts"));
+        } else if !paths.insert(device_path) {
+            causes.push(Cause::invalid(at, device_path, "must be unique"));
+        } else if mounts.iter().any(|mount| mount.mount_path == device_path) {
+            causes.push(Cause::invalid(at, device_path, "must not already exist as a path in volumeMounts"));
         } else {
-            causes.extend(no_parent(place, &at));
+            causes.extend(validate_no_backsteps(device_path, &at));
         }
     }
     causes

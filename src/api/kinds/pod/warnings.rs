@@ -1,23 +1,25 @@
-//! Fields of a pod that are valid and that nothing here carries out: whoever writes one is told so.
+//! Pod spec warnings: upstream's, and those for valid fields that raftsman does not implement.
 
-use super::slips::slips;
-use crate::kinds::unserved::{Rule, is_given, is_other_than, judge, unserved};
+use super::upstream_warnings::upstream_warnings;
+use crate::kinds::unimplemented::{
+    UnimplementedField, is_other_than, is_set, unimplemented_warning, warn_unimplemented,
+};
 use crate::value::At;
 use serde_json::Value;
 
-const POD: &[Rule] = &[
+const POD_FIELDS: &[UnimplementedField] = &[
     ("os.name", |value| is_other_than(value, "linux"), "all nodes run Linux"),
-    ("schedulingGroup", is_given, "each pod is placed by itself"),
-    ("securityContext.seLinuxOptions", is_given, NO_LSM),
+    ("schedulingGroup", is_set, "pods are scheduled individually"),
+    ("securityContext.seLinuxOptions", is_set, NO_SELINUX),
 ];
 
-const CONTAINER: &[Rule] = &[
-    ("lifecycle.stopSignal", is_given, "the signal is that of the image"),
-    ("securityContext.seLinuxOptions", is_given, NO_LSM),
+const CONTAINER_FIELDS: &[UnimplementedField] = &[
+    ("lifecycle.stopSignal", is_set, "the image's stop signal is used"),
+    ("securityContext.seLinuxOptions", is_set, NO_SELINUX),
 ];
 
-/// What nodes make volumes of.
-const VOLUMES: &[&str] = &[
+/// The volume sources that nodes support, and `name`.
+const SUPPORTED_VOLUME_FIELDS: &[&str] = &[
     "name",
     "configMap",
     "csi",
@@ -33,29 +35,32 @@ const VOLUMES: &[&str] = &[
     "secret",
 ];
 
-const NO_LSM: &str = "containers get no label of SELinux";
+const NO_SELINUX: &str = "containers get no SELinux label";
 
-/// The pod will wait for these, and its Events say so too.
-fn sources(holder: &Value, path: &str, out: &mut Vec<String>) {
-    let given = holder.as_object().into_iter().flat_map(|holder| holder.keys());
-    for source in given.filter(|source| !VOLUMES.contains(&source.as_str())) {
-        out.push(unserved(&format!("{path}.{source}"), "the pod waits for a volume that no node can make"));
+/// Warns about unsupported volume sources. The pod will wait for them, which its Events also report.
+fn warn_unsupported_sources(volume: &Value, path: &str, warnings: &mut Vec<String>) {
+    let fields = volume.as_object().into_iter().flat_map(|volume| volume.keys());
+    for source in fields.filter(|source| !SUPPORTED_VOLUME_FIELDS.contains(&source.as_str())) {
+        warnings.push(unimplemented_warning(
+            &format!("{path}.{source}"),
+            "no node supports this volume type, so the pod will not start",
+        ));
     }
 }
 
-/// The warnings for the spec of a pod or of a template that stands at `path`.
+/// Returns all warnings for the pod spec at `path`.
 pub fn spec_warnings(spec: &Value, path: &str) -> Vec<String> {
-    let mut out = slips(spec, path);
-    judge(spec, path, POD, &mut out);
+    let mut warnings = upstream_warnings(spec, path);
+    warn_unimplemented(spec, path, POD_FIELDS, &mut warnings);
     for (at, volume) in spec.list("volumes").iter().enumerate() {
-        sources(volume, &format!("{path}.volumes[{at}]"), &mut out);
+        warn_unsupported_sources(volume, &format!("{path}.volumes[{at}]"), &mut warnings);
     }
     for list in ["initContainers", "containers"] {
         for (at, container) in spec.list(list).iter().enumerate() {
-            judge(container, &format!("{path}.{list}[{at}]"), CONTAINER, &mut out);
+            warn_unimplemented(container, &format!("{path}.{list}[{at}]"), CONTAINER_FIELDS, &mut warnings);
         }
     }
-    out
+    warnings
 }
 
 #[cfg(test)]
@@ -64,8 +69,8 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_what_is_asked_for_in_vain_is_warned_of() {
-        let quiet = json!({
+    fn warns_only_about_unimplemented_fields() {
+        let supported = json!({
             "imagePullSecrets": [{"name": "s"}], "hostUsers": false, "runtimeClassName": "r", "os": {"name": "linux"},
             "resources": {"limits": {"cpu": "1"}}, "hostnameOverride": "h", "restartPolicy": "Never",
             "securityContext": {"supplementalGroupsPolicy": "Strict", "appArmorProfile": {"type": "RuntimeDefault"}},
@@ -79,8 +84,8 @@ mod tests {
             "containers": [{"name": "c", "restartPolicy": "Never", "volumeMounts": [{"name": "v", "mountPropagation": "Bidirectional"}]}],
             "volumes": [{"name": "v", "emptyDir": {}}, {"name": "w", "projected": {"sources": [{"secret": {}}]}}],
         });
-        assert_eq!(spec_warnings(&quiet, "spec"), [""; 0]);
-        let loud = json!({
+        assert_eq!(spec_warnings(&supported, "spec"), [""; 0]);
+        let unsupported = json!({
             "setHostnameAsFQDN": true, "os": {"name": "windows"},
             "containers": [
                 {"name": "a", "restartPolicy": "Never", "restartPolicyRules": [{"action": "Restart"}]},
@@ -88,16 +93,16 @@ mod tests {
             ],
             "volumes": [{"name": "n", "iscsi": {}}, {"name": "t", "projected": {"sources": [{"podCertificate": {}}]}}],
         });
-        let found = spec_warnings(&loud, "spec.template.spec");
+        let found = spec_warnings(&unsupported, "spec.template.spec");
         let found: Vec<(&str, &str)> =
-            found.iter().filter_map(|text| text.split_once(": accepted but not carried out: ")).collect();
-        let waits = "the pod waits for a volume that no node can make";
+            found.iter().filter_map(|text| text.split_once(": accepted but not implemented: ")).collect();
+        let stays_pending = "no node supports this volume type, so the pod will not start";
         assert_eq!(
             found,
             [
                 ("spec.template.spec.os.name", "all nodes run Linux"),
-                ("spec.template.spec.volumes[0].iscsi", waits),
-                ("spec.template.spec.containers[1].lifecycle.stopSignal", "the signal is that of the image"),
+                ("spec.template.spec.volumes[0].iscsi", stays_pending),
+                ("spec.template.spec.containers[1].lifecycle.stopSignal", "the image's stop signal is used"),
             ]
         );
     }

@@ -1,13 +1,13 @@
 //! `certificates.k8s.io/v1beta1 PodCertificateRequest`.
 
-mod answer;
+mod status;
 mod stub;
 
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, NAME, text, wide};
-use crate::kinds::signing_request::signer;
+use crate::kinds::signing_request::validate_signer_name;
 use crate::status::Cause;
 use crate::value::{At, set, set_default};
 use k8s_openapi::api::certificates::v1beta1 as certificates;
@@ -17,9 +17,9 @@ use std::ops::RangeInclusive;
 
 const HOUR: i32 = 3600;
 const DAY: i32 = 24 * HOUR;
-const UID_MOST: usize = 128;
+const MAX_UID_LEN: usize = 128;
 
-/// What a node asks of a signer for one of its pods.
+/// A node's request that a signer issue a certificate for one of its pods.
 pub struct PodCertificateRequest;
 
 impl Kind for PodCertificateRequest {
@@ -45,7 +45,7 @@ impl Kind for PodCertificateRequest {
         text("NodeName", "The node that the pod is assigned to."),
         text("SignerName", "The requested signer."),
         text("State", "Is the request Pending, Issued, Denied, or Failed?"),
-        wide("UnverifiedUserAnnotations", "What the pod's author tells the signer."),
+        wide("UnverifiedUserAnnotations", "Annotations that the pod's author passes to the signer."),
     ];
     const SELECTABLE: &'static [&'static str] = &["spec.signerName", "spec.podName", "spec.nodeName"];
 
@@ -60,37 +60,39 @@ impl Kind for PodCertificateRequest {
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
         let spec = &object.spec;
-        let mut causes = signer(&spec.signer_name, "spec.signerName");
-        causes.extend(user_annotations(&spec.unverified_user_annotations, "spec.unverifiedUserAnnotations"));
-        for (what, name, uid) in [
+        let mut causes = validate_signer_name(&spec.signer_name, "spec.signerName");
+        causes.extend(validate_user_annotations(&spec.unverified_user_annotations, "spec.unverifiedUserAnnotations"));
+        for (subject, name, uid) in [
             ("pod", &spec.pod_name, &spec.pod_uid),
             ("serviceAccount", &spec.service_account_name, &spec.service_account_uid),
             ("node", &spec.node_name, &spec.node_uid),
         ] {
-            causes.extend(invalid_each(&format!("spec.{what}Name"), name, format::dns_subdomain(name)));
-            causes.extend(uid.is_empty().then(|| Cause::invalid(format!("spec.{what}UID"), "", "must not be empty")));
-            causes.extend((uid.len() > UID_MOST).then(|| Cause::too_long(format!("spec.{what}UID"), UID_MOST)));
+            causes.extend(invalid_each(&format!("spec.{subject}Name"), name, format::dns_subdomain(name)));
+            causes
+                .extend(uid.is_empty().then(|| Cause::invalid(format!("spec.{subject}UID"), "", "must not be empty")));
+            causes
+                .extend((uid.len() > MAX_UID_LEN).then(|| Cause::too_long(format!("spec.{subject}UID"), MAX_UID_LEN)));
         }
-        let allowed = lifetimes(&spec.signer_name);
+        let allowed = allowed_lifetimes(&spec.signer_name);
         if let Some(seconds) = spec.max_expiration_seconds.filter(|seconds| !allowed.contains(seconds)) {
             let detail = format!("must be in the range [{}, {}]", allowed.start(), allowed.end());
             causes.push(Cause::invalid("spec.maxExpirationSeconds", seconds, detail));
         }
-        for (field, given) in
+        for (field, value) in
             [("pkixPublicKey", &spec.pkix_public_key), ("proofOfPossession", &spec.proof_of_possession)]
         {
-            if given.as_ref().is_some_and(|given| !given.0.is_empty()) {
-                causes.push(Cause::forbidden(format!("spec.{field}"), "is deprecated: give stubPKCS10Request instead"));
+            if value.as_ref().is_some_and(|value| !value.0.is_empty()) {
+                causes.push(Cause::forbidden(format!("spec.{field}"), "is deprecated; use stubPKCS10Request instead"));
             }
         }
         causes.extend(stub::validate(&spec.stub_pkc_s10_request.0));
         causes
     }
 
-    fn validate_update(new: &Self::Object, old: &Self::Object, part: Option<Subresource>) -> Vec<Cause> {
-        match part {
+    fn validate_update(new: &Self::Object, old: &Self::Object, subresource: Option<Subresource>) -> Vec<Cause> {
+        match subresource {
             None => immutable("spec", &new.spec, &old.spec),
-            Some(_) => answer::validate(
+            Some(_) => status::validate(
                 &new.spec,
                 &new.status.clone().unwrap_or_default(),
                 &old.status.clone().unwrap_or_default(),
@@ -99,27 +101,27 @@ impl Kind for PodCertificateRequest {
     }
 
     fn cells(object: &Value, _now: &str) -> Vec<Value> {
-        let named = ["podName", "serviceAccountName", "nodeName", "signerName"];
+        let fields = ["podName", "serviceAccountName", "nodeName", "signerName"];
         let state = object.list("status.conditions").last().map_or("Pending", |condition| condition.text("type"));
         let mut cells = vec![columns::name(object)];
-        cells.extend(named.map(|field| Value::from(object.at("spec").text(field))));
+        cells.extend(fields.map(|field| Value::from(object.at("spec").text(field))));
         cells.extend([state.into(), columns::pairs(object.at("spec.unverifiedUserAnnotations"))]);
         cells
     }
 }
 
-/// For how many seconds a signer may be asked.
-pub(super) fn lifetimes(signer: &str) -> RangeInclusive<i32> {
+/// Returns the certificate lifetimes, in seconds, that may be requested from a signer.
+pub(super) fn allowed_lifetimes(signer: &str) -> RangeInclusive<i32> {
     let domain = signer.split('/').next().unwrap_or_default();
-    let is_upstreams = domain == "kubernetes.io" || domain.ends_with(".kubernetes.io");
-    HOUR..=if is_upstreams { DAY } else { 91 * DAY }
+    let is_kubernetes_signer = domain == "kubernetes.io" || domain.ends_with(".kubernetes.io");
+    HOUR..=if is_kubernetes_signer { DAY } else { 91 * DAY }
 }
 
-/// Annotations whose keys begin with a domain.
-pub(super) fn user_annotations(given: &Option<BTreeMap<String, String>>, path: &str) -> Vec<Cause> {
-    let mut causes = crate::metadata::annotations(&json!(given), path);
-    let bare = given.iter().flat_map(BTreeMap::keys).filter(|key| !key.contains('/'));
+/// Validates annotations whose keys must be domain-prefixed.
+pub(super) fn validate_user_annotations(annotations: &Option<BTreeMap<String, String>>, path: &str) -> Vec<Cause> {
+    let mut causes = crate::meta_validation::validate_annotations(&json!(annotations), path);
+    let unprefixed = annotations.iter().flat_map(BTreeMap::keys).filter(|key| !key.contains('/'));
     let detail = "must be a domain-prefixed key (such as \"acme.io/foo\")";
-    causes.extend(bare.map(|key| Cause::invalid(path, key.as_str(), detail)));
+    causes.extend(unprefixed.map(|key| Cause::invalid(path, key.as_str(), detail)));
     causes
 }

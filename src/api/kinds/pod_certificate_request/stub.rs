@@ -1,4 +1,4 @@
-//! The request within: it has a public key, and shows that its sender holds the private one.
+//! Validation of `stubPKCS10Request`, which carries the public key and proves possession of the private key.
 
 use crate::status::Cause;
 use p521::ecdsa::signature::Verifier as _;
@@ -9,17 +9,17 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::public_key::PublicKey;
 
 const PATH: &str = "spec.stubPKCS10Request";
-const BYTES_MOST: usize = 10 * 1024;
+const MAX_REQUEST_SIZE: usize = 10 * 1024;
 
 pub(super) fn validate(der: &[u8]) -> Option<Cause> {
-    if der.len() > BYTES_MOST {
-        return Some(Cause::too_long(PATH, BYTES_MOST));
+    if der.len() > MAX_REQUEST_SIZE {
+        return Some(Cause::too_long(PATH, MAX_REQUEST_SIZE));
     }
-    verify(der).err().map(|why| Cause::invalid(PATH, "<value omitted>", why))
+    verify(der).err().map(|detail| Cause::invalid(PATH, "<value omitted>", detail))
 }
 
-/// The public key, as a certificate would have it.
-pub(super) fn key(der: &[u8]) -> Option<&[u8]> {
+/// Returns the DER-encoded `SubjectPublicKeyInfo`, as it appears in a certificate.
+pub(super) fn public_key(der: &[u8]) -> Option<&[u8]> {
     let (_, request) = X509CertificationRequest::from_der(der).ok()?;
     Some(request.certification_request_info.subject_pki.raw)
 }
@@ -34,10 +34,10 @@ fn verify(der: &[u8]) -> Result<(), &'static str> {
             return Err("RSA keys must have modulus size 3072 or 4096");
         }
         Ok(PublicKey::EC(point)) if curve == Some(OID_NIST_EC_P521) => {
-            let both = VerifyingKey::from_sec1_bytes(point.data())
+            let parsed = VerifyingKey::from_sec1_bytes(point.data())
                 .ok()
                 .zip(Signature::from_der(&request.signature_value.data).ok());
-            both.is_some_and(|(key, signature)| key.verify(info.raw, &signature).is_ok())
+            parsed.is_some_and(|(key, signature)| key.verify(info.raw, &signature).is_ok())
         }
         Ok(PublicKey::EC(_)) if curve != Some(OID_EC_P256) && curve != Some(OID_NIST_EC_P384) => {
             return Err("elliptic public keys must use curve P256, P384, or P521");

@@ -10,16 +10,16 @@ use crate::value::{At, list_mut, set};
 use k8s_openapi::api::rbac::v1 as rbac;
 use serde_json::{Value, json};
 
-/// Who has a role in a namespace.
+/// Grants a role within a namespace.
 pub struct RoleBinding;
 
-/// Who has a role in the whole cluster.
+/// Grants a role in the whole cluster.
 pub struct ClusterRoleBinding;
 
-const SUBJECTS: [&str; 3] = ["ServiceAccount", "User", "Group"];
+const SUBJECT_KINDS: [&str; 3] = ["ServiceAccount", "User", "Group"];
 
 fn defaults(object: &mut Value) {
-    // Go's clients write the group also when nobody has set it.
+    // Go clients send an empty string for an unset group.
     if object.has("roleRef") && object.text("roleRef.apiGroup").is_empty() {
         set(object, "roleRef.apiGroup", GROUP);
     }
@@ -32,7 +32,7 @@ fn defaults(object: &mut Value) {
 
 fn cells(object: &Value, now: &str) -> Vec<Value> {
     let role = format!("{}/{}", object.text("roleRef.kind"), object.text("roleRef.name"));
-    let of = |kind: &str| {
+    let subjects_of = |kind: &str| {
         let subjects = object.list("subjects").iter().filter(|subject| subject.text("kind") == kind);
         let names = subjects.map(|subject| match subject.text("namespace") {
             "" => subject.text("name").to_owned(),
@@ -40,7 +40,14 @@ fn cells(object: &Value, now: &str) -> Vec<Value> {
         });
         Value::from(names.collect::<Vec<_>>().join(", "))
     };
-    vec![columns::name(object), role.into(), columns::age(object, now), of("User"), of("Group"), of("ServiceAccount")]
+    vec![
+        columns::name(object),
+        role.into(),
+        columns::age(object, now),
+        subjects_of("User"),
+        subjects_of("Group"),
+        subjects_of("ServiceAccount"),
+    ]
 }
 
 impl Kind for RoleBinding {
@@ -66,13 +73,13 @@ impl Kind for RoleBinding {
     }
 
     fn validate(object: &rbac::RoleBinding) -> Vec<Cause> {
-        let mut causes = role(&object.role_ref, &["Role", "ClusterRole"]);
-        causes.extend(subjects(object.subjects.as_deref(), true));
+        let mut causes = validate_role_ref(&object.role_ref, &["Role", "ClusterRole"]);
+        causes.extend(validate_subjects(object.subjects.as_deref(), true));
         causes
     }
 
     fn validate_update(new: &rbac::RoleBinding, old: &rbac::RoleBinding, _: Option<Subresource>) -> Vec<Cause> {
-        same_role(&new.role_ref, &old.role_ref)
+        validate_role_ref_unchanged(&new.role_ref, &old.role_ref)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -103,8 +110,8 @@ impl Kind for ClusterRoleBinding {
     }
 
     fn validate(object: &rbac::ClusterRoleBinding) -> Vec<Cause> {
-        let mut causes = role(&object.role_ref, &["ClusterRole"]);
-        causes.extend(subjects(object.subjects.as_deref(), false));
+        let mut causes = validate_role_ref(&object.role_ref, &["ClusterRole"]);
+        causes.extend(validate_subjects(object.subjects.as_deref(), false));
         causes
     }
 
@@ -113,7 +120,7 @@ impl Kind for ClusterRoleBinding {
         old: &rbac::ClusterRoleBinding,
         _: Option<Subresource>,
     ) -> Vec<Cause> {
-        same_role(&new.role_ref, &old.role_ref)
+        validate_role_ref_unchanged(&new.role_ref, &old.role_ref)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -121,7 +128,7 @@ impl Kind for ClusterRoleBinding {
     }
 }
 
-fn role(role: &rbac::RoleRef, kinds: &[&str]) -> Vec<Cause> {
+fn validate_role_ref(role: &rbac::RoleRef, kinds: &[&str]) -> Vec<Cause> {
     let mut causes = Vec::new();
     let group = role.api_group.as_deref().unwrap_or("");
     if group != GROUP {
@@ -138,7 +145,7 @@ fn role(role: &rbac::RoleRef, kinds: &[&str]) -> Vec<Cause> {
     causes
 }
 
-fn subjects(subjects: Option<&[rbac::Subject]>, namespaced: bool) -> Vec<Cause> {
+fn validate_subjects(subjects: Option<&[rbac::Subject]>, namespaced: bool) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (at, subject) in subjects.unwrap_or_default().iter().enumerate() {
         let field = |name: &str| format!("subjects[{at}].{name}");
@@ -162,17 +169,17 @@ fn subjects(subjects: Option<&[rbac::Subject]>, namespaced: bool) -> Vec<Cause> 
                 causes.push(Cause::not_supported(field("apiGroup"), group, &[GROUP]));
             }
             "User" | "Group" => {}
-            other => causes.push(Cause::not_supported(field("kind"), other, &SUBJECTS)),
+            other => causes.push(Cause::not_supported(field("kind"), other, &SUBJECT_KINDS)),
         }
     }
     causes
 }
 
-/// Whoever may change the subjects of a binding must not gain another role by it.
-fn same_role(new: &rbac::RoleRef, old: &rbac::RoleRef) -> Vec<Cause> {
+/// `roleRef` is immutable, so that permission to edit a binding's subjects cannot be used to gain another role.
+fn validate_role_ref_unchanged(new: &rbac::RoleRef, old: &rbac::RoleRef) -> Vec<Cause> {
     if new == old {
         return Vec::new();
     }
-    let shown = json!({ "APIGroup": new.api_group, "Kind": new.kind, "Name": new.name });
-    vec![Cause::invalid("roleRef", shown, "cannot change roleRef")]
+    let value = json!({ "APIGroup": new.api_group, "Kind": new.kind, "Name": new.name });
+    vec![Cause::invalid("roleRef", value, "cannot change roleRef")]
 }

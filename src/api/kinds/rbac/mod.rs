@@ -1,4 +1,4 @@
-//! `rbac.authorization.k8s.io/v1`: roles, and who has them.
+//! `rbac.authorization.k8s.io/v1`: roles and role bindings.
 
 mod binding;
 mod role;
@@ -10,7 +10,7 @@ pub use role::{ClusterRole, Role};
 
 use crate::kind::KindInfo;
 
-/// The group of all of them.
+/// The RBAC API group.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 
 const fn info(kind: &'static str, plural: &'static str, singular: &'static str, namespaced: bool) -> KindInfo {

@@ -8,10 +8,10 @@ use crate::status::Cause;
 use k8s_openapi::api::rbac::v1 as rbac;
 use serde_json::Value;
 
-/// Roles within a namespace.
+/// Permissions within a namespace.
 pub struct Role;
 
-/// Roles for the whole cluster, or for any namespace.
+/// Permissions that can be granted cluster-wide or in any namespace.
 pub struct ClusterRole;
 
 const COLUMNS: &[Column] = &[NAME, CREATED];
@@ -28,7 +28,7 @@ impl Kind for Role {
     const COLUMNS: &'static [Column] = COLUMNS;
 
     fn validate(object: &rbac::Role) -> Vec<Cause> {
-        rules(object.rules.as_deref(), true)
+        validate_rules(object.rules.as_deref(), true)
     }
 
     fn cells(object: &Value, _: &str) -> Vec<Value> {
@@ -44,7 +44,7 @@ impl Kind for ClusterRole {
     const COLUMNS: &'static [Column] = COLUMNS;
 
     fn validate(object: &rbac::ClusterRole) -> Vec<Cause> {
-        let mut causes = rules(object.rules.as_deref(), false);
+        let mut causes = validate_rules(object.rules.as_deref(), false);
         if let Some(aggregation) = &object.aggregation_rule
             && aggregation.cluster_role_selectors.as_ref().is_none_or(Vec::is_empty)
         {
@@ -63,12 +63,12 @@ impl Kind for ClusterRole {
     }
 }
 
-fn rules(rules: Option<&[rbac::PolicyRule]>, namespaced: bool) -> Vec<Cause> {
+fn validate_rules(rules: Option<&[rbac::PolicyRule]>, namespaced: bool) -> Vec<Cause> {
     let each = rules.unwrap_or_default().iter().enumerate();
-    each.flat_map(|(at, rule)| of_rule(rule, &format!("rules[{at}]"), namespaced)).collect()
+    each.flat_map(|(at, rule)| validate_rule(rule, &format!("rules[{at}]"), namespaced)).collect()
 }
 
-fn of_rule(rule: &rbac::PolicyRule, path: &str, namespaced: bool) -> Vec<Cause> {
+fn validate_rule(rule: &rbac::PolicyRule, path: &str, namespaced: bool) -> Vec<Cause> {
     let empty = |list: &Option<Vec<String>>| list.as_ref().is_none_or(Vec::is_empty);
     let mut causes = Vec::new();
     if rule.verbs.is_empty() {

@@ -1,12 +1,12 @@
-//! Messages and defaults, as the API server of Kubernetes has them.
+//! Checks that defaults and validation messages match kube-apiserver's.
 #![allow(clippy::unwrap_used)]
 
 use crate::registry;
 use crate::value::At;
 use serde_json::{Value, json};
 
-/// What is wrong with an object, each as `field: message`.
-fn wrong(kind: &str, mut object: Value) -> Vec<String> {
+/// Returns an object's validation errors as `field: message`.
+fn errors(kind: &str, mut object: Value) -> Vec<String> {
     let strategy = registry::by_kind(super::GROUP, "v1", kind).unwrap();
     strategy.default(&mut object);
     let causes = strategy.validate(&object);
@@ -14,7 +14,7 @@ fn wrong(kind: &str, mut object: Value) -> Vec<String> {
 }
 
 #[test]
-fn rules_are_about_resources_or_paths() {
+fn rules_need_resources_or_non_resource_urls() {
     let rules = json!([
         { "verbs": [] },
         { "verbs": ["get"], "nonResourceURLs": ["/x"] },
@@ -22,7 +22,7 @@ fn rules_are_about_resources_or_paths() {
         { "verbs": ["get"], "apiGroups": [""], "resources": ["pods"] },
     ]);
     assert_eq!(
-        wrong("Role", json!({ "metadata": {}, "rules": rules })),
+        errors("Role", json!({ "metadata": {}, "rules": rules })),
         [
             "rules[0].verbs: Required value: verbs must contain at least one value",
             "rules[0].apiGroups: Required value: resource rules must supply at least one api group",
@@ -33,7 +33,7 @@ fn rules_are_about_resources_or_paths() {
     );
     let aggregated = json!({ "metadata": {}, "aggregationRule": { "clusterRoleSelectors": [] } });
     assert_eq!(
-        wrong("ClusterRole", aggregated),
+        errors("ClusterRole", aggregated),
         [
             "aggregationRule.clusterRoleSelectors: Required value: at least one clusterRoleSelector required if aggregationRule is non-nil"
         ]
@@ -41,7 +41,7 @@ fn rules_are_about_resources_or_paths() {
 }
 
 #[test]
-fn subjects_and_roles_are_of_known_kinds() {
+fn rejects_unknown_subject_and_role_kinds() {
     let binding = json!({
         "metadata": {},
         "roleRef": { "kind": "Foo", "name": "" },
@@ -51,7 +51,7 @@ fn subjects_and_roles_are_of_known_kinds() {
         ],
     });
     assert_eq!(
-        wrong("RoleBinding", binding),
+        errors("RoleBinding", binding),
         [
             "roleRef.kind: Unsupported value: \"Foo\": supported values: \"ClusterRole\", \"Role\"",
             "roleRef.name: Required value",
@@ -64,7 +64,7 @@ fn subjects_and_roles_are_of_known_kinds() {
         "metadata": {}, "roleRef": { "kind": "Role", "name": "x" }, "subjects": [{ "kind": "ServiceAccount", "name": "x" }],
     });
     assert_eq!(
-        wrong("ClusterRoleBinding", binding),
+        errors("ClusterRoleBinding", binding),
         [
             "roleRef.kind: Unsupported value: \"Role\": supported values: \"ClusterRole\"",
             "subjects[0].namespace: Required value",
@@ -73,7 +73,7 @@ fn subjects_and_roles_are_of_known_kinds() {
 }
 
 #[test]
-fn a_binding_keeps_its_role() {
+fn role_ref_is_immutable() {
     let strategy = registry::by_kind(super::GROUP, "v1", "RoleBinding").unwrap();
     let binding = |role: &str| {
         let mut binding = json!({

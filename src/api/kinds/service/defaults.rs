@@ -1,4 +1,4 @@
-//! Defaults of services, and what an update keeps of what was allocated.
+//! Service defaulting, and the carry-over of allocated IPs and ports across updates.
 
 use crate::value::{At, list_mut, remove, set, set_default};
 use serde_json::{Value, json};
@@ -11,13 +11,13 @@ fn has_node_ports(object: &Value) -> bool {
     matches!(object.text("spec.type"), "NodePort" | "LoadBalancer")
 }
 
-/// It can be reached from outside of the cluster.
-pub fn is_outer(object: &Value) -> bool {
+/// Whether the Service is reachable from outside the cluster.
+pub fn is_externally_accessible(object: &Value) -> bool {
     has_node_ports(object) || object.text("spec.type") == "ClusterIP" && !object.list("spec.externalIPs").is_empty()
 }
 
-/// Its load balancer asks each node whether it has endpoints.
-fn is_checked(object: &Value) -> bool {
+/// Whether the load balancer probes each node for local endpoints.
+fn needs_health_check(object: &Value) -> bool {
     object.text("spec.type") == "LoadBalancer" && object.text("spec.externalTrafficPolicy") == "Local"
 }
 
@@ -47,13 +47,15 @@ pub fn default(object: &mut Value) {
             remove(port, "nodePort");
         }
     }
-    if is_outer(object) {
+    if is_externally_accessible(object) {
         set_default(object, "spec.externalTrafficPolicy", "Cluster");
     }
     if object.text("spec.type") == "LoadBalancer" {
         set_default(object, "spec.allocateLoadBalancerNodePorts", true);
-        for point in list_mut(object, "status.loadBalancer.ingress").iter_mut().filter(|point| point.has("ip")) {
-            set_default(point, "ipMode", "VIP");
+        for ingress_point in
+            list_mut(object, "status.loadBalancer.ingress").iter_mut().filter(|ingress_point| ingress_point.has("ip"))
+        {
+            set_default(ingress_point, "ipMode", "VIP");
         }
     }
     if !is_external_name(object) {
@@ -61,8 +63,8 @@ pub fn default(object: &mut Value) {
     }
 }
 
-/// Who gives one form of the addresses gives the other.
-pub fn addresses(object: &mut Value) {
+/// Fills in `clusterIP` from `clusterIPs`, or the reverse, if only one is set.
+pub fn normalize_cluster_ips(object: &mut Value) {
     if is_external_name(object) {
         return;
     }
@@ -76,7 +78,7 @@ pub fn addresses(object: &mut Value) {
     }
 }
 
-/// A replace that does not name what was allocated keeps it.
+/// Keeps the allocated cluster IPs and node ports if an update omits them.
 pub fn keep_allocated(object: &mut Value, old: &Value) {
     if is_external_name(object) || is_external_name(old) {
         return;
@@ -91,21 +93,23 @@ pub fn keep_allocated(object: &mut Value, old: &Value) {
     if !has_node_ports(object) || !has_node_ports(old) {
         return;
     }
-    let taken: Vec<i64> = object.list("spec.ports").iter().filter_map(|port| port.int("nodePort")).collect();
+    let in_use: Vec<i64> = object.list("spec.ports").iter().filter_map(|port| port.int("nodePort")).collect();
     for port in list_mut(object, "spec.ports") {
         if port.has("nodePort") {
             continue;
         }
-        let same = |was: &&Value| was.at("port") == port.at("port") && was.at("protocol") == port.at("protocol");
-        let was = old.list("spec.ports").iter().find(same).and_then(|was| was.int("nodePort"));
-        if let Some(number) = was.filter(|number| !taken.contains(number)) {
+        let same = |old_port: &&Value| {
+            old_port.at("port") == port.at("port") && old_port.at("protocol") == port.at("protocol")
+        };
+        let old_port = old.list("spec.ports").iter().find(same).and_then(|old_port| old_port.int("nodePort"));
+        if let Some(number) = old_port.filter(|number| !in_use.contains(number)) {
             set(port, "nodePort", number);
         }
     }
 }
 
-/// What the old type needed and the new one must not have, if the client did not touch it.
-pub fn drop_by_type(object: &mut Value, old: &Value) {
+/// Drops the fields that the old type needed and the new type forbids, unless the client changed them.
+pub fn drop_type_dependent_fields(object: &mut Value, old: &Value) {
     if is_external_name(object) && !is_external_name(old) {
         for path in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"] {
             let path = format!("spec.{path}");
@@ -114,8 +118,8 @@ pub fn drop_by_type(object: &mut Value, old: &Value) {
             }
         }
     }
-    if is_outer(old)
-        && !is_outer(object)
+    if is_externally_accessible(old)
+        && !is_externally_accessible(object)
         && object.at("spec.externalTrafficPolicy") == old.at("spec.externalTrafficPolicy")
     {
         remove(object, "spec.externalTrafficPolicy");
@@ -123,7 +127,7 @@ pub fn drop_by_type(object: &mut Value, old: &Value) {
     if has_node_ports(old) && !has_node_ports(object) {
         for port in list_mut(object, "spec.ports") {
             let number = port.at("nodePort").clone();
-            if old.list("spec.ports").iter().any(|was| *was.at("nodePort") == number) {
+            if old.list("spec.ports").iter().any(|old_port| *old_port.at("nodePort") == number) {
                 remove(port, "nodePort");
             }
         }
@@ -135,8 +139,8 @@ pub fn drop_by_type(object: &mut Value, old: &Value) {
     if object.text("spec.type") != "LoadBalancer" && object.has("status.loadBalancer.ingress") {
         set(object, "status.loadBalancer", json!({}));
     }
-    if is_checked(old)
-        && !is_checked(object)
+    if needs_health_check(old)
+        && !needs_health_check(object)
         && object.at("spec.healthCheckNodePort") == old.at("spec.healthCheckNodePort")
     {
         remove(object, "spec.healthCheckNodePort");

@@ -11,7 +11,6 @@ use crate::value::{At, set};
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
-/// Services.
 pub struct Service;
 
 impl Kind for Service {
@@ -55,14 +54,14 @@ impl Kind for Service {
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "loadBalancer": {} }));
-        defaults::addresses(object);
+        defaults::normalize_cluster_ips(object);
     }
 
-    fn prepare_update(object: &mut Value, old: &Value, part: Option<Subresource>) {
-        if part != Some(Subresource::Status) {
-            defaults::addresses(object);
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource != Some(Subresource::Status) {
+            defaults::normalize_cluster_ips(object);
             defaults::keep_allocated(object, old);
-            defaults::drop_by_type(object, old);
+            defaults::drop_type_dependent_fields(object, old);
         }
     }
 
@@ -70,8 +69,8 @@ impl Kind for Service {
         validate::validate(object)
     }
 
-    fn validate_update(new: &core::Service, old: &core::Service, part: Option<Subresource>) -> Vec<Cause> {
-        match part {
+    fn validate_update(new: &core::Service, old: &core::Service, subresource: Option<Subresource>) -> Vec<Cause> {
+        match subresource {
             Some(Subresource::Status) => validate::validate_status(new),
             _ => validate::validate_update(new, old),
         }
@@ -86,25 +85,25 @@ impl Kind for Service {
             columns::name(object),
             object.text("spec.type").into(),
             or_none(object.text("spec.clusterIP")),
-            external(object),
-            ports(object),
+            external_ip_cell(object),
+            ports_cell(object),
             columns::age(object, now),
             columns::pairs(object.at("spec.selector")),
         ]
     }
 }
 
-fn external(object: &Value) -> Value {
+fn external_ip_cell(object: &Value) -> Value {
     let mut ips: Vec<&str> = object.list("spec.externalIPs").iter().filter_map(Value::as_str).collect();
     match object.text("spec.type") {
         "ExternalName" => return object.text("spec.externalName").into(),
         "LoadBalancer" => {
             let ingress = object.list("status.loadBalancer.ingress").iter();
-            let balanced = ingress.map(|point| match point.text("ip") {
-                "" => point.text("hostname"),
+            let load_balancer_ips = ingress.map(|ingress_point| match ingress_point.text("ip") {
+                "" => ingress_point.text("hostname"),
                 ip => ip,
             });
-            ips = balanced.chain(ips).collect();
+            ips = load_balancer_ips.chain(ips).collect();
             if ips.is_empty() {
                 return "<pending>".into();
             }
@@ -114,8 +113,8 @@ fn external(object: &Value) -> Value {
     or_none(&ips.join(","))
 }
 
-fn ports(object: &Value) -> Value {
-    let shown: Vec<String> = object
+fn ports_cell(object: &Value) -> Value {
+    let formatted: Vec<String> = object
         .list("spec.ports")
         .iter()
         .map(|port| {
@@ -126,5 +125,5 @@ fn ports(object: &Value) -> Value {
             }
         })
         .collect();
-    or_none(&shown.join(","))
+    or_none(&formatted.join(","))
 }

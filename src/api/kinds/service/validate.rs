@@ -1,22 +1,22 @@
-//! What is wrong with a service, and with a change of one.
+//! Validation of Services and Service updates.
 
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kinds::check::text;
-use crate::metadata;
+use crate::meta_validation;
 use crate::status::Cause;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 use std::collections::{BTreeMap, HashSet};
 
-const DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameNode", "PreferSameZone"];
+const TRAFFIC_DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameNode", "PreferSameZone"];
 const FAMILIES: &[&str] = &["IPv4", "IPv6"];
-const MODES: &[&str] = &["Proxy", "VIP"];
-const POLICIES: &[&str] = &["PreferDualStack", "RequireDualStack", "SingleStack"];
+const IP_MODES: &[&str] = &["Proxy", "VIP"];
+const IP_FAMILY_POLICIES: &[&str] = &["PreferDualStack", "RequireDualStack", "SingleStack"];
 const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 
-fn headless(spec: &ServiceSpec) -> bool {
+fn is_headless(spec: &ServiceSpec) -> bool {
     text(&spec.cluster_ip) == "None"
 }
 
@@ -33,12 +33,12 @@ pub fn validate(object: &Service) -> Vec<Cause> {
         let found = text(&spec.session_affinity);
         causes.push(Cause::not_supported("spec.sessionAffinity", found, &["ClientIP", "None"]));
     }
-    if spec.ports.as_ref().is_none_or(Vec::is_empty) && !headless(spec) && kind != "ExternalName" {
+    if spec.ports.as_ref().is_none_or(Vec::is_empty) && !is_headless(spec) && kind != "ExternalName" {
         causes.push(Cause::required("spec.ports", ""));
     }
-    causes.extend(metadata::labels(&json!(spec.selector), "spec.selector"));
-    causes.extend(addresses(spec, kind));
-    causes.extend(ports(spec, kind));
+    causes.extend(meta_validation::validate_labels(&json!(spec.selector), "spec.selector"));
+    causes.extend(validate_addresses(spec, kind));
+    causes.extend(validate_ports(spec, kind));
     for (field, value, known) in [
         ("internalTrafficPolicy", &spec.internal_traffic_policy, &["Cluster", "Local"]),
         ("externalTrafficPolicy", &spec.external_traffic_policy, &["Cluster", "Local"]),
@@ -49,20 +49,20 @@ pub fn validate(object: &Service) -> Vec<Cause> {
             causes.push(Cause::not_supported(format!("spec.{field}"), value, known));
         }
     }
-    let outer = match kind {
+    let is_external = match kind {
         "ClusterIP" => spec.external_ips.as_ref().is_some_and(|ips| !ips.is_empty()),
         kind => matches!(kind, "NodePort" | "LoadBalancer"),
     };
-    if spec.external_traffic_policy.is_some() && !outer {
+    if spec.external_traffic_policy.is_some() && !is_external {
         let detail = "may only be set for externally-accessible services";
-        let shown = text(&spec.external_traffic_policy);
-        causes.push(Cause::invalid("spec.externalTrafficPolicy", shown, detail));
+        let value = text(&spec.external_traffic_policy);
+        causes.push(Cause::invalid("spec.externalTrafficPolicy", value, detail));
     }
-    causes.extend(balancer(spec, kind));
-    if let Some(near) = &spec.traffic_distribution
-        && !DISTRIBUTIONS.contains(&near.as_str())
+    causes.extend(validate_load_balancer(spec, kind));
+    if let Some(distribution) = &spec.traffic_distribution
+        && !TRAFFIC_DISTRIBUTIONS.contains(&distribution.as_str())
     {
-        causes.push(Cause::not_supported("spec.trafficDistribution", near, DISTRIBUTIONS));
+        causes.push(Cause::not_supported("spec.trafficDistribution", distribution, TRAFFIC_DISTRIBUTIONS));
     }
     let timeout = spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
     if let Some(seconds) = timeout.and_then(|client| client.timeout_seconds)
@@ -74,17 +74,17 @@ pub fn validate(object: &Service) -> Vec<Cause> {
     causes
 }
 
-/// What only a load balancer has.
-fn balancer(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
+/// Validates the fields specific to type `LoadBalancer`.
+fn validate_load_balancer(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let ranges = spec.load_balancer_source_ranges.as_deref().unwrap_or_default();
     if kind != "LoadBalancer" {
-        for (field, given) in [
+        for (field, is_set) in [
             ("loadBalancerSourceRanges", !ranges.is_empty()),
             ("allocateLoadBalancerNodePorts", spec.allocate_load_balancer_node_ports.is_some()),
             ("loadBalancerClass", spec.load_balancer_class.is_some()),
         ] {
-            if given {
+            if is_set {
                 let detail = "may only be used when `type` is 'LoadBalancer'";
                 causes.push(Cause::forbidden(format!("spec.{field}"), detail));
             }
@@ -97,24 +97,24 @@ fn balancer(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     if let Some(class) = &spec.load_balancer_class {
         causes.extend(invalid_each("spec.loadBalancerClass", class, format::qualified_name(class)));
     }
-    let checked = kind == "LoadBalancer" && text(&spec.external_traffic_policy) == "Local";
-    if let Some(port) = spec.health_check_node_port.filter(|port| *port != 0 && !checked) {
+    let needs_health_check = kind == "LoadBalancer" && text(&spec.external_traffic_policy) == "Local";
+    if let Some(port) = spec.health_check_node_port.filter(|port| *port != 0 && !needs_health_check) {
         let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
         causes.push(Cause::invalid("spec.healthCheckNodePort", port, detail));
     }
     causes
 }
 
-fn addresses(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
+fn validate_addresses(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let (primary, all) = (text(&spec.cluster_ip), spec.cluster_ips.as_deref().unwrap_or(&[]));
     if kind == "ExternalName" {
-        for (field, given) in [
+        for (field, is_set) in [
             ("clusterIPs", !primary.is_empty() || !all.is_empty()),
             ("ipFamilies", spec.ip_families.as_ref().is_some_and(|families| !families.is_empty())),
             ("ipFamilyPolicy", spec.ip_family_policy.is_some()),
         ] {
-            if given {
+            if is_set {
                 causes.push(Cause::forbidden(format!("spec.{field}"), "may not be set for ExternalName services"));
             }
         }
@@ -136,15 +136,15 @@ fn addresses(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     {
         causes.push(Cause::invalid("spec.clusterIPs", json!(all), "first value must match `clusterIP`"));
     }
-    causes.extend(families(spec));
-    causes.extend(cluster_ips(all, spec.ip_families.as_deref().unwrap_or_default()));
+    causes.extend(validate_families(spec));
+    causes.extend(validate_cluster_ips(all, spec.ip_families.as_deref().unwrap_or_default()));
     for (index, ip) in spec.external_ips.iter().flatten().enumerate() {
-        causes.extend(invalid_each(&format!("spec.externalIPs[{index}]"), ip, format::outer_ip(ip)));
+        causes.extend(invalid_each(&format!("spec.externalIPs[{index}]"), ip, format::non_special_ip(ip)));
     }
     causes
 }
 
-fn families(spec: &ServiceSpec) -> Vec<Cause> {
+fn validate_families(spec: &ServiceSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
     for (index, family) in spec.ip_families.iter().flatten().enumerate() {
@@ -157,9 +157,9 @@ fn families(spec: &ServiceSpec) -> Vec<Cause> {
         }
     }
     if let Some(policy) = &spec.ip_family_policy
-        && !POLICIES.contains(&policy.as_str())
+        && !IP_FAMILY_POLICIES.contains(&policy.as_str())
     {
-        causes.push(Cause::not_supported("spec.ipFamilyPolicy", policy, POLICIES));
+        causes.push(Cause::not_supported("spec.ipFamilyPolicy", policy, IP_FAMILY_POLICIES));
     }
     causes
 }
@@ -168,8 +168,8 @@ fn family(ip: &str) -> &'static str {
     if ip.contains(':') { "IPv6" } else { "IPv4" }
 }
 
-/// `None`, or one address of each family at most, in the order of the families that are given.
-fn cluster_ips(all: &[String], families: &[String]) -> Vec<Cause> {
+/// Requires `None`, or at most one address per family in the order of `ipFamilies`.
+fn validate_cluster_ips(all: &[String], families: &[String]) -> Vec<Cause> {
     let at = "spec.clusterIPs";
     let none = all.first().is_some_and(|first| first == "None");
     let mut causes = Vec::new();
@@ -189,23 +189,23 @@ fn cluster_ips(all: &[String], families: &[String]) -> Vec<Cause> {
         let detail = "may specify no more than one IP for each IP family";
         return vec![Cause::invalid(at, json!(all), detail)];
     }
-    let pairs = all.iter().zip(families).enumerate().filter(|(_, (ip, wanted))| family(ip) != wanted.as_str());
-    let known = pairs.filter(|(_, (_, wanted))| FAMILIES.contains(&wanted.as_str()));
+    let pairs = all.iter().zip(families).enumerate().filter(|(_, (ip, expected))| family(ip) != expected.as_str());
+    let known = pairs.filter(|(_, (_, expected))| FAMILIES.contains(&expected.as_str()));
     known
-        .map(|(index, (ip, wanted))| {
-            let detail = format!("expected an {wanted} value as indicated by `ipFamilies[{index}]`");
+        .map(|(index, (ip, expected))| {
+            let detail = format!("expected an {expected} value as indicated by `ipFamilies[{index}]`");
             Cause::invalid(format!("{at}[{index}]"), ip.as_str(), detail)
         })
         .collect()
 }
 
-fn ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
+fn validate_ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     let ports = spec.ports.as_deref().unwrap_or(&[]);
     let mut causes = Vec::new();
     let (mut names, mut numbers, mut node_ports) = (HashSet::new(), HashSet::new(), HashSet::new());
     for (index, port) in ports.iter().enumerate() {
         let at = format!("spec.ports[{index}]");
-        causes.extend(one_port(port, &at, ports.len() > 1));
+        causes.extend(validate_port(port, &at, ports.len() > 1));
         let (name, protocol) = (text(&port.name), text(&port.protocol));
         if !name.is_empty() && !names.insert(name) {
             causes.push(Cause::duplicate(format!("{at}.name"), name));
@@ -220,8 +220,8 @@ fn ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
             let detail = format!("may not be used when `type` is '{kind}'");
             causes.push(Cause::forbidden(format!("{at}.nodePort"), detail));
         }
-        for why in format::port_number(node_port) {
-            causes.push(Cause::invalid(format!("{at}.nodePort"), node_port, why));
+        for detail in format::port_number(node_port) {
+            causes.push(Cause::invalid(format!("{at}.nodePort"), node_port, detail));
         }
         if !node_ports.insert((protocol, node_port)) {
             causes.push(Cause::duplicate(format!("{at}.nodePort"), node_port));
@@ -230,16 +230,16 @@ fn ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     causes
 }
 
-fn one_port(port: &ServicePort, path: &str, named: bool) -> Vec<Cause> {
+fn validate_port(port: &ServicePort, path: &str, require_name: bool) -> Vec<Cause> {
     let mut causes = Vec::new();
     let name = text(&port.name);
     if !name.is_empty() {
         causes.extend(invalid_each(&format!("{path}.name"), name, format::dns_label(name)));
-    } else if named {
+    } else if require_name {
         causes.push(Cause::required(format!("{path}.name"), ""));
     }
-    for why in format::port_number(port.port) {
-        causes.push(Cause::invalid(format!("{path}.port"), port.port, why));
+    for detail in format::port_number(port.port) {
+        causes.push(Cause::invalid(format!("{path}.port"), port.port, detail));
     }
     let protocol = text(&port.protocol);
     if !["TCP", "UDP", "SCTP"].contains(&protocol) {
@@ -251,7 +251,7 @@ fn one_port(port: &ServicePort, path: &str, named: bool) -> Vec<Cause> {
     let at = format!("{path}.targetPort");
     match &port.target_port {
         Some(IntOrString::Int(number)) => {
-            causes.extend(format::port_number(*number).into_iter().map(|why| Cause::invalid(&at, *number, why)));
+            causes.extend(format::port_number(*number).into_iter().map(|detail| Cause::invalid(&at, *number, detail)));
         }
         Some(IntOrString::String(name)) => causes.extend(invalid_each(&at, name, format::port_name(name))),
         None => {}
@@ -259,29 +259,29 @@ fn one_port(port: &ServicePort, path: &str, named: bool) -> Vec<Cause> {
     causes
 }
 
-/// What is wrong with what somebody says of its load balancer.
+/// Validates `status.loadBalancer`.
 pub fn validate_status(object: &Service) -> Vec<Cause> {
-    const AT: &str = "status.loadBalancer.ingress";
+    const PATH: &str = "status.loadBalancer.ingress";
     let kind = object.spec.as_ref().map_or("", |spec| text(&spec.type_));
     let balancer = object.status.as_ref().and_then(|status| status.load_balancer.as_ref());
-    let points = balancer.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default();
-    if kind != "LoadBalancer" && !points.is_empty() {
-        return vec![Cause::forbidden(AT, "may only be used when `spec.type` is 'LoadBalancer'")];
+    let ingress_points = balancer.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default();
+    if kind != "LoadBalancer" && !ingress_points.is_empty() {
+        return vec![Cause::forbidden(PATH, "may only be used when `spec.type` is 'LoadBalancer'")];
     }
     let mut causes = Vec::new();
-    for (index, point) in points.iter().enumerate() {
-        let at = |field: &str| format!("{AT}[{index}].{field}");
-        let (ip, hostname) = (text(&point.ip), text(&point.hostname));
+    for (index, ingress_point) in ingress_points.iter().enumerate() {
+        let at = |field: &str| format!("{PATH}[{index}].{field}");
+        let (ip, hostname) = (text(&ingress_point.ip), text(&ingress_point.hostname));
         if !ip.is_empty() {
             causes.extend(invalid_each(&at("ip"), ip, format::ip(ip)));
         }
-        match &point.ip_mode {
+        match &ingress_point.ip_mode {
             None if !ip.is_empty() => causes.push(Cause::required(at("ipMode"), "must be specified when `ip` is set")),
             Some(_) if ip.is_empty() => {
                 causes.push(Cause::forbidden(at("ipMode"), "may not be specified when `ip` is not set"));
             }
-            Some(mode) if !MODES.contains(&mode.as_str()) => {
-                causes.push(Cause::not_supported(at("ipMode"), mode, MODES));
+            Some(mode) if !IP_MODES.contains(&mode.as_str()) => {
+                causes.push(Cause::not_supported(at("ipMode"), mode, IP_MODES));
             }
             _ => {}
         }
@@ -310,29 +310,44 @@ pub fn validate_update(new: &Service, old: &Service) -> Vec<Cause> {
         return Vec::new();
     }
     let mut causes = Vec::new();
-    let checked = |spec: &ServiceSpec| {
+    let health_check_port = |spec: &ServiceSpec| {
         let local = text(&spec.type_) == "LoadBalancer" && text(&spec.external_traffic_policy) == "Local";
         spec.health_check_node_port.filter(|port| local && *port != 0)
     };
-    if checked(old).zip(checked(new)).is_some_and(|(old, new)| old != new) {
+    if health_check_port(old).zip(health_check_port(new)).is_some_and(|(old, new)| old != new) {
         causes.push(Cause::forbidden("spec.healthCheckNodePort", "field is immutable"));
     }
-    if !(headless(old) && headless(new)) {
-        causes.extend(kept("clusterIPs", "clusterIP", old.cluster_ips.as_deref(), new.cluster_ips.as_deref()));
+    if !(is_headless(old) && is_headless(new)) {
+        causes.extend(validate_unchanged(
+            "clusterIPs",
+            "clusterIP",
+            old.cluster_ips.as_deref(),
+            new.cluster_ips.as_deref(),
+        ));
     }
-    // Endpoints that somebody writes by hand may be of any family.
-    let unselective = |spec: &ServiceSpec| headless(spec) && spec.selector.as_ref().is_none_or(BTreeMap::is_empty);
-    if !(unselective(old) && unselective(new)) {
-        causes.extend(kept("ipFamilies", "ipFamily", old.ip_families.as_deref(), new.ip_families.as_deref()));
+    // Manually managed endpoints may be of any family.
+    let is_headless_without_selector =
+        |spec: &ServiceSpec| is_headless(spec) && spec.selector.as_ref().is_none_or(BTreeMap::is_empty);
+    if !(is_headless_without_selector(old) && is_headless_without_selector(new)) {
+        causes.extend(validate_unchanged(
+            "ipFamilies",
+            "ipFamily",
+            old.ip_families.as_deref(),
+            new.ip_families.as_deref(),
+        ));
     }
     causes
 }
 
-/// The second value may come and go; one that is there in both stays the same.
-fn kept(field: &str, one: &str, old: Option<&[String]>, new: Option<&[String]>) -> Vec<Cause> {
+/// The secondary value may be added or removed, but an existing value must not change.
+fn validate_unchanged(field: &str, singular: &str, old: Option<&[String]>, new: Option<&[String]>) -> Vec<Cause> {
     let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
     if new.is_empty() && !old.is_empty() {
-        return vec![Cause::invalid(format!("spec.{field}[0]"), json!(new), format!("primary {one} can not be unset"))];
+        return vec![Cause::invalid(
+            format!("spec.{field}[0]"),
+            json!(new),
+            format!("primary {singular} can not be unset"),
+        )];
     }
     let changed = old.iter().zip(new).enumerate().filter(|(_, (old, new))| old != new);
     changed

@@ -1,4 +1,5 @@
-//! Who has decided what: conditions that come by `/approval` and stay, and the signer's own.
+//! CertificateSigningRequest conditions: `Approved` and `Denied`, which are set through `/approval` and are final, and
+//! those of the signer.
 
 use crate::kind::Subresource;
 use crate::status::Cause;
@@ -10,28 +11,32 @@ use serde_json::Value;
 use std::collections::HashSet;
 
 const PATH: &str = "status.conditions";
-const DECIDED: [&str; 2] = ["Approved", "Denied"];
+const APPROVAL_TYPES: [&str; 2] = ["Approved", "Denied"];
 
-fn of<'a>(status: &'a Status, kind: &str) -> Vec<&'a Condition> {
+fn of_type<'a>(status: &'a Status, kind: &str) -> Vec<&'a Condition> {
     status.conditions.iter().flatten().filter(|condition| condition.type_ == kind).collect()
 }
 
-/// Takes the decisions from the old object where a signer repeats them, and says since when each condition holds.
-pub fn fill(object: &mut Value, old: &Value, part: Option<Subresource>) {
-    let before = old.list(PATH);
-    if part != Some(Subresource::Approval) {
-        for kind in DECIDED {
-            let was: Vec<&Value> = before.iter().filter(|condition| condition.text("type") == kind).collect();
-            let is: Vec<&mut Value> =
+/// Outside `/approval`, restores the approval conditions that the update repeats from the old object. Also defaults
+/// `lastTransitionTime`.
+pub fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+    let old_conditions = old.list(PATH);
+    if subresource != Some(Subresource::Approval) {
+        for kind in APPROVAL_TYPES {
+            let previous: Vec<&Value> =
+                old_conditions.iter().filter(|condition| condition.text("type") == kind).collect();
+            let current: Vec<&mut Value> =
                 list_mut(object, PATH).iter_mut().filter(|condition| condition.text("type") == kind).collect();
-            if was.len() == is.len() {
-                is.into_iter().zip(was).for_each(|(is, was)| is.clone_from(was));
+            if previous.len() == current.len() {
+                current.into_iter().zip(previous).for_each(|(current, previous)| current.clone_from(previous));
             }
         }
     }
     for condition in list_mut(object, PATH).iter_mut().filter(|condition| !condition.has("lastTransitionTime")) {
-        let same = |was: &&Value| was.at("type") == condition.at("type") && was.at("status") == condition.at("status");
-        let since = before.iter().find(same).map(|was| was.at("lastTransitionTime"));
+        let same = |previous: &&Value| {
+            previous.at("type") == condition.at("type") && previous.at("status") == condition.at("status")
+        };
+        let since = old_conditions.iter().find(same).map(|previous| previous.at("lastTransitionTime"));
         let since = since.filter(|since| !since.is_null()).unwrap_or_else(|| condition.at("lastUpdateTime")).clone();
         if !since.is_null() {
             set(condition, "lastTransitionTime", since);
@@ -48,7 +53,7 @@ pub fn validate(conditions: &[Condition]) -> Vec<Cause> {
         if kind.is_empty() {
             causes.push(Cause::required(at("type"), ""));
         }
-        // A decision is never taken back.
+        // These conditions are final, so they can only be true.
         let known: &[&str] =
             if matches!(kind, "Approved" | "Denied" | "Failed") { &["True"] } else { &["False", "True", "Unknown"] };
         match condition.status.as_str() {
@@ -56,7 +61,8 @@ pub fn validate(conditions: &[Condition]) -> Vec<Cause> {
             found if known.contains(&found) => {}
             found => causes.push(Cause::not_supported(at("status"), found, known)),
         }
-        if DECIDED.contains(&kind) && DECIDED.iter().any(|other| *other != kind && types.contains(other)) {
+        if APPROVAL_TYPES.contains(&kind) && APPROVAL_TYPES.iter().any(|other| *other != kind && types.contains(other))
+        {
             let detail = "Approved and Denied conditions are mutually exclusive";
             causes.push(Cause::invalid(PATH, kind, detail));
         }
@@ -67,15 +73,15 @@ pub fn validate(conditions: &[Condition]) -> Vec<Cause> {
     causes
 }
 
-pub fn validate_update(new: &Status, old: &Status, part: Option<Subresource>) -> Vec<Cause> {
+pub fn validate_update(new: &Status, old: &Status, subresource: Option<Subresource>) -> Vec<Cause> {
     let mut causes = Vec::new();
     for kind in ["Approved", "Denied", "Failed"] {
-        let (is, was) = (of(new, kind), of(old, kind));
-        let decides = DECIDED.contains(&kind) && part != Some(Subresource::Approval);
-        let change = match is.len().cmp(&was.len()) {
+        let (current, previous) = (of_type(new, kind), of_type(old, kind));
+        let is_protected = APPROVAL_TYPES.contains(&kind) && subresource != Some(Subresource::Approval);
+        let change = match current.len().cmp(&previous.len()) {
             std::cmp::Ordering::Less => "remove",
-            std::cmp::Ordering::Greater if decides => "add",
-            std::cmp::Ordering::Equal if decides && is != was => "modify",
+            std::cmp::Ordering::Greater if is_protected => "add",
+            std::cmp::Ordering::Equal if is_protected && current != previous => "modify",
             _ => continue,
         };
         let detail = format!("updates may not {change} a condition of type \"{kind}\"");
@@ -84,10 +90,10 @@ pub fn validate_update(new: &Status, old: &Status, part: Option<Subresource>) ->
     causes
 }
 
-/// `Approved,Issued`, as `kubectl get` shows it.
-pub fn shown(object: &Value) -> String {
+/// Formats the Condition column of `kubectl get`, such as `Approved,Issued`.
+pub fn summary(object: &Value) -> String {
     let has = |kind: &str| object.list(PATH).iter().any(|condition| condition.text("type") == kind);
-    let decision = DECIDED.into_iter().rfind(|kind| has(kind)).unwrap_or("Pending");
+    let decision = APPROVAL_TYPES.into_iter().rfind(|kind| has(kind)).unwrap_or("Pending");
     let failed = if has("Failed") { ",Failed" } else { "" };
     let issued = if object.text("status.certificate").is_empty() { "" } else { ",Issued" };
     format!("{decision}{failed}{issued}")

@@ -10,14 +10,13 @@ use crate::duration;
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};
-use crate::kinds::unserved::unserved;
+use crate::kinds::unimplemented::unimplemented_warning;
 use crate::status::Cause;
 use crate::value::{At, copy, set, set_default};
 use k8s_openapi::api::certificates::v1 as certificates;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-/// Requests for certificates.
 pub struct CertificateSigningRequest;
 
 const USAGES: &[&str] = &[
@@ -45,12 +44,12 @@ const USAGES: &[&str] = &[
     "signing",
     "timestamping",
 ];
-/// Upstream's own signers.
-const OWN_SIGNERS: &str = "kubernetes.io/";
-/// Those that sign here.
-const SIGNERS: &[&str] = &["kube-apiserver-client", "kube-apiserver-client-kubelet", "kubelet-serving"];
-const SECONDS_LEAST: i32 = 600;
-const DOMAIN_MOST: usize = 253;
+/// Prefix of the built-in Kubernetes signers.
+const BUILTIN_SIGNER_PREFIX: &str = "kubernetes.io/";
+/// The built-in signers that raftsman implements.
+const IMPLEMENTED_SIGNERS: &[&str] = &["kube-apiserver-client", "kube-apiserver-client-kubelet", "kubelet-serving"];
+const MIN_EXPIRATION_SECONDS: i32 = 600;
+const MAX_DOMAIN_LEN: usize = 253;
 
 impl Kind for CertificateSigningRequest {
     type Object = certificates::CertificateSigningRequest;
@@ -87,19 +86,19 @@ impl Kind for CertificateSigningRequest {
         set(object, "status", json!({}));
     }
 
-    fn prepare_update(object: &mut Value, old: &Value, part: Option<Subresource>) {
-        if part.is_none() {
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource.is_none() {
             copy(object, old, "spec");
         } else {
-            conditions::fill(object, old, part);
+            conditions::prepare_update(object, old, subresource);
         }
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
         let spec = &object.spec;
         let mut causes = Vec::new();
-        if let Err(why) = pem::request(&spec.request.0) {
-            causes.push(Cause::invalid("spec.request", json!(spec.request), why));
+        if let Err(error) = pem::validate_request(&spec.request.0) {
+            causes.push(Cause::invalid("spec.request", json!(spec.request), error));
         }
         let usages = spec.usages.as_deref().unwrap_or_default();
         if usages.is_empty() {
@@ -115,8 +114,8 @@ impl Kind for CertificateSigningRequest {
                 causes.push(Cause::duplicate(at, usage.as_str()));
             }
         }
-        causes.extend(signer(&spec.signer_name, "spec.signerName"));
-        if let Some(seconds) = spec.expiration_seconds.filter(|seconds| *seconds < SECONDS_LEAST) {
+        causes.extend(validate_signer_name(&spec.signer_name, "spec.signerName"));
+        if let Some(seconds) = spec.expiration_seconds.filter(|seconds| *seconds < MIN_EXPIRATION_SECONDS) {
             let detail = "may not specify a duration less than 600 seconds (10 minutes)";
             causes.push(Cause::invalid("spec.expirationSeconds", seconds, detail));
         }
@@ -125,16 +124,16 @@ impl Kind for CertificateSigningRequest {
         };
         causes.extend(conditions::validate(status.conditions.as_deref().unwrap_or_default()));
         if let Some(certificate) = &status.certificate
-            && let Err(why) = pem::certificates(&certificate.0)
+            && let Err(error) = pem::validate_certificates(&certificate.0)
         {
-            causes.push(Cause::invalid("status.certificate", "<certificate data>", why));
+            causes.push(Cause::invalid("status.certificate", "<certificate data>", error));
         }
         causes
     }
 
-    fn validate_update(new: &Self::Object, old: &Self::Object, part: Option<Subresource>) -> Vec<Cause> {
+    fn validate_update(new: &Self::Object, old: &Self::Object, subresource: Option<Subresource>) -> Vec<Cause> {
         let (new, old) = (new.status.clone().unwrap_or_default(), old.status.clone().unwrap_or_default());
-        let mut causes = conditions::validate_update(&new, &old, part);
+        let mut causes = conditions::validate_update(&new, &old, subresource);
         let issued = old.certificate.as_ref().is_some_and(|certificate| !certificate.0.is_empty());
         if issued && new.certificate != old.certificate {
             let detail = "updates may not modify existing certificate content";
@@ -144,9 +143,13 @@ impl Kind for CertificateSigningRequest {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let signer = object.text("spec.signerName").strip_prefix(OWN_SIGNERS);
-        let nobody = signer.is_some_and(|name| !SIGNERS.contains(&name)) && !object.has("status.certificate");
-        nobody.then(|| unserved("spec.signerName", "nothing here signs under this name")).into_iter().collect()
+        let signer = object.text("spec.signerName").strip_prefix(BUILTIN_SIGNER_PREFIX);
+        let is_unimplemented =
+            signer.is_some_and(|name| !IMPLEMENTED_SIGNERS.contains(&name)) && !object.has("status.certificate");
+        is_unimplemented
+            .then(|| unimplemented_warning("spec.signerName", "no built-in signer handles this name"))
+            .into_iter()
+            .collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -157,13 +160,13 @@ impl Kind for CertificateSigningRequest {
             or_none(object.text("spec.signerName")),
             object.text("spec.username").into(),
             or_none(&seconds.map(duration::human).unwrap_or_default()),
-            conditions::shown(object).into(),
+            conditions::summary(object).into(),
         ]
     }
 }
 
-/// `DOMAIN/NAME`, and required.
-pub(super) fn signer(name: &str, path: &str) -> Vec<Cause> {
+/// Validates a required signer name: `DOMAIN/NAME`.
+pub(super) fn validate_signer_name(name: &str, path: &str) -> Vec<Cause> {
     if name.is_empty() {
         return vec![Cause::required(path, "")];
     }
@@ -176,23 +179,27 @@ pub(super) fn signer(name: &str, path: &str) -> Vec<Cause> {
         return vec![Cause::invalid(path, name, detail)];
     };
     let mut causes = Vec::new();
-    if domain.len() > DOMAIN_MOST {
-        causes.push(Cause::too_long(path, DOMAIN_MOST));
+    if domain.len() > MAX_DOMAIN_LEN {
+        causes.push(Cause::too_long(path, MAX_DOMAIN_LEN));
     }
-    causes.extend(labels(domain, path, format::dns_label));
+    causes.extend(validate_labels(domain, path, format::dns_label));
     if !domain.contains('.') {
         let detail = "should be a domain with at least two segments separated by dots";
         causes.push(Cause::invalid(path, domain, detail));
     }
-    causes.extend(labels(rest, path, format::dns_subdomain));
+    causes.extend(validate_labels(rest, path, format::dns_subdomain));
     causes
 }
 
-/// What is wrong with the first label of a name that is wrong.
-fn labels(name: &str, path: &str, check: fn(&str) -> Vec<String>) -> Vec<Cause> {
-    let wrong = name.split('.').find_map(|label| Some((label, check(label))).filter(|(_, wrong)| !wrong.is_empty()));
-    let Some((label, wrong)) = wrong else {
+/// Reports the first invalid label of a dotted name.
+fn validate_labels(name: &str, path: &str, check: fn(&str) -> Vec<String>) -> Vec<Cause> {
+    let errors = name.split('.').find_map(|label| Some((label, check(label))).filter(|(_, errors)| !errors.is_empty()));
+    let Some((label, errors)) = errors else {
         return Vec::new();
     };
-    invalid_each(path, name, wrong.into_iter().map(|why| format!("validating label \"{label}\": {why}")).collect())
+    invalid_each(
+        path,
+        name,
+        errors.into_iter().map(|detail| format!("validating label \"{label}\": {detail}")).collect(),
+    )
 }

@@ -1,4 +1,4 @@
-//! The way of a request from its sender to its signer.
+//! The lifecycle of a CertificateSigningRequest, from creation through approval to signing.
 #![allow(clippy::unwrap_used)]
 
 use crate::kind::Subresource;
@@ -7,7 +7,7 @@ use crate::status::Cause;
 use crate::value::{At, set};
 use serde_json::{Value, json};
 
-/// A request for `CN=jane` whose key is lost.
+/// A request for `CN=jane`; its private key was discarded.
 const REQUEST: &str = "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0KTUlISk1IRUNBUUF3RHpFTk1Bc0dBMVVFQXd3RWFtRnVaVEJaTUJNR0J5cUdTTTQ5QWdFR0NDcUdTTTQ5QXdFSApBMElBQlBIZFdHdTU3aEM0QWJiUG80c0lFa01CRmFFYjh4Y3FKTk9YTUh6U01nTS9UVE9VYzV6TEN4WUxxdXBRCm1mVXdrUFZvc2NnL1RVT0F2cWNxNzJzRjE1cWdBREFLQmdncWhrak9QUVFEQWdOSUFEQkZBaUE2WHF4MU0vaEEKMXBJV0dkbVNHR3JUbEdnTzdwaDdJa1A3WUlLNlA1d2hlUUloQUwvczl0UEpkUm1QaE4xV2t6YjJZckhzdXRqegorMWRVajJ2L1QydEtPM0pQCi0tLS0tRU5EIENFUlRJRklDQVRFIFJFUVVFU1QtLS0tLQo=";
 
 fn request() -> Value {
@@ -18,31 +18,35 @@ fn request() -> Value {
     })
 }
 
-fn words(causes: &[Cause]) -> Vec<String> {
+fn messages(causes: &[Cause]) -> Vec<String> {
     causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
 }
 
 #[test]
-fn nobody_approves_by_asking() {
-    let made = create(&request()).unwrap();
-    assert_eq!(made["status"], json!({}));
+fn approval_needs_approval_subresource_and_is_final() {
+    let created = create(&request()).unwrap();
+    assert_eq!(created["status"], json!({}));
     let approved = json!([{ "type": "Approved", "status": "True", "lastUpdateTime": "2026-01-01T00:00:00Z" }]);
-    let mut wanted = made.clone();
-    set(&mut wanted, "status.conditions", approved);
-    set(&mut wanted, "spec.signerName", "x.io/other");
-    let same = update(&wanted, &made, None).unwrap();
-    assert_eq!((&same["spec"], &same["status"]), (&made["spec"], &made["status"]), "the request stays as it was");
+    let mut desired = created.clone();
+    set(&mut desired, "status.conditions", approved);
+    set(&mut desired, "spec.signerName", "x.io/other");
+    let same = update(&desired, &created, None).unwrap();
     assert_eq!(
-        words(&update(&wanted, &made, Some(Subresource::Status)).unwrap_err()),
+        (&same["spec"], &same["status"]),
+        (&created["spec"], &created["status"]),
+        "spec and status are unchanged"
+    );
+    assert_eq!(
+        messages(&update(&desired, &created, Some(Subresource::Status)).unwrap_err()),
         ["status.conditions: Forbidden: updates may not add a condition of type \"Approved\""]
     );
-    let approved = update(&wanted, &made, Some(Subresource::Approval)).unwrap();
+    let approved = update(&desired, &created, Some(Subresource::Approval)).unwrap();
     assert_eq!(approved.list("status.conditions")[0].text("lastTransitionTime"), "2026-01-01T00:00:00Z");
-    assert_eq!(super::conditions::shown(&approved), "Approved");
-    let mut taken_back = approved.clone();
-    set(&mut taken_back, "status.conditions", json!([]));
+    assert_eq!(super::conditions::summary(&approved), "Approved");
+    let mut revoked = approved.clone();
+    set(&mut revoked, "status.conditions", json!([]));
     assert_eq!(
-        words(&update(&taken_back, &approved, Some(Subresource::Approval)).unwrap_err()),
+        messages(&update(&revoked, &approved, Some(Subresource::Approval)).unwrap_err()),
         ["status.conditions: Forbidden: updates may not remove a condition of type \"Approved\""]
     );
     let mut both = approved.clone();
@@ -52,7 +56,7 @@ fn nobody_approves_by_asking() {
         json!([approved["status"]["conditions"][0], { "type": "Denied", "status": "False" }]),
     );
     assert_eq!(
-        words(&update(&both, &approved, Some(Subresource::Approval)).unwrap_err()),
+        messages(&update(&both, &approved, Some(Subresource::Approval)).unwrap_err()),
         [
             "status.conditions[1].status: Unsupported value: \"False\": supported values: \"True\"",
             "status.conditions: Invalid value: \"Denied\": Approved and Denied conditions are mutually exclusive",
@@ -61,7 +65,7 @@ fn nobody_approves_by_asking() {
     let mut issued = approved.clone();
     set(&mut issued, "status.certificate", REQUEST);
     assert_eq!(
-        words(&update(&issued, &approved, Some(Subresource::Status)).unwrap_err()),
+        messages(&update(&issued, &approved, Some(Subresource::Status)).unwrap_err()),
         [
             "status.certificate: Invalid value: \"<certificate data>\": only CERTIFICATE PEM blocks are allowed, found \"CERTIFICATE REQUEST\""
         ]
@@ -69,11 +73,11 @@ fn nobody_approves_by_asking() {
 }
 
 #[test]
-fn requests_are_refused_in_upstreams_words() {
+fn invalid_requests_get_upstream_errors() {
     let with = |path: &str, value: Value| {
         let mut request = request();
         set(&mut request, path, value);
-        words(&create(&request).unwrap_err())
+        messages(&create(&request).unwrap_err())
     };
     assert!(with("spec.request", json!("aGk="))[0].ends_with("PEM block type must be CERTIFICATE REQUEST"));
     assert_eq!(with("spec.usages", json!(["sing", "any", "any"]))[1..], ["spec.usages[2]: Duplicate value: \"any\""]);

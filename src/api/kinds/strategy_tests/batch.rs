@@ -1,11 +1,11 @@
-//! Stateful sets, jobs, claims and volumes.
+//! StatefulSet, Job, PersistentVolumeClaim and PersistentVolume strategy tests.
 
-use super::{create, refused, update, yaml};
+use super::{assert_rejected, create, update, yaml};
 use crate::kind::Subresource;
 use crate::value::{At, set};
 use serde_json::{Value, json};
 
-const SET: &str = "
+const STATEFUL_SET: &str = "
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db, namespace: default}
@@ -21,9 +21,9 @@ spec:
 ";
 
 #[test]
-fn a_stateful_set_gets_upstreams_defaults_and_rules() {
-    let made = create(&yaml(SET)).unwrap();
-    let mut spec = made["spec"].clone();
+fn stateful_set_defaults_and_mutable_fields() {
+    let created = create(&yaml(STATEFUL_SET)).unwrap();
+    let mut spec = created["spec"].clone();
     spec.as_object_mut().unwrap().remove("template");
     assert_eq!(
         spec,
@@ -52,9 +52,9 @@ fn a_stateful_set_gets_upstreams_defaults_and_rules() {
         ("spec.podManagementPolicy", json!("Parallel"), false),
         ("spec.volumeClaimTemplates", json!([]), false),
     ] {
-        let mut changed = made.clone();
+        let mut changed = created.clone();
         set(&mut changed, path, value);
-        let result = update(&changed, &made, None);
+        let result = update(&changed, &created, None);
         assert_eq!(result.is_ok(), allowed, "{path}: {result:?}");
         if let Err(causes) = result {
             assert!(causes[0].message.starts_with("Forbidden: updates to statefulset spec for fields other than"));
@@ -63,9 +63,9 @@ fn a_stateful_set_gets_upstreams_defaults_and_rules() {
 }
 
 #[test]
-fn a_stateful_set_is_refused_in_upstreams_words() {
+fn invalid_stateful_sets_get_upstream_errors() {
     let with = |path: &str, value: Value| {
-        let mut set_ = yaml(SET);
+        let mut set_ = yaml(STATEFUL_SET);
         set(&mut set_, path, value);
         create(&set_)
             .unwrap_err()
@@ -103,9 +103,9 @@ fn job(spec: &str) -> Value {
 }
 
 #[test]
-fn a_job_gets_upstreams_defaults_and_its_own_selector() {
-    let made = create(&job("")).unwrap();
-    let mut spec = made["spec"].clone();
+fn job_gets_upstream_defaults_and_generated_selector() {
+    let created = create(&job("")).unwrap();
+    let mut spec = created["spec"].clone();
     spec.as_object_mut().unwrap().remove("template");
     assert_eq!(
         spec,
@@ -119,15 +119,15 @@ fn a_job_gets_upstreams_defaults_and_its_own_selector() {
         "batch.kubernetes.io/controller-uid": "u1", "controller-uid": "u1", "batch.kubernetes.io/job-name": "sum",
         "job-name": "sum",
     });
-    assert_eq!(made.at("spec.template.metadata.labels"), &labels);
-    assert_eq!(made.at("metadata.labels"), &labels);
+    assert_eq!(created.at("spec.template.metadata.labels"), &labels);
+    assert_eq!(created.at("metadata.labels"), &labels);
     assert!(!create(&job("parallelism: 2,")).unwrap().has("spec.completions"), "a work queue");
     let per_index = create(&job("completionMode: Indexed, completions: 2, backoffLimitPerIndex: 1,")).unwrap();
     assert_eq!(per_index.int("spec.backoffLimit"), Some(i32::MAX.into()));
 }
 
 #[test]
-fn a_job_is_refused_in_upstreams_words() {
+fn invalid_jobs_get_upstream_errors() {
     for (spec, expected) in [
         (
             "completionMode: Indexed, parallelism: 1,",
@@ -169,15 +169,15 @@ fn a_job_is_refused_in_upstreams_words() {
         let found: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         assert!(found.iter().any(|found| found.starts_with(expected)), "{spec}\n{found:#?}\n{expected}");
     }
-    refused(
+    assert_rejected(
         "{apiVersion: batch/v1, kind: Job, metadata: {name: j, namespace: default}, spec: {template: {spec: {containers: [{name: c, image: x}]}}}}",
         &["spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""],
     );
 }
 
 #[test]
-fn a_job_hardly_changes() {
-    let made = create(&job("completionMode: Indexed, completions: 3, parallelism: 3,")).unwrap();
+fn job_spec_is_mostly_immutable() {
+    let created = create(&job("completionMode: Indexed, completions: 3, parallelism: 3,")).unwrap();
     for (changes, allowed) in [
         (vec![("spec.parallelism", json!(1))], true),
         (vec![("spec.completions", json!(5))], false),
@@ -186,37 +186,46 @@ fn a_job_hardly_changes() {
         (vec![("spec.completionMode", json!("NonIndexed"))], false),
         (vec![("spec.template.spec.nodeSelector", json!({ "a": "b" }))], false),
     ] {
-        let mut changed = made.clone();
+        let mut changed = created.clone();
         changes.iter().for_each(|(path, value)| set(&mut changed, path, value.clone()));
-        assert_eq!(update(&changed, &made, None).is_ok(), allowed, "{changes:?}");
+        assert_eq!(update(&changed, &created, None).is_ok(), allowed, "{changes:?}");
     }
-    let asleep = create(&job("suspend: true,")).unwrap();
-    let mut moved = asleep.clone();
+    let suspended = create(&job("suspend: true,")).unwrap();
+    let mut moved = suspended.clone();
     set(&mut moved, "spec.template.spec.nodeSelector", json!({ "a": "b" }));
     set(&mut moved, "spec.suspend", false);
-    assert!(update(&moved, &asleep, None).is_ok(), "where it runs may still be said");
-    let more = json!({ "requests": { "cpu": "2" }, "limits": { "cpu": "2" } });
+    assert!(update(&moved, &suspended, None).is_ok(), "a suspended job may change its node selector");
+    let resources = json!({ "requests": { "cpu": "2" }, "limits": { "cpu": "2" } });
     let with_resources = |job: &Value, name: &str| {
         let mut changed = job.clone();
-        changed["spec"]["template"]["spec"]["containers"][0]["resources"] = more.clone();
+        changed["spec"]["template"]["spec"]["containers"][0]["resources"] = resources.clone();
         changed["spec"]["template"]["spec"]["containers"][0]["name"] = name.into();
         changed
     };
-    assert!(update(&with_resources(&asleep, "c"), &asleep, None).is_ok(), "and on how much");
-    assert!(update(&with_resources(&asleep, "d"), &asleep, None).is_err(), "but nothing else of a container");
-    let mut busy = asleep.clone();
+    assert!(
+        update(&with_resources(&suspended, "c"), &suspended, None).is_ok(),
+        "a suspended job may change its resources"
+    );
+    assert!(
+        update(&with_resources(&suspended, "d"), &suspended, None).is_err(),
+        "other container fields are immutable"
+    );
+    let mut busy = suspended.clone();
     set(&mut busy, "status", json!({ "startTime": "2026-01-01T00:00:00Z", "active": 1 }));
-    assert!(update(&with_resources(&busy, "c"), &busy, None).is_err(), "not while pods of the old size are ending");
-    let awake = create(&job("")).unwrap();
-    assert!(update(&with_resources(&awake, "c"), &awake, None).is_err());
-    let mut wrong = awake.clone();
-    set(&mut wrong, "status", json!({ "completionTime": "2026-01-01T00:00:00Z" }));
-    let causes = update(&wrong, &awake, Some(Subresource::Status)).unwrap_err();
+    assert!(
+        update(&with_resources(&busy, "c"), &busy, None).is_err(),
+        "resources are immutable while pods are still active"
+    );
+    let running = create(&job("")).unwrap();
+    assert!(update(&with_resources(&running, "c"), &running, None).is_err());
+    let mut invalid = running.clone();
+    set(&mut invalid, "status", json!({ "completionTime": "2026-01-01T00:00:00Z" }));
+    let causes = update(&invalid, &running, Some(Subresource::Status)).unwrap_err();
     assert_eq!(causes[0].field, "status.completionTime");
 }
 
 #[test]
-fn claims_and_volumes() {
+fn claim_and_volume_defaults_and_validation() {
     let claim = create(&yaml(
         "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c, namespace: default}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}",
     ))
@@ -239,14 +248,14 @@ fn claims_and_volumes() {
         set(&mut changed, path, value);
         assert_eq!(update(&changed, &bound, None).is_ok(), allowed, "{path}");
     }
-    refused(
+    assert_rejected(
         "{apiVersion: v1, kind: PersistentVolume, metadata: {name: v}, spec: {accessModes: [Sometimes], capacity: {storage: 1Gi}, local: {path: /data}}}",
         &[
             "spec.accessModes: Unsupported value: \"Sometimes\"",
             "spec.nodeAffinity: Required value: Local volume requires node affinity",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: s}, volumeBindingMode: Never}",
         &["provisioner: Required value", "volumeBindingMode: Unsupported value: \"Never\""],
     );

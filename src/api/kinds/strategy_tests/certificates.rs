@@ -1,6 +1,6 @@
-//! Trust bundles, pods' requests for certificates, and the projections of both.
+//! Strategy tests of ClusterTrustBundle, PodCertificateRequest and their volume projections.
 
-use super::{create, refused, update};
+use super::{assert_rejected, create, update};
 use crate::kind::Subresource;
 use crate::status::Cause;
 use base64::Engine as _;
@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use serde_json::{Value, json};
 
-/// Of this key, for the first of March 2026 and so many days.
+/// Returns a self-signed certificate for `key`, valid for `days` days from 1 March 2026.
 fn certificate(key: &KeyPair, is_ca: bool, days: u8) -> String {
     let mut params = CertificateParams::default();
     params.is_ca = if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::NoCa };
@@ -16,19 +16,19 @@ fn certificate(key: &KeyPair, is_ca: bool, days: u8) -> String {
     params.self_signed(key).unwrap().pem()
 }
 
-fn said(outcome: Result<Value, Vec<Cause>>) -> String {
+fn error_text(outcome: Result<Value, Vec<Cause>>) -> String {
     let causes = outcome.err().unwrap_or_default();
     causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect::<Vec<_>>().join("; ")
 }
 
 #[track_caller]
-fn assert_ends(outcome: Result<Value, Vec<Cause>>, end: &str) {
-    let said = said(outcome);
-    assert!(said.ends_with(end) && said.is_empty() == end.is_empty(), "{said:?}, not {end:?}");
+fn assert_error_ends_with(outcome: Result<Value, Vec<Cause>>, expected: &str) {
+    let errors = error_text(outcome);
+    assert!(errors.ends_with(expected) && errors.is_empty() == expected.is_empty(), "{errors:?}, not {expected:?}");
 }
 
 #[test]
-fn a_trust_bundle_has_authorities_each_once_and_its_signer_in_its_name() {
+fn trust_bundle_needs_unique_cas_and_signer_prefix() {
     let key = KeyPair::generate().unwrap();
     let (anchor, leaf) = (certificate(&key, true, 1), certificate(&key, false, 1));
     let bundle = |name: &str, signer: &str, anchors: &str| {
@@ -37,7 +37,7 @@ fn a_trust_bundle_has_authorities_each_once_and_its_signer_in_its_name() {
             "spec": {"signerName": signer, "trustBundle": anchors},
         })
     };
-    for (name, signer, anchors, end) in [
+    for (name, signer, anchors, expected) in [
         ("roots", "", format!("Ours:\n{anchor}").replace('\n', "\r\n"), ""),
         ("x.io:a:roots", "x.io/a", anchor.clone(), ""),
         ("roots", "x.io/a", anchor.clone(), "must be named with prefix x.io:a:"),
@@ -47,13 +47,13 @@ fn a_trust_bundle_has_authorities_each_once_and_its_signer_in_its_name() {
         ("roots", "", key.serialize_pem(), "entry 0 has bad block type: PRIVATE"),
         ("roots", "", anchor.repeat(2), "duplicate trust anchor (indices [0 1])"),
     ] {
-        let said = said(create(&bundle(name, signer, &anchors)));
-        assert!(said.contains(end) && said.is_empty() == end.is_empty(), "{said:?}, not {end:?}");
+        let errors = error_text(create(&bundle(name, signer, &anchors)));
+        assert!(errors.contains(expected) && errors.is_empty() == expected.is_empty(), "{errors:?}, not {expected:?}");
     }
 }
 
 #[test]
-fn a_pods_request_is_answered_once_with_a_certificate_for_its_key() {
+fn pod_certificate_is_issued_once_for_the_requested_key() {
     let key = KeyPair::generate().unwrap();
     let stub = CertificateParams::default().serialize_request(&key).unwrap().der().to_vec();
     let request = |stub: &[u8]| {
@@ -68,12 +68,12 @@ fn a_pods_request_is_answered_once_with_a_certificate_for_its_key() {
     };
     let mut forged = stub.clone();
     *forged.last_mut().unwrap() ^= 1;
-    assert_ends(create(&request(&forged)), "invalid signature");
+    assert_error_ends_with(create(&request(&forged)), "invalid signature");
     let pending = create(&request(&stub)).unwrap();
     assert_eq!(pending["spec"]["maxExpirationSeconds"], 86400);
 
     let conditions = |kind: &str| json!([{"type": kind, "status": "True", "reason": "So", "message": "", "lastTransitionTime": "2026-03-01T00:00:00Z"}]);
-    let answer = |old: &Value, field: &str, value: Value| {
+    let set_status = |old: &Value, field: &str, value: Value| {
         let mut new = old.clone();
         new["status"] = json!({
             "conditions": conditions("Issued"), "certificateChain": certificate(&key, false, 1),
@@ -83,22 +83,22 @@ fn a_pods_request_is_answered_once_with_a_certificate_for_its_key() {
         update(&new, old, Some(Subresource::Status))
     };
     let another = certificate(&KeyPair::generate().unwrap(), false, 1);
-    for (field, value, end) in [
+    for (field, value, expected) in [
         ("certificateChain", json!(another), "was not issued to the requested public key"),
         ("certificateChain", json!(certificate(&key, false, 2)), "<= spec.maxExpirationSeconds (86400)"),
         ("notAfter", json!("2026-03-03T00:00:00Z"), "NotAfter time encoded in the leaf certificate"),
         ("beginRefreshAt", json!("2026-03-01T23:55:00Z"), "10 minutes before status.notAfter"),
         ("conditions", conditions("Denied"), "when denying or failing the PodCertificateRequest"),
     ] {
-        assert_ends(answer(&pending, field, value), end);
+        assert_error_ends_with(set_status(&pending, field, value), expected);
     }
-    let issued = answer(&pending, "conditions", conditions("Issued")).unwrap();
-    assert_ends(answer(&issued, "conditions", conditions("Issued")), "is issued, denied, or failed");
+    let issued = set_status(&pending, "conditions", conditions("Issued")).unwrap();
+    assert_error_ends_with(set_status(&issued, "conditions", conditions("Issued")), "is issued, denied, or failed");
 }
 
 #[test]
-fn projections_say_which_anchors_and_which_key() {
-    refused(
+fn rejects_incomplete_certificate_projections() {
+    assert_rejected(
         "{apiVersion: v1, kind: Pod, metadata: {name: p, namespace: d}, spec: {containers: [{name: c, image: i}], volumes: [{name: v, \
          projected: {sources: [{clusterTrustBundle: {path: a}}, {podCertificate: {signerName: x.io/a, keyType: RSA1024}}]}}]}}",
         &[

@@ -1,4 +1,4 @@
-//! Cron jobs.
+//! CronJob strategy tests.
 
 use super::{create, update, yaml};
 use crate::value::{At, set};
@@ -17,9 +17,9 @@ spec:
 ";
 
 #[test]
-fn a_cron_job_gets_upstreams_defaults() {
-    let made = create(&yaml(CRON)).unwrap();
-    let mut spec = made["spec"].clone();
+fn cron_job_gets_upstream_defaults() {
+    let created = create(&yaml(CRON)).unwrap();
+    let mut spec = created["spec"].clone();
     let template = spec.as_object_mut().unwrap().remove("jobTemplate").unwrap();
     assert_eq!(
         spec,
@@ -28,15 +28,15 @@ fn a_cron_job_gets_upstreams_defaults() {
             "failedJobsHistoryLimit": 1,
         })
     );
-    assert_eq!(template["spec"].as_object().unwrap().len(), 1, "jobs get their defaults when they are made");
+    assert_eq!(template["spec"].as_object().unwrap().len(), 1, "jobs are defaulted only when they are created");
     assert_eq!(template.text("spec.template.spec.dnsPolicy"), "ClusterFirst");
-    let mut changed = made.clone();
+    let mut changed = created.clone();
     set(&mut changed, "spec.suspend", true);
-    assert_eq!(update(&changed, &made, None).unwrap()["metadata"]["generation"], 2);
+    assert_eq!(update(&changed, &created, None).unwrap()["metadata"]["generation"], 2);
 }
 
 #[test]
-fn a_cron_job_is_refused_in_upstreams_words() {
+fn invalid_cron_jobs_get_upstream_errors() {
     for (path, value, expected) in [
         ("spec.schedule", json!(""), "spec.schedule: Required value"),
         (

@@ -1,11 +1,11 @@
-//! Daemon sets.
+//! DaemonSet strategy tests.
 
 use super::{create, update, yaml};
 use crate::kind::Subresource;
 use crate::value::{At, set};
 use serde_json::{Value, json};
 
-const SET: &str = "
+const DAEMON_SET: &str = "
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: agent, namespace: default}
@@ -17,9 +17,9 @@ spec:
 ";
 
 #[test]
-fn a_daemon_set_gets_upstreams_defaults_and_counts_its_templates() {
-    let made = create(&yaml(SET)).unwrap();
-    let mut spec = made["spec"].clone();
+fn daemon_set_defaults_and_template_generation() {
+    let created = create(&yaml(DAEMON_SET)).unwrap();
+    let mut spec = created["spec"].clone();
     spec.as_object_mut().unwrap().remove("template");
     assert_eq!(
         spec,
@@ -32,10 +32,10 @@ fn a_daemon_set_gets_upstreams_defaults_and_counts_its_templates() {
         let template = &object["metadata"]["annotations"]["deprecated.daemonset.template.generation"];
         (object.int("metadata.generation").unwrap(), template.as_str().unwrap().to_owned())
     };
-    assert_eq!(generations(&made), (1, "1".to_owned()));
-    let mut changed = made.clone();
+    assert_eq!(generations(&created), (1, "1".to_owned()));
+    let mut changed = created.clone();
     set(&mut changed, "spec.minReadySeconds", 5);
-    let changed = update(&changed, &made, None).unwrap();
+    let changed = update(&changed, &created, None).unwrap();
     assert_eq!(generations(&changed), (2, "1".to_owned()));
     let mut image = changed.clone();
     set(&mut image, "spec.template.spec.containers", json!([{ "name": "c", "image": "agent:2" }]));
@@ -47,13 +47,13 @@ fn a_daemon_set_gets_upstreams_defaults_and_counts_its_templates() {
     set(&mut status, "status.conditions", json!([{ "type": "StatusUpdate", "status": "True" }]));
     let status = update(&status, &image, Some(Subresource::Status)).unwrap();
     assert_eq!((generations(&status), status.list("status.conditions").len()), ((3, "2".to_owned()), 1));
-    let mut wrong = image.clone();
-    set(&mut wrong, "status.numberReady", -1);
-    assert_eq!(update(&wrong, &image, Some(Subresource::Status)).unwrap_err()[0].field, "status.numberReady");
+    let mut invalid = image.clone();
+    set(&mut invalid, "status.numberReady", -1);
+    assert_eq!(update(&invalid, &image, Some(Subresource::Status)).unwrap_err()[0].field, "status.numberReady");
 }
 
 #[test]
-fn a_daemon_set_is_refused_in_upstreams_words() {
+fn invalid_daemon_sets_get_upstream_errors() {
     let rolling = |amounts: Value| json!({ "type": "RollingUpdate", "rollingUpdate": amounts });
     for (path, value, expected) in [
         (
@@ -78,7 +78,7 @@ fn a_daemon_set_is_refused_in_upstreams_words() {
         ),
         ("spec.selector", json!({}), "spec.selector: Invalid value: {}: empty selector is invalid for daemonset"),
     ] {
-        let mut object = yaml(SET);
+        let mut object = yaml(DAEMON_SET);
         set(&mut object, path, value);
         let causes = create(&object).unwrap_err();
         let found: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();

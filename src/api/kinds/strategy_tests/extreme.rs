@@ -1,5 +1,5 @@
-//! Objects whose numbers and texts are as large, small, long or odd as their types allow. No rule may panic or overflow. One
-//! that loops as often as a number says runs into the test runner's timeout.
+//! Fuzzes every kind with extreme numbers and strings. No defaulting or validation may panic or overflow; a loop whose
+//! length depends on such a number hits the test runner's timeout.
 
 use super::*;
 use crate::managed_fields;
@@ -99,24 +99,24 @@ const TEXTS: &[&str] = &[
 const TIMES: &[&str] =
     &["0001-01-01T00:00:00Z", "9999-12-30T00:00:00Z", "1970-01-01T00:00:00Z", "2026-01-01T00:00:00+23:59"];
 
-struct Draw(u64);
+struct Generator(u64);
 
-impl Draw {
-    fn below(&mut self, most: usize) -> usize {
+impl Generator {
+    fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        (self.0 >> 16) as usize % most
+        (self.0 >> 16) as usize % bound
     }
 
-    fn of<T: Copy>(&mut self, from: &[T]) -> T {
+    fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.below(from.len())]
     }
 
     fn text(&mut self) -> String {
         match self.below(40) {
-            0 => "x".repeat(self.of(&[63, 64, 253, 254, 70_000])),
-            _ => self.of(TEXTS).to_owned(),
+            0 => "x".repeat(self.pick(&[63, 64, 253, 254, 70_000])),
+            _ => self.pick(TEXTS).to_owned(),
         }
     }
 
@@ -135,74 +135,75 @@ impl Draw {
             Shape::Map(inner) => (0..self.below(3)).map(|_| (self.text(), self.value(inner, depth + 1))).collect(),
             Shape::List(inner) => (0..self.below(3)).map(|_| self.value(inner, depth + 1)).collect(),
             Shape::Text => self.text().into(),
-            Shape::Bytes => self.of(&["", "aGk=", "AAAA"]).into(),
-            Shape::Time | Shape::MicroTime => self.of(TIMES).into(),
-            Shape::Int32 => i32::try_from(self.of(INTEGERS)).unwrap_or(i32::MAX).into(),
-            Shape::Int64 => self.of(INTEGERS).into(),
-            Shape::Number => self.of(&[0.0, -1.5, 1e300]).into(),
+            Shape::Bytes => self.pick(&["", "aGk=", "AAAA"]).into(),
+            Shape::Time | Shape::MicroTime => self.pick(TIMES).into(),
+            Shape::Int32 => i32::try_from(self.pick(INTEGERS)).unwrap_or(i32::MAX).into(),
+            Shape::Int64 => self.pick(INTEGERS).into(),
+            Shape::Number => self.pick(&[0.0, -1.5, 1e300]).into(),
             Shape::Bool => (self.below(2) == 0).into(),
-            Shape::IntOrString if self.below(2) == 0 => i32::try_from(self.of(INTEGERS)).unwrap_or(i32::MIN).into(),
+            Shape::IntOrString if self.below(2) == 0 => i32::try_from(self.pick(INTEGERS)).unwrap_or(i32::MIN).into(),
             Shape::IntOrString => self.text().into(),
-            Shape::Quantity => self.of(QUANTITIES).into(),
+            Shape::Quantity => self.pick(QUANTITIES).into(),
             Shape::Any => json!({ "a": self.text() }),
         }
     }
 }
 
-fn all_rules(strategy: &dyn Strategy, draw: &mut Draw) {
+fn exercise_strategy(strategy: &dyn Strategy, generator: &mut Generator) {
     let info = strategy.info();
-    let mut made = || {
-        let mut json = draw.value(registry::shape(info), 0);
+    let mut generate = || {
+        let mut json = generator.value(registry::shape(info), 0);
         json["apiVersion"] = info.api_version().into();
         json["kind"] = info.kind.into();
         let mut object = strategy.decode(json).unwrap().object;
         strategy.default(&mut object);
         object
     };
-    let moment = Moment { now: NOW.to_owned() };
-    let (mut old, new) = (made(), made());
-    strategy.prepare_create(&mut old, &moment);
+    let time = RequestTime { now: NOW.to_owned() };
+    let (mut old, new) = (generate(), generate());
+    strategy.prepare_create(&mut old, &time);
     managed_fields::update(strategy, &mut old, None, "a", "", NOW);
     for object in [&old, &new] {
-        let _ = (metadata::validate(object, info), strategy.validate(object), strategy.warnings(object));
+        let _ = (meta_validation::validate(object, info), strategy.validate(object), strategy.warnings(object));
         let _ = (strategy.fields(object), strategy.index(object), strategy.deletion_grace(object));
         assert_eq!(strategy.cells(object, NOW).len(), strategy.columns().len());
         let _ = Selector::from_json(object.at("spec.selector")).map(|selector| selector.matches_object(object));
-        let _ = (crate::pod::qos_class(object.at("spec")), Selector::shown(object.at("spec.selector")));
+        let _ = (crate::pod::qos_class(object.at("spec")), Selector::format_json(object.at("spec.selector")));
     }
-    for part in [None, Some(Subresource::Status)] {
+    for subresource in [None, Some(Subresource::Status)] {
         let mut changed = new.clone();
-        strategy.prepare_update(&mut changed, &old, part);
-        let _ = strategy.validate_update(&changed, &old, part);
-        let _ = strategy.validate_update(&old, &changed, part);
-        managed_fields::update(strategy, &mut changed, Some(&old), "b", part.map_or("", Subresource::path), NOW);
+        strategy.prepare_update(&mut changed, &old, subresource);
+        let _ = strategy.validate_update(&changed, &old, subresource);
+        let _ = strategy.validate_update(&old, &changed, subresource);
+        managed_fields::update(strategy, &mut changed, Some(&old), "b", subresource.map_or("", Subresource::path), NOW);
     }
-    let applier = managed_fields::Applier { manager: "c", subresource: "", force: true, now: NOW };
-    let _ = managed_fields::apply(strategy, Some(&old), &new, &applier);
+    let options = managed_fields::ApplyOptions { manager: "c", subresource: "", force: true, now: NOW };
+    let _ = managed_fields::apply(strategy, Some(&old), &new, &options);
 }
 
 #[test]
-fn no_rule_fails_on_extreme_values() {
+fn strategies_survive_extreme_values() {
     for seed in 1..25_u64 {
         for strategy in registry::all() {
             let kind = strategy.info().kind;
-            let mut draw = Draw(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
-            let run = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| all_rules(&**strategy, &mut draw)));
+            let mut generator = Generator(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+            let run = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+                exercise_strategy(&**strategy, &mut generator)
+            }));
             assert!(run.is_ok(), "{kind} with seed {seed}: see the panic above");
         }
     }
 }
 
 #[test]
-fn no_admission_fails_on_extreme_values() {
-    use crate::pod_security::{Level, Standard, violations};
+fn admission_survives_extreme_values() {
+    use crate::pod_security::{Level, LevelVersion, violations};
     use crate::{limits, quota};
     let now = NOW.parse().unwrap();
     for seed in 1..200_u64 {
-        let mut draw = Draw(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
-        let mut pod = draw.value(registry::shape(registry::by_kind("", "v1", "Pod").unwrap().info()), 0);
-        let mut amounts =
-            || json!({"cpu": draw.of(QUANTITIES), "memory": draw.of(QUANTITIES), "storage": draw.of(QUANTITIES)});
+        let mut generator = Generator(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+        let mut pod = generator.value(registry::shape(registry::by_kind("", "v1", "Pod").unwrap().info()), 0);
+        let mut amounts = || json!({"cpu": generator.pick(QUANTITIES), "memory": generator.pick(QUANTITIES), "storage": generator.pick(QUANTITIES)});
         let mut container = || json!({"name": "c", "resources": {"requests": amounts(), "limits": amounts()}});
         pod["spec"]["containers"] = json!([container(), container(), {"name": "plain"}]);
         let claim = json!({"spec": {"resources": {"requests": amounts()}}});
@@ -214,35 +215,36 @@ fn no_admission_fails_on_extreme_values() {
         });
         let range = serde_json::from_value(json!({ "limits": items })).unwrap();
         let old = pod.clone();
-        limits::fill(&range, &mut pod);
-        let _ = (limits::judge_pod(&range, &pod), limits::judge_claim(&range, &claim));
-        let _ = violations(Standard { level: Level::Restricted, minor: None }, &pod);
+        limits::apply_defaults(&range, &mut pod);
+        let _ = (limits::check_pod(&range, &pod), limits::check_claim(&range, &claim));
+        let _ = violations(LevelVersion { level: Level::Restricted, minor: None }, &pod);
         let names = ["pods", "requests.cpu", "limits.memory", "requests.storage"];
-        let mut counts = || names.iter().map(|name| (*name, draw.of(QUANTITIES))).collect::<Value>();
-        let read = |counts: Value| quota::read(&serde_json::from_value(counts).unwrap());
+        let mut counts = || names.iter().map(|name| (*name, generator.pick(QUANTITIES))).collect::<Value>();
+        let read = |counts: Value| quota::parse_resources(&serde_json::from_value(counts).unwrap());
         let hard = counts();
-        let rules = quota::Rules::of(&serde_json::from_value(json!({ "hard": hard })).unwrap());
+        let rules = quota::Rules::from_spec(&serde_json::from_value(json!({ "hard": hard })).unwrap());
         let quotas = [quota::Quota { name: "q".to_owned(), rules, hard: read(hard), used: read(counts()) }];
         for (plural, new, old) in
             [("pods", &pod, None), ("pods", &pod, Some(&old)), ("persistentvolumeclaims", &claim, None)]
         {
-            let measure = quota::Measure::of("", plural).unwrap();
-            let _ = quota::charge(&quota::Write { measure: &measure, new, old, now, reports: false }, &quotas);
+            let evaluator = quota::Evaluator::for_resource("", plural).unwrap();
+            let _ =
+                quota::charge(&quota::Write { evaluator: &evaluator, new, old, now, reports_usage: false }, &quotas);
         }
     }
 }
 
 #[test]
-fn no_schema_of_a_custom_kind_fails_on_extreme_values() {
-    let more = [json!(u64::MAX), json!(1e308), json!(-1e308), json!(5e-324)];
-    let numbers: Vec<Value> = INTEGERS.iter().map(|number| json!(number)).chain(more).collect();
+fn crd_schemas_survive_extreme_values() {
+    let extra = [json!(u64::MAX), json!(1e308), json!(-1e308), json!(5e-324)];
+    let numbers: Vec<Value> = INTEGERS.iter().map(|number| json!(number)).chain(extra).collect();
     for bound in &numbers {
-        let schema = crate::custom::Structural::read(&json!({
+        let schema = crate::crd::Structural::from_json(&json!({
             "type": "array", "minItems": bound, "maxItems": bound,
             "items": {"type": "number", "minimum": bound, "maximum": bound, "multipleOf": bound, "exclusiveMaximum": true},
         }));
-        // No number is below itself.
-        assert!(crate::custom::faults(&schema, &json!(numbers), "spec").len() >= numbers.len(), "{bound}");
+        // No number can satisfy both `minimum` and an equal exclusive `maximum`.
+        assert!(crate::crd::validate_value(&schema, &json!(numbers), "spec").len() >= numbers.len(), "{bound}");
     }
 }
 

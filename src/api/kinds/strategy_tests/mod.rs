@@ -1,4 +1,4 @@
-//! The way of an object through its strategy, as the API server walks it.
+//! Runs objects through their strategy (decode, default, prepare, validate) as the API server does.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod autoscalers;
@@ -17,11 +17,11 @@ mod random;
 mod services;
 mod workloads;
 
-use crate::kind::{Moment, Strategy, Subresource};
+use crate::kind::{RequestTime, Strategy, Subresource};
 use crate::status::Cause;
 use crate::strict::parse_yaml_documents;
 use crate::value::At;
-use crate::{metadata, registry};
+use crate::{meta_validation, registry};
 use serde_json::Value;
 
 pub const NOW: &str = "2026-03-04T05:06:07Z";
@@ -42,28 +42,28 @@ pub fn create(object: &Value) -> Result<Value, Vec<Cause>> {
     assert!(decoded.unknown.is_empty(), "{:?}", decoded.unknown);
     let mut object = decoded.object;
     strategy.default(&mut object);
-    strategy.prepare_create(&mut object, &Moment { now: NOW.to_owned() });
+    strategy.prepare_create(&mut object, &RequestTime { now: NOW.to_owned() });
     let mut again = object.clone();
     strategy.default(&mut again);
     assert_eq!(again, object, "defaults are idempotent");
-    let mut causes = metadata::validate(&object, strategy.info());
+    let mut causes = meta_validation::validate(&object, strategy.info());
     causes.extend(strategy.validate(&object));
     if causes.is_empty() { Ok(object) } else { Err(causes) }
 }
 
-pub fn update(object: &Value, old: &Value, part: Option<Subresource>) -> Result<Value, Vec<Cause>> {
+pub fn update(object: &Value, old: &Value, subresource: Option<Subresource>) -> Result<Value, Vec<Cause>> {
     let strategy = strategy(object);
     let mut object = strategy.decode(object.clone())?.object;
     strategy.default(&mut object);
-    strategy.prepare_update(&mut object, old, part);
+    strategy.prepare_update(&mut object, old, subresource);
     let mut causes = strategy.validate(&object);
-    causes.extend(strategy.validate_update(&object, old, part));
+    causes.extend(strategy.validate_update(&object, old, subresource));
     if causes.is_empty() { Ok(object) } else { Err(causes) }
 }
 
 #[track_caller]
-pub fn refused(object: &str, expected: &[&str]) {
-    let causes = create(&yaml(object)).expect_err("it should be refused");
+pub fn assert_rejected(object: &str, expected: &[&str]) {
+    let causes = create(&yaml(object)).expect_err("the object should be rejected");
     let found: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
     assert_eq!(found.len(), expected.len(), "{found:#?}");
     for (found, expected) in found.iter().zip(expected) {

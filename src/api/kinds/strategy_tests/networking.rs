@@ -1,21 +1,21 @@
-//! Ingresses, network policies, and the blocks of services.
+//! Ingress, IngressClass, NetworkPolicy and ServiceCIDR strategy tests.
 
-use super::{create, refused, update, yaml};
+use super::{assert_rejected, create, update, yaml};
 use crate::value::{At, set};
 use serde_json::json;
 
 #[test]
-fn ingresses_are_refused_in_upstreams_words() {
-    let made = create(&yaml(
+fn invalid_ingresses_get_upstream_errors() {
+    let created = create(&yaml(
         "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: i, namespace: d}, spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}}",
     ))
     .unwrap();
-    assert_eq!((&made["status"], made.int("metadata.generation")), (&json!({ "loadBalancer": {} }), Some(1)));
-    refused(
+    assert_eq!((&created["status"], created.int("metadata.generation")), (&json!({ "loadBalancer": {} }), Some(1)));
+    assert_rejected(
         "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: i, namespace: d}, spec: {}}",
         &["spec: Invalid value: null: either `defaultBackend` or `rules` must be specified"],
     );
-    refused(
+    assert_rejected(
         "
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -50,7 +50,7 @@ spec:
 }
 
 #[test]
-fn ingress_classes_keep_their_controller() {
+fn ingress_class_controller_is_immutable() {
     let class = create(&yaml(
         "{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: c}, spec: {controller: x.io/c, parameters: {kind: A, name: b}}}",
     ))
@@ -59,7 +59,7 @@ fn ingress_classes_keep_their_controller() {
     let mut other = class.clone();
     set(&mut other, "spec.controller", "x.io/d");
     assert_eq!(update(&other, &class, None).unwrap_err()[0].field, "spec.controller");
-    refused(
+    assert_rejected(
         "{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: c}, spec: {controller: x, parameters: {kind: A, scope: Namespace}}}",
         &[
             "spec.controller: Invalid value: \"x\": must be a domain-prefixed path (such as \"acme.io/foo\")",
@@ -70,20 +70,20 @@ fn ingress_classes_keep_their_controller() {
 }
 
 #[test]
-fn a_network_policy_says_what_it_is_about() {
-    let made = create(&yaml(
+fn network_policy_defaults_and_validation() {
+    let created = create(&yaml(
         "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: few, namespace: d}, spec: {egress: [{ports: [{port: 53}]}]}}",
     ))
     .unwrap();
     assert_eq!(
-        made["spec"],
+        created["spec"],
         json!({
             "podSelector": {}, "policyTypes": ["Ingress", "Egress"],
             "egress": [{ "ports": [{ "port": 53, "protocol": "TCP" }] }],
         })
     );
-    assert!(super::strategy(&made).warnings(&made).is_empty());
-    refused(
+    assert!(super::strategy(&created).warnings(&created).is_empty());
+    assert_rejected(
         "
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -109,28 +109,28 @@ spec:
 }
 
 #[test]
-fn blocks_of_services_are_added_for_the_other_family_alone() {
+fn service_cidr_may_only_add_the_other_family() {
     let with = |cidrs: serde_json::Value| {
         json!({
             "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": { "name": "c" },
             "spec": { "cidrs": cidrs },
         })
     };
-    let one = create(&with(json!(["10.96.0.0/16"]))).unwrap();
-    let both = json!(["10.96.0.0/16", "fd00::/112"]);
+    let single_stack = create(&with(json!(["10.96.0.0/16"]))).unwrap();
+    let dual_stack = json!(["10.96.0.0/16", "fd00::/112"]);
     for (cidrs, allowed) in
-        [(both, true), (json!(["10.97.0.0/16"]), false), (json!(["10.96.0.0/16", "10.97.0.0/16"]), false)]
+        [(dual_stack, true), (json!(["10.97.0.0/16"]), false), (json!(["10.96.0.0/16", "10.97.0.0/16"]), false)]
     {
-        let mut changed = one.clone();
+        let mut changed = single_stack.clone();
         set(&mut changed, "spec.cidrs", cidrs.clone());
-        assert_eq!(update(&changed, &one, None).is_ok(), allowed, "{cidrs}");
+        assert_eq!(update(&changed, &single_stack, None).is_ok(), allowed, "{cidrs}");
     }
-    for (cidrs, why) in [
+    for (cidrs, expected) in [
         (json!([]), "at least one CIDR required"),
         (json!(["fd00:0::/64"]), "must be in canonical form (\"fd00::/64\")"),
         (json!(["10.0.0.0/8", "11.0.0.0/8"]), "i.e 192.168.0.0/24 and 2001:db8::/64"),
     ] {
         let causes = create(&with(cidrs)).unwrap_err();
-        assert!(causes.len() == 1 && causes[0].message.ends_with(why), "{causes:?}");
+        assert!(causes.len() == 1 && causes[0].message.ends_with(expected), "{causes:?}");
     }
 }

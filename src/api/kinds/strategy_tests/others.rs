@@ -1,6 +1,6 @@
-//! The other kinds, and the registry.
+//! Strategy tests of the remaining kinds, and tests of the registry.
 
-use super::{NOW, create, refused, update, yaml};
+use super::{NOW, assert_rejected, create, update, yaml};
 use crate::kind::Subresource;
 use crate::registry;
 use crate::value::At;
@@ -23,26 +23,26 @@ fn config_maps_and_secrets() {
     let bad = yaml("{apiVersion: v1, kind: Secret, metadata: {name: s, namespace: default}, data: {a: '***'}}");
     let causes = create(&bad).unwrap_err();
     assert_eq!(causes[0].field, "data.a");
-    assert!(!causes[0].message.contains("***"), "secrets are not shown");
-    refused(
+    assert!(!causes[0].message.contains("***"), "secret values are redacted");
+    assert_rejected(
         "{apiVersion: v1, kind: ConfigMap, metadata: {name: c, namespace: default}, data: {'a b': x, '..': z}}",
         &[
             "data[..]: Invalid value: \"..\": must not be '..'",
             "data[a b]: Invalid value: \"a b\": a valid config key must consist of",
         ],
     );
-    let fixed = create(&yaml(
+    let immutable = create(&yaml(
         "{apiVersion: v1, kind: ConfigMap, metadata: {name: c, namespace: default}, immutable: true, data: {a: b}}",
     ))
     .unwrap();
-    let mut changed = fixed.clone();
+    let mut changed = immutable.clone();
     changed["data"]["a"] = "c".into();
-    let causes = update(&changed, &fixed, None).unwrap_err();
+    let causes = update(&changed, &immutable, None).unwrap_err();
     assert_eq!(causes[0].message, "Forbidden: field is immutable when `immutable` is set");
 }
 
 #[test]
-fn a_namespace_has_its_label_and_finalizer() {
+fn namespace_gets_name_label_and_finalizer() {
     let namespace = create(&yaml("{apiVersion: v1, kind: Namespace, metadata: {name: team}}")).unwrap();
     assert_eq!(namespace["metadata"]["labels"], json!({ "kubernetes.io/metadata.name": "team" }));
     assert_eq!(namespace["spec"]["finalizers"], json!(["kubernetes"]));
@@ -54,8 +54,8 @@ fn a_namespace_has_its_label_and_finalizer() {
 }
 
 #[test]
-fn what_has_no_effect_is_told() {
-    let told = |text: &str| {
+fn warns_only_about_problematic_objects() {
+    let warnings = |text: &str| {
         let object = create(&yaml(text)).unwrap();
         super::strategy(&object).warnings(&object)
     };
@@ -69,7 +69,7 @@ fn what_has_no_effect_is_told() {
             "tls: failed to find any PEM data in certificate input",
         ),
     ] {
-        let found = told(object);
+        let found = warnings(object);
         assert!(found.len() == 1 && found[0].starts_with(expected), "{object}: {found:?}");
     }
     for object in [
@@ -80,26 +80,26 @@ fn what_has_no_effect_is_told() {
         "{apiVersion: v1, kind: Service, metadata: {name: s, namespace: d}, spec: {type: LoadBalancer, ports: [{port: 80}]}}",
         "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: high}, value: 9}",
     ] {
-        assert_eq!(told(object), [""; 0], "{object}");
+        assert_eq!(warnings(object), [""; 0], "{object}");
     }
 }
 
 #[test]
-fn nodes_bring_their_status_and_events_their_namespace() {
+fn node_keeps_status_on_create_and_event_namespace_must_match() {
     let node = create(&json!({
         "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n1" },
         "status": { "capacity": { "cpu": "2000m", "memory": "4096Mi" } },
     }))
     .unwrap();
     assert_eq!(node["status"]["allocatable"], json!({ "cpu": "2", "memory": "4Gi" }));
-    refused(
+    assert_rejected(
         "{apiVersion: v1, kind: Event, metadata: {name: e, namespace: a}, involvedObject: {namespace: b, name: x}}",
         &["involvedObject.namespace: Invalid value: \"b\": does not match event.namespace"],
     );
 }
 
 #[test]
-fn every_kind_is_served_under_its_names() {
+fn every_kind_resolves_by_all_its_names() {
     for strategy in registry::all() {
         let info = strategy.info();
         assert!(crate::schema::Shape::Any != *registry::shape(info), "{} has a shape", info.kind);
@@ -107,7 +107,7 @@ fn every_kind_is_served_under_its_names() {
             let found = registry::by_name_or_short(name).unwrap().info();
             assert_eq!(found.kind, info.kind, "{name}");
         }
-        assert!(registry::by_name_or_short(&info.qualified()).is_some());
+        assert!(registry::by_name_or_short(&info.qualified_resource()).is_some());
         let object = json!({ "metadata": { "name": "x", "creationTimestamp": NOW } });
         assert_eq!(strategy.cells(&object, NOW).len(), strategy.columns().len(), "{}", info.kind);
     }
@@ -117,22 +117,22 @@ fn every_kind_is_served_under_its_names() {
 }
 
 #[test]
-fn kinds_are_replaced_and_deleted_as_upstream_does_it() {
-    let (mut given_back, mut only_as_seen, mut created) = (Vec::new(), Vec::new(), Vec::new());
+fn update_and_delete_semantics_match_upstream() {
+    let (mut returns_deleted, mut conditional_update, mut created) = (Vec::new(), Vec::new(), Vec::new());
     for kind in registry::all() {
         let name = kind.info().plural;
-        given_back.extend(kind.returns_deleted().then_some(name));
-        only_as_seen.extend((!kind.unconditional_update()).then_some(name));
+        returns_deleted.extend(kind.returns_deleted().then_some(name));
+        conditional_update.extend((!kind.unconditional_update()).then_some(name));
         created.extend(kind.creates_on_update().then_some(name));
     }
     assert_eq!(
-        given_back.join(" "),
+        returns_deleted.join(" "),
         "namespaces serviceaccounts pods podtemplates services persistentvolumeclaims persistentvolumes storageclasses \
          resourcequotas csidrivers csinodes volumeattachments volumeattributesclasses deviceclasses resourceclaims \
          resourceclaimtemplates resourceslices"
     );
     assert_eq!(
-        only_as_seen.join(" "),
+        conditional_update.join(" "),
         "leases poddisruptionbudgets customresourcedefinitions validatingwebhookconfigurations mutatingwebhookconfigurations \
          validatingadmissionpolicies validatingadmissionpolicybindings mutatingadmissionpolicies mutatingadmissionpolicybindings \
          runtimeclasses apiservices clustertrustbundles podcertificaterequests csidrivers csinodes csistoragecapacities volumeattachments"
@@ -144,32 +144,32 @@ fn kinds_are_replaced_and_deleted_as_upstream_does_it() {
 }
 
 #[test]
-fn storage_is_refused_in_upstreams_words() {
-    refused(
+fn invalid_storage_objects_get_upstream_errors() {
+    assert_rejected(
         "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c, namespace: d}, spec: {accessModes: [ReadWriteOnce], storageClassName: A_B, resources: {requests: {storage: 1Gi}}}}",
         &["spec.storageClassName: Invalid value: \"A_B\": a lowercase RFC 1123 subdomain must"],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: v1, kind: PersistentVolume, metadata: {name: v}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi, cpu: 1}, persistentVolumeReclaimPolicy: Recycle, hostPath: {path: /}}}",
         &[
             "spec.capacity: Unsupported value: ",
             "spec.persistentVolumeReclaimPolicy: Forbidden: may not be 'recycle' for a hostPath mount of '/'",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: v1, kind: Namespace, metadata: {name: a.b}}",
         &["metadata.name: Invalid value: \"a.b\": must not contain dots"],
     );
 }
 
 #[test]
-fn a_service_with_outer_addresses_says_which_nodes_take_part() {
+fn external_traffic_policy_follows_external_ips() {
     let service = create(&yaml(
         "{apiVersion: v1, kind: Service, metadata: {name: s, namespace: d}, spec: {externalIPs: [10.1.2.3], ports: [{port: 80}]}}",
     ))
     .unwrap();
     assert_eq!(service["spec"]["externalTrafficPolicy"], "Cluster");
-    let mut inner = service.clone();
-    inner["spec"].as_object_mut().unwrap().remove("externalIPs");
-    assert!(!update(&inner, &service, None).unwrap().has("spec.externalTrafficPolicy"));
+    let mut internal = service.clone();
+    internal["spec"].as_object_mut().unwrap().remove("externalIPs");
+    assert!(!update(&internal, &service, None).unwrap().has("spec.externalTrafficPolicy"));
 }

@@ -1,6 +1,6 @@
-//! Pods.
+//! Pod strategy tests.
 
-use super::{NOW, create, refused, update, yaml};
+use super::{NOW, assert_rejected, create, update, yaml};
 use crate::kind::{DeletionGrace, Subresource};
 use crate::registry;
 use serde_json::json;
@@ -25,7 +25,7 @@ spec:
 ";
 
 #[test]
-fn a_pod_gets_upstreams_defaults() {
+fn pod_gets_upstream_defaults() {
     let pod = create(&yaml(POD)).unwrap();
     assert_eq!(
         pod["spec"],
@@ -119,7 +119,7 @@ spec:
 }
 
 #[test]
-fn decoding_leaves_out_what_upstream_leaves_out() {
+fn decoding_omits_empty_fields_like_upstream() {
     let strategy = registry::by_resource("", "v1", "pods").unwrap();
     let decoded = strategy.decode(json!({
         "metadata": { "name": "x", "labels": {}, "creationTimestamp": null, "annotations": null, "namespace": "" },
@@ -138,15 +138,15 @@ fn decoding_leaves_out_what_upstream_leaves_out() {
 }
 
 #[test]
-fn pods_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_pods_get_upstream_errors() {
+    assert_rejected(
         "{apiVersion: v1, kind: Pod, metadata: {name: Web, namespace: default}, spec: {}}",
         &[
             "metadata.name: Invalid value: \"Web\": a lowercase RFC 1123 subdomain must consist of",
             "spec.containers: Required value",
         ],
     );
-    refused(
+    assert_rejected(
         "
 apiVersion: v1
 kind: Pod
@@ -200,8 +200,8 @@ spec:
 }
 
 #[test]
-fn rights_and_limits_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_security_contexts_and_limits_get_upstream_errors() {
+    assert_rejected(
         "
 apiVersion: v1
 kind: Pod
@@ -252,8 +252,8 @@ spec:
 }
 
 #[test]
-fn files_of_volumes_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_volume_files_get_upstream_errors() {
+    assert_rejected(
         "
 apiVersion: v1
 kind: Pod
@@ -289,7 +289,7 @@ spec:
 }
 
 #[test]
-fn a_pod_with_limits_as_a_whole_asks_for_what_its_containers_do() {
+fn pod_level_requests_default_to_container_totals() {
     let pod = create(&yaml(
         "
 apiVersion: v1
@@ -310,14 +310,14 @@ spec:
 }
 
 #[test]
-fn a_pod_changes_only_where_it_may() {
+fn pod_updates_change_only_mutable_fields() {
     let old = create(&yaml(POD)).unwrap();
     let mut new = old.clone();
     new["spec"]["containers"][0]["image"] = "nginx:2".into();
     new["spec"]["tolerations"] = json!([{ "key": "a", "operator": "Exists" }]);
     new["status"] = json!({ "phase": "Failed" });
     let changed = update(&new, &old, None).unwrap();
-    assert_eq!(changed["status"], old["status"], "the main resource changes no status");
+    assert_eq!(changed["status"], old["status"], "an update of the main resource keeps the status");
     assert_eq!(changed["metadata"]["generation"], 2);
 
     let mut new = changed.clone();
@@ -336,20 +336,20 @@ fn a_pod_changes_only_where_it_may() {
     status["status"] = json!({ "phase": "Running" });
     status["spec"]["hostname"] = "h".into();
     let running = update(&status, &changed, Some(Subresource::Status)).unwrap();
-    assert_eq!(running["spec"], changed["spec"], "/status changes no spec");
+    assert_eq!(running["spec"], changed["spec"], "a status update keeps the spec");
     assert_eq!(running["status"], json!({ "phase": "Running", "qosClass": "Guaranteed" }));
     assert_eq!(running["metadata"]["generation"], 2);
 
     let mut renamed = changed.clone();
     renamed["metadata"]["uid"] = "other".into();
-    let mut had = changed.clone();
-    had["metadata"]["uid"] = "one".into();
-    let causes = update(&renamed, &had, None).unwrap_err();
+    let mut with_uid = changed.clone();
+    with_uid["metadata"]["uid"] = "one".into();
+    let causes = update(&renamed, &with_uid, None).unwrap_err();
     assert_eq!(causes[0].field, "metadata.uid");
 }
 
 #[test]
-fn pods_are_graceful_only_on_a_node() {
+fn grace_period_applies_only_to_active_scheduled_pods() {
     let strategy = registry::by_resource("", "v1", "pods").unwrap();
     let mut pod = create(&yaml(POD)).unwrap();
     assert_eq!(strategy.deletion_grace(&pod), DeletionGrace::Immediate);
@@ -370,24 +370,24 @@ fn pods_are_graceful_only_on_a_node() {
 }
 
 #[test]
-fn variables_come_from_files_of_empty_dirs_alone() {
-    let wrong = |volume: &str, path: &str, key: &str| -> Vec<String> {
+fn file_key_ref_requires_empty_dir() {
+    let invalid_fields = |volume: &str, path: &str, key: &str| -> Vec<String> {
         let mut pod = yaml(POD);
         let file = json!({"volumeName": volume, "path": path, "key": key});
         pod["spec"]["containers"][0]["env"] = json!([{"name": "A", "valueFrom": {"fileKeyRef": file}}]);
         let causes = create(&pod).err().unwrap_or_default();
         causes.iter().map(|cause| cause.field.replace("spec.containers[0].env[0].valueFrom.fileKeyRef.", "")).collect()
     };
-    assert_eq!(wrong("empty", "a/env", "A"), [""; 0]);
-    assert_eq!(wrong("config", "../env", "A=B"), ["key", "volumeName", "path"]);
-    assert_eq!(wrong("absent", "env", "A"), ["volumeName"]);
+    assert_eq!(invalid_fields("empty", "a/env", "A"), [""; 0]);
+    assert_eq!(invalid_fields("config", "../env", "A=B"), ["key", "volumeName", "path"]);
+    assert_eq!(invalid_fields("absent", "env", "A"), ["volumeName"]);
 }
 
 #[test]
-fn ephemeral_containers_come_later_and_stay() {
-    let look = json!([{"name": "look", "image": "busybox", "targetContainerName": "c"}]);
+fn ephemeral_containers_can_only_be_added_after_create() {
+    let debugger = json!([{"name": "look", "image": "busybox", "targetContainerName": "c"}]);
     let mut early = yaml(POD);
-    early["spec"]["ephemeralContainers"] = look.clone();
+    early["spec"]["ephemeralContainers"] = debugger.clone();
     assert_eq!(create(&early).unwrap_err()[0].field, "spec.ephemeralContainers");
     let old = create(&yaml(POD)).unwrap();
     let with = |list: serde_json::Value| {
@@ -395,17 +395,17 @@ fn ephemeral_containers_come_later_and_stay() {
         pod["spec"]["ephemeralContainers"] = list;
         pod
     };
-    let part = Some(Subresource::EphemeralContainers);
-    let looked = update(&with(look), &old, part).unwrap();
+    let subresource = Some(Subresource::EphemeralContainers);
+    let with_debugger = update(&with(debugger), &old, subresource).unwrap();
     assert_eq!(
-        (&looked["metadata"]["generation"], &looked["spec"]["containers"]),
+        (&with_debugger["metadata"]["generation"], &with_debugger["spec"]["containers"]),
         (&json!(2), &old["spec"]["containers"])
     );
     for (list, field) in [
         (json!([]), "spec.ephemeralContainers"),
         (json!([{"name": "look", "image": "other", "targetContainerName": "c"}]), "spec.ephemeralContainers"),
     ] {
-        assert_eq!(update(&with(list), &looked, part).unwrap_err()[0].field, field);
+        assert_eq!(update(&with(list), &with_debugger, subresource).unwrap_err()[0].field, field);
     }
     for (list, field) in [
         (json!([{"name": "c", "image": "a"}]), "spec.ephemeralContainers[0].name"),
@@ -415,12 +415,12 @@ fn ephemeral_containers_come_later_and_stay() {
             "spec.ephemeralContainers[0].targetContainerName",
         ),
     ] {
-        assert_eq!(update(&with(list), &old, part).unwrap_err()[0].field, field);
+        assert_eq!(update(&with(list), &old, subresource).unwrap_err()[0].field, field);
     }
 }
 
 #[test]
-fn a_resize_changes_what_containers_ask_for_and_nothing_else() {
+fn resize_changes_only_resources() {
     let mut pod = yaml(POD);
     pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}, "limits": {"cpu": "1"}});
     let old = create(&pod).unwrap();
@@ -430,14 +430,14 @@ fn a_resize_changes_what_containers_ask_for_and_nothing_else() {
         new["spec"]["containers"][0]["image"] = "other".into();
         update(&new, &old, Some(Subresource::Resize))
     };
-    let more = resized(json!({"requests": {"cpu": "200m"}, "limits": {"cpu": "1"}})).unwrap();
-    let container = &more["spec"]["containers"][0];
+    let grown = resized(json!({"requests": {"cpu": "200m"}, "limits": {"cpu": "1"}})).unwrap();
+    let container = &grown["spec"]["containers"][0];
     assert_eq!(
-        (&container["resources"]["requests"]["cpu"], &more["metadata"]["generation"]),
+        (&container["resources"]["requests"]["cpu"], &grown["metadata"]["generation"]),
         (&json!("200m"), &json!(2))
     );
     assert_eq!(container["image"], old["spec"]["containers"][0]["image"]);
-    let refused = |resources| {
+    let errors = |resources| {
         resized(resources)
             .unwrap_err()
             .iter()
@@ -445,8 +445,8 @@ fn a_resize_changes_what_containers_ask_for_and_nothing_else() {
             .collect::<Vec<_>>()
             .join("\n")
     };
-    assert!(refused(json!({})).contains("Pod QOS Class may not change as a result of resizing"));
-    let without = refused(json!({"requests": {"cpu": "100m"}}));
+    assert!(errors(json!({})).contains("Pod QOS Class may not change as a result of resizing"));
+    let without = errors(json!({"requests": {"cpu": "100m"}}));
     assert!(
         without.contains("spec.containers[0].resources.limits: Forbidden: resource limits cannot be removed"),
         "{without}"

@@ -1,13 +1,13 @@
-//! Quotas and limits.
+//! ResourceQuota, LimitRange and RuntimeClass strategy tests.
 
-use super::{create, refused, update, yaml};
+use super::{assert_rejected, create, update, yaml};
 use crate::kind::Subresource;
 use crate::value::{At, set};
 use serde_json::json;
 
 #[test]
-fn quotas_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_quotas_get_upstream_errors() {
+    assert_rejected(
         "
 apiVersion: v1
 kind: ResourceQuota
@@ -34,7 +34,7 @@ spec:
 }
 
 #[test]
-fn a_quota_keeps_its_scopes_and_gets_its_status_from_elsewhere() {
+fn quota_scopes_are_immutable_and_status_is_separate() {
     let quota = create(&yaml(
         "{apiVersion: v1, kind: ResourceQuota, metadata: {name: q, namespace: d}, spec: {hard: {pods: 5}, scopes: [BestEffort]}, status: {used: {pods: 3}}}",
     ))
@@ -45,17 +45,17 @@ fn a_quota_keeps_its_scopes_and_gets_its_status_from_elsewhere() {
     set(&mut status, "spec.hard.pods", "9");
     let counted = update(&status, &quota, Some(Subresource::Status)).unwrap();
     assert_eq!((counted.text("status.used.pods"), counted.text("spec.hard.pods")), ("1", "5"));
-    let mut chosen = counted.clone();
+    let mut rescoped = counted.clone();
     let classes = json!([{ "scopeName": "PriorityClass", "operator": "Exists" }]);
-    set(&mut chosen, "spec.scopeSelector.matchExpressions", classes);
-    assert_eq!(update(&chosen, &counted, None).unwrap()["status"], json!({}));
+    set(&mut rescoped, "spec.scopeSelector.matchExpressions", classes);
+    assert_eq!(update(&rescoped, &counted, None).unwrap()["status"], json!({}));
     set(&mut status, "spec.scopes", json!(["NotTerminating"]));
     let causes = update(&status, &counted, None).unwrap_err();
     assert_eq!(causes[0].message, "Invalid value: [\"NotTerminating\"]: field is immutable");
 }
 
 #[test]
-fn a_limit_range_fills_in_what_follows_from_the_rest() {
+fn limit_range_defaults_and_validation() {
     let limits = create(&yaml(
         "{apiVersion: v1, kind: LimitRange, metadata: {name: l, namespace: d}, spec: {limits: [{type: Container, max: {cpu: 2}, min: {cpu: 100m, memory: 1Mi}, default: {memory: 1Gi}}]}}",
     ))
@@ -63,7 +63,7 @@ fn a_limit_range_fills_in_what_follows_from_the_rest() {
     let limit = &limits.list("spec.limits")[0];
     assert_eq!(limit["default"], json!({ "cpu": "2", "memory": "1Gi" }));
     assert_eq!(limit["defaultRequest"], json!({ "cpu": "2", "memory": "1Gi" }));
-    refused(
+    assert_rejected(
         "
 apiVersion: v1
 kind: LimitRange
@@ -92,17 +92,17 @@ spec:
 }
 
 #[test]
-fn runtime_classes_keep_their_handler() {
+fn runtime_class_handler_is_immutable() {
     let class = create(&yaml(
         "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: r}, handler: runc, scheduling: {nodeSelector: {beta.kubernetes.io/os: linux}}}",
     ))
     .unwrap();
-    let told = super::strategy(&class).warnings(&class);
-    assert_eq!(told, ["scheduling.nodeSelector: deprecated since v1.14; use \"kubernetes.io/os\" instead"]);
+    let warnings = super::strategy(&class).warnings(&class);
+    assert_eq!(warnings, ["scheduling.nodeSelector: deprecated since v1.14; use \"kubernetes.io/os\" instead"]);
     let mut other = class.clone();
     other["handler"] = "kata".into();
     assert_eq!(update(&other, &class, None).unwrap_err()[0].message, "Invalid value: \"kata\": field is immutable");
-    refused(
+    assert_rejected(
         "
 apiVersion: node.k8s.io/v1
 kind: RuntimeClass

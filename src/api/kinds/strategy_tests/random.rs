@@ -1,9 +1,10 @@
-//! Whatever stands in a manifest: causes, never a panic, and what was accepted stays as it is.
+//! Property tests: arbitrary manifests yield validation errors, never a panic, and accepted objects are stable under
+//! decoding and no-op updates.
 
 use super::{NOW, pods::POD, services::SERVICE, workloads::DEPLOYMENT, yaml};
-use crate::kind::{Moment, Strategy};
+use crate::kind::{RequestTime, Strategy};
 use crate::value::At;
-use crate::{managed_fields, metadata, patch, registry};
+use crate::{managed_fields, meta_validation, patch, registry};
 use proptest::prelude::*;
 use proptest::strategy::Strategy as _;
 use serde_json::{Value, json};
@@ -24,7 +25,7 @@ fn manifests() -> Vec<Value> {
     ]
 }
 
-fn anything() -> impl proptest::strategy::Strategy<Value = Value> {
+fn any_value() -> impl proptest::strategy::Strategy<Value = Value> {
     prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -42,40 +43,44 @@ fn anything() -> impl proptest::strategy::Strategy<Value = Value> {
     ]
 }
 
-/// Replaces one place of a value, counted through its parts.
-fn replace(value: &mut Value, place: &mut usize, new: &Value) {
-    if *place == 0 {
-        *place = usize::MAX;
+/// Replaces the node at `position`, counting in depth-first order.
+fn replace(value: &mut Value, position: &mut usize, new: &Value) {
+    if *position == 0 {
+        *position = usize::MAX;
         *value = new.clone();
         return;
     }
-    *place -= 1;
+    *position -= 1;
     match value {
-        Value::Object(map) => map.values_mut().for_each(|value| replace_once(value, place, new)),
-        Value::Array(items) => items.iter_mut().for_each(|value| replace_once(value, place, new)),
+        Value::Object(map) => map.values_mut().for_each(|value| replace_once(value, position, new)),
+        Value::Array(items) => items.iter_mut().for_each(|value| replace_once(value, position, new)),
         _ => {}
     }
 }
 
-fn replace_once(value: &mut Value, place: &mut usize, new: &Value) {
-    if *place != usize::MAX {
-        replace(value, place, new);
+fn replace_once(value: &mut Value, position: &mut usize, new: &Value) {
+    if *position != usize::MAX {
+        replace(value, position, new);
     }
 }
 
-fn walk(strategy: &dyn Strategy, manifest: &Value) -> Result<(), TestCaseError> {
+fn check_strategy(strategy: &dyn Strategy, manifest: &Value) -> Result<(), TestCaseError> {
     let Ok(decoded) = strategy.decode(manifest.clone()) else {
         return Ok(());
     };
     let mut object = decoded.object;
     strategy.default(&mut object);
-    strategy.prepare_create(&mut object, &Moment { now: NOW.to_owned() });
-    let _ = metadata::validate(&object, strategy.info());
+    strategy.prepare_create(&mut object, &RequestTime { now: NOW.to_owned() });
+    let _ = meta_validation::validate(&object, strategy.info());
     for cause in strategy.validate(&object) {
-        prop_assert!(cause.reason != "FieldValueTypeInvalid", "the type refuses what the shape accepts: {:?}", cause);
+        prop_assert!(
+            cause.reason != "FieldValueTypeInvalid",
+            "the typed decoder rejects what the shape accepts: {:?}",
+            cause
+        );
     }
     let again = strategy.decode(object.clone()).unwrap();
-    prop_assert_eq!(&again.object, &object, "what was decoded and defaulted stays");
+    prop_assert_eq!(&again.object, &object, "decoding a defaulted object must not change it");
     prop_assert!(again.unknown.is_empty());
     prop_assert_eq!(strategy.cells(&object, NOW).len(), strategy.columns().len());
     let _ = (strategy.fields(&object), strategy.index(&object), strategy.deletion_grace(&object));
@@ -83,7 +88,7 @@ fn walk(strategy: &dyn Strategy, manifest: &Value) -> Result<(), TestCaseError> 
     let mut new = object.clone();
     strategy.prepare_update(&mut new, &object, None);
     managed_fields::update(strategy, &mut new, Some(&object), "n", "", NOW);
-    prop_assert_eq!(&new, &object, "an update that changes nothing changes nothing");
+    prop_assert_eq!(&new, &object, "a no-op update must not change the object");
     let causes = strategy.validate_update(&new, &object, None);
     prop_assert!(causes.is_empty(), "{causes:?}");
     Ok(())
@@ -91,31 +96,31 @@ fn walk(strategy: &dyn Strategy, manifest: &Value) -> Result<(), TestCaseError> 
 
 proptest! {
     #[test]
-    fn manifests_with_a_wrong_place(which in 0..7_usize, mut place in 1..60_usize, new in anything()) {
+    fn manifests_with_one_random_value(which in 0..7_usize, mut position in 1..60_usize, new in any_value()) {
         let mut manifest = manifests().swap_remove(which);
         let api = manifest.text("apiVersion").to_owned();
         let (group, version) = api.split_once('/').unwrap_or(("", &api));
         let strategy = &**registry::by_kind(group, version, manifest.text("kind")).unwrap();
-        replace(&mut manifest, &mut place, &new);
-        walk(strategy, &manifest)?;
+        replace(&mut manifest, &mut position, &new);
+        check_strategy(strategy, &manifest)?;
     }
 
     #[test]
-    fn patches_with_a_wrong_place(which in 0..7_usize, mut place in 0..60_usize, new in anything()) {
+    fn patches_with_one_random_value(which in 0..7_usize, mut position in 0..60_usize, new in any_value()) {
         let object = manifests().swap_remove(which);
         let api = object.text("apiVersion").to_owned();
         let (group, version) = api.split_once('/').unwrap_or(("", &api));
         let strategy = &**registry::by_kind(group, version, object.text("kind")).unwrap();
         let mut change = object.clone();
-        replace(&mut change, &mut place, &new);
+        replace(&mut change, &mut position, &new);
         let shape = registry::shape(strategy.info());
         let _ = patch::json(&object, &change);
         let _ = patch::merge(&object, &change);
         if let Ok(patched) = patch::strategic(registry::definitions(), shape, &object, &change) {
-            walk(strategy, &patched)?;
+            check_strategy(strategy, &patched)?;
         }
-        let applier = managed_fields::Applier { manager: "m", subresource: "", force: true, now: NOW };
-        let _ = managed_fields::check(strategy, &change);
-        let _ = managed_fields::apply(strategy, Some(&object), &change, &applier);
+        let options = managed_fields::ApplyOptions { manager: "m", subresource: "", force: true, now: NOW };
+        let _ = managed_fields::validate_config(strategy, &change);
+        let _ = managed_fields::apply(strategy, Some(&object), &change, &options);
     }
 }

@@ -1,6 +1,6 @@
-//! Services.
+//! Service strategy tests.
 
-use super::{create, refused, update, yaml};
+use super::{assert_rejected, create, update, yaml};
 use crate::kind::Subresource;
 use crate::value::{At, set};
 use serde_json::json;
@@ -13,7 +13,7 @@ spec: {type: NodePort, selector: {app: web}, ports: [{port: 8080, nodePort: 3000
 ";
 
 #[test]
-fn a_service_gets_upstreams_defaults_and_keeps_what_was_allocated() {
+fn service_gets_upstream_defaults_and_keeps_allocations() {
     let service = create(&yaml(SERVICE)).unwrap();
     assert_eq!(
         service["spec"],
@@ -33,23 +33,23 @@ fn a_service_gets_upstreams_defaults_and_keeps_what_was_allocated() {
     assert_eq!(kept["spec"]["ports"][0]["nodePort"], 30001);
     new["spec"]["type"] = "ClusterIP".into();
     new["spec"]["ports"][0]["nodePort"] = 30001.into();
-    let inner = update(&new, &old, None).unwrap();
-    assert!(!inner["spec"]["ports"][0].has("nodePort"));
+    let cluster_ip = update(&new, &old, None).unwrap();
+    assert!(!cluster_ip["spec"]["ports"][0].has("nodePort"));
     new["spec"]["clusterIP"] = "10.96.0.8".into();
     let causes = update(&new, &old, None).unwrap_err();
     assert_eq!(causes[0].message, "Invalid value: [\"10.96.0.8\"]: may not change once set");
 }
 
 #[test]
-fn services_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_services_get_upstream_errors() {
+    assert_rejected(
         "{apiVersion: v1, kind: Service, metadata: {name: -x, namespace: default}, spec: {}}",
         &[
             "metadata.name: Invalid value: \"-x\": a lowercase RFC 1123 label must consist of",
             "spec.ports: Required value",
         ],
     );
-    refused(
+    assert_rejected(
         "
 apiVersion: v1
 kind: Service
@@ -74,7 +74,7 @@ spec:
             "{{apiVersion: v1, kind: Service, metadata: {{name: x, namespace: default}}, spec: {{ports: [{{port: 80}}], {spec}}}}}"
         )
     };
-    refused(
+    assert_rejected(
         &with("ipFamilies: [IPv4, IPv4, x], ipFamilyPolicy: Foo"),
         &[
             "spec.ipFamilies[1]: Duplicate value: \"IPv4\"",
@@ -82,7 +82,7 @@ spec:
             "spec.ipFamilyPolicy: Unsupported value: \"Foo\": supported values: \"PreferDualStack\", \"RequireDualStack\", \"SingleStack\"",
         ],
     );
-    for (spec, why) in [
+    for (spec, expected) in [
         (
             "ipFamilies: [IPv6], clusterIP: 10.96.0.7",
             "spec.clusterIPs[0]: Invalid value: \"10.96.0.7\": expected an IPv6 value as indicated by `ipFamilies[0]`",
@@ -92,9 +92,9 @@ spec:
             "spec.clusterIPs: Invalid value: [\"10.96.0.7\",\"10.96.0.8\"]: may specify no more than one IP for each IP family",
         ),
     ] {
-        refused(&with(spec), &[why]);
+        assert_rejected(&with(spec), &[expected]);
     }
-    refused(
+    assert_rejected(
         "
 apiVersion: v1
 kind: Service
@@ -117,7 +117,7 @@ spec:
     );
 }
 
-/// Go's clients send `null` for a time that nobody has set.
+/// Go clients send `null` for an unset time.
 #[test]
 fn conditions_without_a_time_are_kept() {
     let old = create(&yaml(SERVICE)).unwrap();

@@ -1,6 +1,6 @@
-//! Deployments, replica sets, replication controllers.
+//! Deployment, ReplicaSet and ReplicationController strategy tests.
 
-use super::{create, refused, update, yaml};
+use super::{assert_rejected, create, update, yaml};
 use crate::value::At;
 use serde_json::json;
 
@@ -16,7 +16,7 @@ spec:
 ";
 
 #[test]
-fn a_deployment_gets_upstreams_defaults_and_rules() {
+fn deployment_defaults_generation_and_immutable_selector() {
     let deployment = create(&yaml(DEPLOYMENT)).unwrap();
     let mut spec = deployment["spec"].clone();
     spec.as_object_mut().unwrap().remove("template");
@@ -28,7 +28,10 @@ fn a_deployment_gets_upstreams_defaults_and_rules() {
             "strategy": { "type": "RollingUpdate", "rollingUpdate": { "maxSurge": "25%", "maxUnavailable": "25%" } },
         })
     );
-    assert!(deployment.at("spec.template.spec.enableServiceLinks").is_null(), "templates do not get it");
+    assert!(
+        deployment.at("spec.template.spec.enableServiceLinks").is_null(),
+        "only pods get this default, not templates"
+    );
 
     let mut scaled = deployment.clone();
     scaled["spec"]["replicas"] = 0.into();
@@ -43,8 +46,8 @@ fn a_deployment_gets_upstreams_defaults_and_rules() {
 }
 
 #[test]
-fn workloads_are_refused_in_upstreams_words() {
-    refused(
+fn invalid_workloads_get_upstream_errors() {
+    assert_rejected(
         "
 apiVersion: apps/v1
 kind: Deployment
@@ -64,7 +67,7 @@ spec:
             "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0",
         ],
     );
-    refused(
+    assert_rejected(
         "
 apiVersion: apps/v1
 kind: ReplicaSet
@@ -77,14 +80,14 @@ spec:
             "spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`",
         ],
     );
-    refused(
+    assert_rejected(
         "{apiVersion: v1, kind: ReplicationController, metadata: {name: x, namespace: default}, spec: {replicas: 2}}",
         &["spec.selector: Required value", "spec.template: Required value"],
     );
 }
 
 #[test]
-fn a_replication_controller_selects_by_its_template() {
+fn replication_controller_selector_defaults_to_template_labels() {
     let controller = create(&yaml(
         "
 apiVersion: v1

@@ -3,14 +3,14 @@
 mod sources;
 mod spec;
 
-pub(crate) use sources::{default_source, no_parent, sources};
+pub(crate) use sources::{default_source, validate_no_backsteps, validate_source};
 pub(crate) use spec::validate_inline;
 
 use crate::cause::immutable;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::amounts;
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
-use crate::kinds::labels::deprecated;
+use crate::kinds::labels::deprecation_warning;
+use crate::kinds::resource_list;
 use crate::meta;
 use crate::quantity::Quantity;
 use crate::status::Cause;
@@ -19,24 +19,22 @@ use crate::volumes::SCRUBBED_BY;
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
-/// Persistent volumes.
 pub struct PersistentVolume;
 
-/// The finalizer that keeps a volume while a claim is bound to it.
-pub const PROTECTION: &str = "kubernetes.io/pv-protection";
+/// Finalizer that keeps a volume from being removed while a claim is bound to it.
+pub const PROTECTION_FINALIZER: &str = "kubernetes.io/pv-protection";
 
-/// The built-in provisioner: directories under a node's own data directory. Both the `provisioner` of its storage classes
-/// and the driver of its volumes, whose handle is the directory's name.
+/// The built-in provisioner, which creates directories under a node's data directory. Used both as the `provisioner` of
+/// its storage classes and as the CSI driver of its volumes, whose handle is the directory name.
 pub const LOCAL_PATH: &str = "local-path.raftsman.io";
-/// The attribute of such a volume that names its node.
+/// The volume attribute that names a local-path volume's node.
 pub const LOCAL_PATH_NODE: &str = "node";
 
 /// Access modes and their short forms.
-const MODES: &[(&str, &str)] =
+const ACCESS_MODES: &[(&str, &str)] =
     &[("ReadWriteOnce", "RWO"), ("ReadOnlyMany", "ROX"), ("ReadWriteMany", "RWX"), ("ReadWriteOncePod", "RWOP")];
 
-/// Fields of the spec that are no volume source.
-const NOT_SOURCES: &[&str] = &[
+const NON_SOURCE_FIELDS: &[&str] = &[
     "accessModes",
     "capacity",
     "claimRef",
@@ -48,13 +46,13 @@ const NOT_SOURCES: &[&str] = &[
     "volumeMode",
 ];
 
-const OLD_ANNOTATIONS: &[(&str, &str)] = &[
+const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
     ("volume.beta.kubernetes.io/storage-class", "deprecated since v1.8; use \"storageClassName\" attribute instead"),
     ("volume.beta.kubernetes.io/mount-options", "deprecated since v1.31; use \"mountOptions\" attribute instead"),
 ];
 
-/// Sources that Kubernetes itself knows by name alone.
-const GONE: &[(&str, &str)] = &[
+/// Volume sources that remain in the API but that Kubernetes no longer implements.
+const REMOVED_SOURCES: &[(&str, &str)] = &[
     ("cephfs", "deprecated in v1.28, non-functional in v1.31+"),
     ("photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     ("scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
@@ -63,43 +61,43 @@ const GONE: &[(&str, &str)] = &[
     ("rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
 
-/// At least one, all known, `ReadWriteOncePod` alone.
-pub(crate) fn access_modes(modes: Option<&[String]>, path: &str) -> Vec<Cause> {
+/// Requires at least one access mode, all supported. `ReadWriteOncePod` must be the only one.
+pub(crate) fn check_access_modes(modes: Option<&[String]>, path: &str) -> Vec<Cause> {
     let modes = modes.unwrap_or_default();
     if modes.is_empty() {
         return vec![Cause::required(path, "at least 1 access mode is required")];
     }
-    let known: Vec<&str> = MODES.iter().map(|(long, _)| *long).collect();
-    let unknown = modes.iter().filter(|mode| !known.contains(&mode.as_str()));
-    let mut causes: Vec<Cause> = unknown.map(|mode| Cause::not_supported(path, mode, &known)).collect();
+    let supported: Vec<&str> = ACCESS_MODES.iter().map(|(long, _)| *long).collect();
+    let unknown = modes.iter().filter(|mode| !supported.contains(&mode.as_str()));
+    let mut causes: Vec<Cause> = unknown.map(|mode| Cause::not_supported(path, mode, &supported)).collect();
     if modes.len() > 1 && modes.iter().any(|mode| mode == "ReadWriteOncePod") {
         causes.push(Cause::forbidden(path, "may not use ReadWriteOncePod with other access modes"));
     }
     causes
 }
 
-/// An amount above zero.
-pub(crate) fn positive(amount: &str, path: &str) -> Vec<Cause> {
-    let fine = amount.parse::<Quantity>().is_ok_and(|amount| !amount.is_negative() && !amount.is_zero());
-    if fine { Vec::new() } else { vec![Cause::invalid(path, amount, "must be greater than zero")] }
+/// Checks that a quantity is greater than zero.
+pub(crate) fn validate_positive(amount: &str, path: &str) -> Vec<Cause> {
+    let is_positive = amount.parse::<Quantity>().is_ok_and(|amount| !amount.is_negative() && !amount.is_zero());
+    if is_positive { Vec::new() } else { vec![Cause::invalid(path, amount, "must be greater than zero")] }
 }
 
-/// `Filesystem` or `Block`, if it is there.
-pub(crate) fn mode(mode: &Option<String>, path: &str) -> Vec<Cause> {
+/// Validates an optional `volumeMode`.
+pub(crate) fn validate_volume_mode(mode: &Option<String>, path: &str) -> Vec<Cause> {
     match mode.as_deref() {
         None | Some("Filesystem" | "Block") => Vec::new(),
         Some(other) => vec![Cause::not_supported(path, other, &["Block", "Filesystem"])],
     }
 }
 
-/// `RWO,ROX`.
+/// Formats access modes in their short form, such as `RWO,ROX`.
 pub(crate) fn short_modes(modes: &[Value]) -> String {
     let has = |long: &str| modes.iter().any(|mode| mode == long);
-    let short: Vec<&str> = MODES.iter().filter(|(long, _)| has(long)).map(|(_, short)| *short).collect();
+    let short: Vec<&str> = ACCESS_MODES.iter().filter(|(long, _)| has(long)).map(|(_, short)| *short).collect();
     short.join(",")
 }
 
-/// Upstream's `<unset>`.
+/// Returns `text`, or `<unset>` if it is empty.
 pub(crate) fn or_unset(text: &str) -> Value {
     if text.is_empty() { "<unset>".into() } else { text.into() }
 }
@@ -151,7 +149,7 @@ impl Kind for PersistentVolume {
     fn default(object: &mut Value) {
         set_default(object, "spec.persistentVolumeReclaimPolicy", "Retain");
         set_default(object, "spec.volumeMode", "Filesystem");
-        amounts::round(object, "spec.capacity");
+        resource_list::round_up_to_millis(object, "spec.capacity");
         if let Some(spec) = object.get_mut("spec") {
             default_source(spec);
         }
@@ -161,8 +159,8 @@ impl Kind for PersistentVolume {
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "phase": "Pending" }));
         let mut finalizers = object.list("metadata.finalizers").to_vec();
-        if !finalizers.iter().any(|name| name == PROTECTION) {
-            finalizers.push(PROTECTION.into());
+        if !finalizers.iter().any(|name| name == PROTECTION_FINALIZER) {
+            finalizers.push(PROTECTION_FINALIZER.into());
             set(object, "metadata.finalizers", finalizers);
         }
     }
@@ -175,24 +173,24 @@ impl Kind for PersistentVolume {
     fn validate_update(
         new: &core::PersistentVolume,
         old: &core::PersistentVolume,
-        part: Option<Subresource>,
+        subresource: Option<Subresource>,
     ) -> Vec<Cause> {
-        let (Some(new), Some(old), None) = (&new.spec, &old.spec, part) else {
+        let (Some(new), Some(old), None) = (&new.spec, &old.spec, subresource) else {
             return Vec::new();
         };
         let source = |spec: &core::PersistentVolumeSpec| {
             let mut spec = serde_json::to_value(spec).unwrap_or_default();
             if let Some(map) = spec.as_object_mut() {
-                map.retain(|field, _| !NOT_SOURCES.contains(&field.as_str()));
+                map.retain(|field, _| !NON_SOURCE_FIELDS.contains(&field.as_str()));
             }
             spec
         };
-        let (mut is, was) = (source(new), source(old));
-        if !was.has("csi.controllerExpandSecretRef") {
-            remove(&mut is, "csi.controllerExpandSecretRef");
+        let (mut new_source, old_source) = (source(new), source(old));
+        if !old_source.has("csi.controllerExpandSecretRef") {
+            remove(&mut new_source, "csi.controllerExpandSecretRef");
         }
         let mut causes = Vec::new();
-        if is != was {
+        if new_source != old_source {
             let detail = "spec.persistentvolumesource is immutable after creation";
             causes.push(Cause::forbidden("spec.persistentvolumesource", detail));
         }
@@ -209,28 +207,28 @@ impl Kind for PersistentVolume {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let mut out = Vec::new();
-        for (key, why) in OLD_ANNOTATIONS {
+        let mut warnings = Vec::new();
+        for (key, warning) in DEPRECATED_ANNOTATIONS {
             if meta::annotation(object, key).is_some() {
-                out.push(format!("metadata.annotations[{key}]: {why}"));
+                warnings.push(format!("metadata.annotations[{key}]: {warning}"));
             }
         }
         if object.text("spec.persistentVolumeReclaimPolicy") == "Recycle" {
-            out.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".to_owned());
+            warnings.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".to_owned());
         }
         for (index, term) in object.list("spec.nodeAffinity.required.nodeSelectorTerms").iter().enumerate() {
             for (at, expression) in term.list("matchExpressions").iter().enumerate() {
                 let key = expression.text("key");
-                if let Some(why) = deprecated(key) {
+                if let Some(warning) = deprecation_warning(key) {
                     let path =
                         format!("spec.nodeAffinity.required.nodeSelectorTerms[{index}].matchExpressions[{at}].key");
-                    out.push(format!("{path}: {key} is {why}"));
+                    warnings.push(format!("{path}: {key} is {warning}"));
                 }
             }
         }
-        let gone = GONE.iter().filter(|(source, _)| object.has(&format!("spec.{source}")));
-        out.extend(gone.map(|(source, why)| format!("spec.{source}: {why}")));
-        out
+        let removed = REMOVED_SOURCES.iter().filter(|(source, _)| object.has(&format!("spec.{source}")));
+        warnings.extend(removed.map(|(source, warning)| format!("spec.{source}: {warning}")));
+        warnings
     }
 
     fn index(object: &Value) -> Vec<(&'static str, String)> {

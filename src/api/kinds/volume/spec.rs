@@ -1,6 +1,6 @@
-//! What is wrong with the spec of a persistent volume, or with one that stands within something else.
+//! Validation of a PersistentVolume spec, standalone or inline.
 
-use super::{access_modes, mode, positive, sources};
+use super::{check_access_modes, validate_positive, validate_source, validate_volume_mode};
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kinds::pod::node_selector;
@@ -8,12 +8,12 @@ use crate::status::Cause;
 use k8s_openapi::api::core::v1::PersistentVolumeSpec;
 use serde_json::json;
 
-const POLICIES: &[&str] = &["Delete", "Recycle", "Retain"];
-const PORTAL_MOST: usize = 64;
+const RECLAIM_POLICIES: &[&str] = &["Delete", "Recycle", "Retain"];
+const MAX_NAME_AND_PORTAL_LEN: usize = 64;
 
-/// The spec of the volume `name`.
+/// Validates the spec of the PersistentVolume `name`.
 pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Cause> {
-    let mut causes = modes(spec, path);
+    let mut causes = validate_access_modes(spec, path);
     let (capacity, at) = (spec.capacity.clone().unwrap_or_default(), format!("{path}.capacity"));
     if capacity.is_empty() {
         causes.push(Cause::required(&at, ""));
@@ -22,12 +22,12 @@ pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Caus
         causes.push(Cause::unsupported(&at, json!(capacity), &["storage"]));
     }
     for (resource, amount) in &capacity {
-        causes.extend(positive(&amount.0, &format!("{at}[{resource}]")));
+        causes.extend(validate_positive(&amount.0, &format!("{at}[{resource}]")));
     }
     let policy = spec.persistent_volume_reclaim_policy.as_deref().unwrap_or("");
     let at = format!("{path}.persistentVolumeReclaimPolicy");
-    if !policy.is_empty() && !POLICIES.contains(&policy) {
-        causes.push(Cause::not_supported(&at, policy, POLICIES));
+    if !policy.is_empty() && !RECLAIM_POLICIES.contains(&policy) {
+        causes.push(Cause::not_supported(&at, policy, RECLAIM_POLICIES));
     }
     let affinity = format!("{path}.nodeAffinity");
     match spec.node_affinity.as_ref().map(|affinity| &affinity.required) {
@@ -40,22 +40,22 @@ pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Caus
         }
         None => {}
     }
-    causes.extend(sources(&json!(spec), path, true));
+    causes.extend(validate_source(&json!(spec), path, true));
     if let Some(iscsi) = spec.iscsi.as_ref().filter(|iscsi| iscsi.initiator_name.is_some())
-        && name.len() + 1 + iscsi.target_portal.len() > PORTAL_MOST
+        && name.len() + 1 + iscsi.target_portal.len() > MAX_NAME_AND_PORTAL_LEN
     {
         let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
         causes.push(Cause::invalid(format!("{path}.iscsi.targetportal"), iscsi.target_portal.as_str(), detail));
     }
-    let whole = spec.host_path.as_ref().is_some_and(|host| host.path.starts_with('/') && is_root(&host.path));
-    if whole && policy == "Recycle" {
+    let mounts_root = spec.host_path.as_ref().is_some_and(|host| host.path.starts_with('/') && is_root(&host.path));
+    if mounts_root && policy == "Recycle" {
         causes.push(Cause::forbidden(at, "may not be 'recycle' for a hostPath mount of '/'"));
     }
     if let Some(class) = spec.storage_class_name.as_deref().filter(|class| !class.is_empty()) {
         causes.extend(invalid_each(&format!("{path}.storageClassName"), class, format::dns_subdomain(class)));
     }
-    causes.extend(mode(&spec.volume_mode, &format!("{path}.volumeMode")));
-    causes.extend(attributes(spec, path));
+    causes.extend(validate_volume_mode(&spec.volume_mode, &format!("{path}.volumeMode")));
+    causes.extend(validate_attributes_class(spec, path));
     causes
 }
 
@@ -63,15 +63,15 @@ fn is_root(path: &str) -> bool {
     path.split('/').all(|step| matches!(step, "" | "."))
 }
 
-fn modes(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
+fn validate_access_modes(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
     let at = format!("{path}.accessModes");
     if spec.access_modes.as_ref().is_none_or(Vec::is_empty) {
         return vec![Cause::required(at, "")];
     }
-    access_modes(spec.access_modes.as_deref(), &at)
+    check_access_modes(spec.access_modes.as_deref(), &at)
 }
 
-fn attributes(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
+fn validate_attributes_class(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
     let (Some(class), at) = (&spec.volume_attributes_class_name, format!("{path}.volumeAttributesClassName")) else {
         return Vec::new();
     };
@@ -87,7 +87,7 @@ fn attributes(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
     causes
 }
 
-/// The spec of a volume that has no object of its own: a CSI driver's, that an attachment carries.
+/// Validates the inline CSI volume spec of a VolumeAttachment.
 pub fn validate_inline(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
     let inline = "in the context of inline volumes";
     let mut causes = Vec::new();
@@ -104,7 +104,7 @@ pub fn validate_inline(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
     if spec.csi.is_none() {
         causes.push(Cause::required(format!("{path}.csi"), &format!("has to be specified {inline}")));
     }
-    causes.extend(modes(spec, path));
+    causes.extend(validate_access_modes(spec, path));
     for (field, value, only, detail) in [
         ("persistentVolumeReclaimPolicy", &spec.persistent_volume_reclaim_policy, "Retain", "may only be Retain"),
         ("volumeMode", &spec.volume_mode, "Filesystem", "may not specify volumeMode other than Filesystem"),
@@ -113,6 +113,6 @@ pub fn validate_inline(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
             causes.push(Cause::forbidden(format!("{path}.{field}"), format!("{detail} {inline}")));
         }
     }
-    causes.extend(sources(&json!(spec), path, true));
+    causes.extend(validate_source(&json!(spec), path, true));
     causes
 }

@@ -1,6 +1,6 @@
-//! What a pod has of its node.
+//! Pod Security checks for host access: namespaces, ports, probe hosts and Windows HostProcess.
 
-use super::{Violation, containers, listed, named, plural, quoted, setters};
+use super::{Violation, container_names, containers, format_containers, plural, quoted, setters};
 use crate::value::At;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -16,42 +16,45 @@ fn host_ports(container: &Value) -> impl Iterator<Item = i64> {
 }
 
 pub(super) fn ports(pod: &Value, _: u64) -> Option<Violation> {
-    let bad = named(pod, |container| host_ports(container).next().is_some());
+    let bad = container_names(pod, |container| host_ports(container).next().is_some());
     if bad.is_empty() {
         return None;
     }
     let ports: BTreeSet<String> = containers(pod).flat_map(host_ports).map(|port| port.to_string()).collect();
     let uses = if bad.len() == 1 { "uses" } else { "use" };
-    let (word, count) = (plural("hostPort", ports.len()), ports.into_iter().collect::<Vec<_>>());
-    Some(Violation { reason: "hostPort", detail: format!("{} {uses} {word} {}", listed(&bad), count.join(", ")) })
+    let (noun, sorted) = (plural("hostPort", ports.len()), ports.into_iter().collect::<Vec<_>>());
+    Some(Violation {
+        reason: "hostPort",
+        detail: format!("{} {uses} {noun} {}", format_containers(&bad), sorted.join(", ")),
+    })
 }
 
-/// Hosts that a container's probes and hooks name.
+/// The hosts that a container's probes and lifecycle hooks target.
 fn hosts(container: &Value) -> impl Iterator<Item = &str> {
-    let asking = ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle.postStart", "lifecycle.preStop"];
-    let hosts = asking.into_iter().flat_map(move |path| {
-        let asking = container.at(path);
-        [asking.text("httpGet.host"), asking.text("tcpSocket.host")]
+    let handlers = ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle.postStart", "lifecycle.preStop"];
+    let hosts = handlers.into_iter().flat_map(move |path| {
+        let handlers = container.at(path);
+        [handlers.text("httpGet.host"), handlers.text("tcpSocket.host")]
     });
     hosts.filter(|host| !host.is_empty())
 }
 
 pub(super) fn probes(pod: &Value, _: u64) -> Option<Violation> {
-    let mut bad = named(pod, |container| hosts(container).next().is_some());
+    let mut bad = container_names(pod, |container| hosts(container).next().is_some());
     if bad.is_empty() {
         return None;
     }
     bad.sort_unstable();
     let hosts: BTreeSet<&str> = containers(pod).flat_map(hosts).collect();
     let uses = if bad.len() == 1 { "uses" } else { "use" };
-    let word = plural("probe or lifecycle host", hosts.len());
-    let detail = format!("{} {uses} {word} {}", listed(&bad), quoted(hosts));
+    let noun = plural("probe or lifecycle host", hosts.len());
+    let detail = format!("{} {uses} {noun} {}", format_containers(&bad), quoted(hosts));
     Some(Violation { reason: "probe or lifecycle host", detail })
 }
 
 pub(super) fn windows_process(pod: &Value, _: u64) -> Option<Violation> {
     const FIELD: &str = "securityContext.windowsOptions.hostProcess";
-    let bad = named(pod, |container| container.flag(FIELD));
-    let who = setters(pod.at("spec").flag(FIELD), &bad)?;
-    Some(Violation { reason: "hostProcess", detail: format!("{who} must not set {FIELD}=true") })
+    let bad = container_names(pod, |container| container.flag(FIELD));
+    let subject = setters(pod.at("spec").flag(FIELD), &bad)?;
+    Some(Violation { reason: "hostProcess", detail: format!("{subject} must not set {FIELD}=true") })
 }

@@ -1,86 +1,90 @@
-//! What shields the kernel from a pod: security modules, filters of system calls, settings.
+//! Pod Security checks for kernel hardening: AppArmor, SELinux, seccomp, procMount and sysctls.
 
-use super::{Violation, containers, listed, named, plural, quoted, setters};
+use super::{Violation, container_names, containers, format_containers, plural, quoted, setters};
 use crate::meta;
 use crate::value::At;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
-const SECCOMP: &str = "seccomp.security.alpha.kubernetes.io/pod";
-const SECCOMP_OF: &str = "container.seccomp.security.alpha.kubernetes.io/";
-/// Kinds of profiles that still shield.
-const PROFILES: [&str; 2] = ["Localhost", "RuntimeDefault"];
+const APP_ARMOR_ANNOTATION_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
+const SECCOMP_POD_ANNOTATION: &str = "seccomp.security.alpha.kubernetes.io/pod";
+const SECCOMP_CONTAINER_ANNOTATION_PREFIX: &str = "container.seccomp.security.alpha.kubernetes.io/";
+const ALLOWED_PROFILE_TYPES: [&str; 2] = ["Localhost", "RuntimeDefault"];
 
-/// The kind of profile that a pod's spec or a container names, if it is none of [`PROFILES`].
-fn unshielded<'a>(holder: &'a Value, field: &str) -> Option<&'a str> {
-    let profile = holder.at("securityContext").at(field);
-    Some(profile.text("type")).filter(|kind| profile.is_object() && !PROFILES.contains(kind))
+/// The profile type of a pod spec or container, if it is not in [`ALLOWED_PROFILE_TYPES`].
+fn forbidden_profile<'a>(owner: &'a Value, field: &str) -> Option<&'a str> {
+    let profile = owner.at("securityContext").at(field);
+    Some(profile.text("type")).filter(|kind| profile.is_object() && !ALLOWED_PROFILE_TYPES.contains(kind))
 }
 
-/// Who names such profiles, and which.
-fn profiles<'a>(pod: &'a Value, field: &str) -> (bool, Vec<&'a str>, BTreeSet<&'a str>) {
+/// Returns whether the pod sets a forbidden profile, the containers that do, and the profile types.
+fn forbidden_profiles<'a>(pod: &'a Value, field: &str) -> (bool, Vec<&'a str>, BTreeSet<&'a str>) {
     let spec = pod.at("spec");
-    let bad = named(pod, |container| unshielded(container, field).is_some());
-    let kinds = containers(pod).chain([spec]).filter_map(|holder| unshielded(holder, field)).collect();
-    (unshielded(spec, field).is_some(), bad, kinds)
+    let bad = container_names(pod, |container| forbidden_profile(container, field).is_some());
+    let kinds = containers(pod).chain([spec]).filter_map(|owner| forbidden_profile(owner, field)).collect();
+    (forbidden_profile(spec, field).is_some(), bad, kinds)
 }
 
 pub(super) fn app_armor(pod: &Value, _: u64) -> Option<Violation> {
-    let (by_pod, by_containers, kinds) = profiles(pod, "appArmorProfile");
+    let (by_pod, by_containers, kinds) = forbidden_profiles(pod, "appArmorProfile");
     let mut bad: Vec<String> = kinds.into_iter().map(str::to_owned).collect();
-    let mut who = setters(by_pod, &by_containers);
+    let mut subject = setters(by_pod, &by_containers);
     let annotations = pod.map("metadata.annotations").into_iter().flatten();
     let annotations = annotations.filter_map(|(key, value)| Some((key, value.as_str()?)));
     let annotations = annotations.filter(|(key, value)| {
-        let fine = value.is_empty() || *value == "runtime/default" || value.starts_with("localhost/");
-        key.starts_with(APP_ARMOR) && !fine
+        let allowed = value.is_empty() || *value == "runtime/default" || value.starts_with("localhost/");
+        key.starts_with(APP_ARMOR_ANNOTATION_PREFIX) && !allowed
     });
     let mut annotations: Vec<String> = annotations.map(|(key, value)| format!("{key}={value:?}")).collect();
     if !annotations.is_empty() {
         annotations.sort();
-        let word = plural("annotation", annotations.len());
-        who = Some(who.map_or_else(|| word.clone(), |who| format!("{who} and {word}")));
+        let noun = plural("annotation", annotations.len());
+        subject = Some(subject.map_or_else(|| noun.clone(), |subject| format!("{subject} and {noun}")));
         bad.extend(annotations);
     }
     let reason = if bad.len() == 1 { "forbidden AppArmor profile" } else { "forbidden AppArmor profiles" };
     let listed = quoted(bad.iter().map(String::as_str));
-    who.map(|who| Violation { reason, detail: format!("{who} must not set AppArmor profile type to {listed}") })
+    subject.map(|subject| Violation {
+        reason,
+        detail: format!("{subject} must not set AppArmor profile type to {listed}"),
+    })
 }
 
 pub(super) fn seccomp(pod: &Value, minor: u64) -> Option<Violation> {
     if minor < 19 {
         return seccomp_annotations(pod);
     }
-    let (by_pod, by_containers, kinds) = profiles(pod, "seccompProfile");
-    let who = setters(by_pod, &by_containers)?;
-    let detail = format!("{who} must not set securityContext.seccompProfile.type to {}", quoted(kinds));
+    let (by_pod, by_containers, kinds) = forbidden_profiles(pod, "seccompProfile");
+    let subject = setters(by_pod, &by_containers)?;
+    let detail = format!("{subject} must not set securityContext.seccompProfile.type to {}", quoted(kinds));
     Some(Violation { reason: "seccompProfile", detail })
 }
 
-/// Where profiles stood before they had a field.
+/// Checks the annotations that preceded the `seccompProfile` field.
 fn seccomp_annotations(pod: &Value) -> Option<Violation> {
-    let keys = containers(pod).map(|container| format!("{SECCOMP_OF}{}", container.text("name")));
-    let bad = keys.chain([SECCOMP.to_owned()]).filter_map(|key| {
+    let keys =
+        containers(pod).map(|container| format!("{SECCOMP_CONTAINER_ANNOTATION_PREFIX}{}", container.text("name")));
+    let bad = keys.chain([SECCOMP_POD_ANNOTATION.to_owned()]).filter_map(|key| {
         let value = meta::annotation(pod, &key)?;
-        let fine = matches!(value, "runtime/default" | "docker/default") || value.starts_with("localhost/");
-        (!fine).then(|| format!("{key}={value:?}"))
+        let allowed = matches!(value, "runtime/default" | "docker/default") || value.starts_with("localhost/");
+        (!allowed).then(|| format!("{key}={value:?}"))
     });
     let bad: BTreeSet<String> = bad.collect();
-    let word = plural("annotation", bad.len());
+    let noun = plural("annotation", bad.len());
     let bad: Vec<String> = bad.into_iter().collect();
-    let told = || format!("forbidden {word} {}", bad.join(", "));
-    (!bad.is_empty()).then(|| Violation { reason: "seccompProfile", detail: told() })
+    let message = || format!("forbidden {noun} {}", bad.join(", "));
+    (!bad.is_empty()).then(|| Violation { reason: "seccompProfile", detail: message() })
 }
 
 pub(super) fn seccomp_required(pod: &Value, minor: u64) -> Option<Violation> {
-    if let Some(wrong) = seccomp(pod, minor) {
-        return Some(wrong);
+    if let Some(violation) = seccomp(pod, minor) {
+        return Some(violation);
     }
     const FIELD: &str = "securityContext.seccompProfile";
-    let silent = named(pod, |container| !container.has(FIELD) && !pod.at("spec").has(FIELD));
-    let told = || format!("pod or {} must set {FIELD}.type to \"RuntimeDefault\" or \"Localhost\"", listed(&silent));
-    (!silent.is_empty()).then(|| Violation { reason: "seccompProfile", detail: told() })
+    let unset = container_names(pod, |container| !container.has(FIELD) && !pod.at("spec").has(FIELD));
+    let message =
+        || format!("pod or {} must set {FIELD}.type to \"RuntimeDefault\" or \"Localhost\"", format_containers(&unset));
+    (!unset.is_empty()).then(|| Violation { reason: "seccompProfile", detail: message() })
 }
 
 pub(super) fn proc_mount(pod: &Value, _: u64) -> Option<Violation> {
@@ -88,42 +92,43 @@ pub(super) fn proc_mount(pod: &Value, _: u64) -> Option<Violation> {
         "" | "Default" => None,
         other => Some(other.to_owned()),
     };
-    let bad = named(pod, |container| mount(container).is_some());
+    let bad = container_names(pod, |container| mount(container).is_some());
     let mounts: BTreeSet<String> = containers(pod).filter_map(mount).collect();
     let mounts = quoted(mounts.iter().map(String::as_str));
-    let told = || format!("{} must not set securityContext.procMount to {mounts}", listed(&bad));
-    (!bad.is_empty()).then(|| Violation { reason: "procMount", detail: told() })
+    let message = || format!("{} must not set securityContext.procMount to {mounts}", format_containers(&bad));
+    (!bad.is_empty()).then(|| Violation { reason: "procMount", detail: message() })
 }
 
 pub(super) fn se_linux(pod: &Value, minor: u64) -> Option<Violation> {
-    let is_fine = |kind: &str| {
+    let is_allowed = |kind: &str| {
         matches!(kind, "" | "container_t" | "container_init_t" | "container_kvm_t")
             || kind == "container_engine_t" && minor >= 31
     };
-    let options = |holder: &Value| holder.at("securityContext.seLinuxOptions").clone();
-    let is_bad = |holder: &Value| {
-        let options = options(holder);
-        !is_fine(options.text("type")) || !options.text("user").is_empty() || !options.text("role").is_empty()
+    let options = |owner: &Value| owner.at("securityContext.seLinuxOptions").clone();
+    let is_bad = |owner: &Value| {
+        let options = options(owner);
+        !is_allowed(options.text("type")) || !options.text("user").is_empty() || !options.text("role").is_empty()
     };
-    let bad = named(pod, |container| is_bad(container));
-    let who = setters(is_bad(pod.at("spec")), &bad)?;
+    let bad = container_names(pod, |container| is_bad(container));
+    let subject = setters(is_bad(pod.at("spec")), &bad)?;
     let all: Vec<Value> = containers(pod).chain([pod.at("spec")]).map(options).collect();
-    let kinds: BTreeSet<&str> = all.iter().map(|options| options.text("type")).filter(|kind| !is_fine(kind)).collect();
-    let mut faults = Vec::new();
+    let kinds: BTreeSet<&str> =
+        all.iter().map(|options| options.text("type")).filter(|kind| !is_allowed(kind)).collect();
+    let mut errors = Vec::new();
     if !kinds.is_empty() {
-        faults.push(format!("{} {}", plural("type", kinds.len()), quoted(kinds)));
+        errors.push(format!("{} {}", plural("type", kinds.len()), quoted(kinds)));
     }
     for field in ["user", "role"] {
         if all.iter().any(|options| !options.text(field).is_empty()) {
-            faults.push(format!("{field} may not be set"));
+            errors.push(format!("{field} may not be set"));
         }
     }
-    let detail = format!("{who} set forbidden securityContext.seLinuxOptions: {}", faults.join("; "));
+    let detail = format!("{subject} set forbidden securityContext.seLinuxOptions: {}", errors.join("; "));
     Some(Violation { reason: "seLinuxOptions", detail })
 }
 
-/// Kernel settings that a pod has for itself and that harm nobody, each since a minor version.
-const SAFE: &[(&str, u64)] = &[
+/// Safe (namespaced and isolated) sysctls, each with the minor version that first allowed it.
+const SAFE_SYSCTLS: &[(&str, u64)] = &[
     ("kernel.shm_rmid_forced", 0),
     ("net.ipv4.ip_local_port_range", 0),
     ("net.ipv4.tcp_syncookies", 0),
@@ -139,7 +144,7 @@ const SAFE: &[(&str, u64)] = &[
 ];
 
 pub(super) fn sysctls(pod: &Value, minor: u64) -> Option<Violation> {
-    let is_safe = |name: &&str| SAFE.iter().any(|(safe, since)| safe == name && *since <= minor);
+    let is_safe = |name: &&str| SAFE_SYSCTLS.iter().any(|(safe, since)| safe == name && *since <= minor);
     let all = pod.list("spec.securityContext.sysctls").iter().map(|sysctl| sysctl.text("name"));
     let bad: Vec<&str> = all.filter(|name| !is_safe(name)).collect();
     (!bad.is_empty()).then(|| Violation { reason: "forbidden sysctls", detail: bad.join(", ") })

@@ -1,131 +1,127 @@
-//! The checks that levels are made of. A pod here is anything with metadata and a pod spec: a template too.
+//! The checks of each Pod Security level. A "pod" here is any value with metadata and a pod spec, including templates.
 
 mod host;
 mod kernel;
-mod rights;
+mod privileges;
 mod volumes;
 
-use super::{Level, Standard};
+use super::{Level, LevelVersion};
 use crate::value::At;
 use serde_json::Value;
 
-/// What a pod has that it must not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Violation {
     reason: &'static str,
     detail: String,
 }
 
-/// Judges a pod by the rules of a minor version.
-type Test = fn(&Value, u64) -> Option<Violation>;
-/// From a minor version on, pods that a check lets go.
-type Spared = (u64, fn(&Value) -> bool);
+/// Evaluates a pod under the rules of a minor version.
+type CheckFn = fn(&Value, u64) -> Option<Violation>;
+/// The first minor version of an exemption, and a predicate for the exempt pods.
+type Exemption = (u64, fn(&Value) -> bool);
 
 struct Check {
     name: &'static str,
-    /// The first minor version that has it.
+    /// The first minor version that has this check.
     since: u64,
-    test: Test,
-    spares: Option<Spared>,
+    check_fn: CheckFn,
+    exemption: Option<Exemption>,
 }
 
 impl Check {
-    const fn new(name: &'static str, since: u64, test: Test) -> Self {
-        Self { name, since, test, spares: None }
+    const fn new(name: &'static str, since: u64, check_fn: CheckFn) -> Self {
+        Self { name, since, check_fn, exemption: None }
     }
 
-    const fn sparing(self, since: u64, pods: fn(&Value) -> bool) -> Self {
-        Self { spares: Some((since, pods)), ..self }
+    const fn exempting(self, since: u64, is_exempt: fn(&Value) -> bool) -> Self {
+        Self { exemption: Some((since, is_exempt)), ..self }
     }
 
-    fn judge(&self, pod: &Value, minor: u64) -> Option<Violation> {
-        let spared = self.spares.is_some_and(|(since, pods)| since <= minor && pods(pod));
-        if spared { None } else { (self.test)(pod, minor) }
+    fn evaluate(&self, pod: &Value, minor: u64) -> Option<Violation> {
+        let exempt = self.exemption.is_some_and(|(since, is_exempt)| since <= minor && is_exempt(pod));
+        if exempt { None } else { (self.check_fn)(pod, minor) }
     }
 }
 
-/// In the order in which upstream lists what it finds.
+/// In the order in which upstream reports violations.
 const BASELINE: &[Check] = &[
     Check::new("appArmorProfile", 0, kernel::app_armor),
-    Check::new("capabilities", 0, rights::capabilities),
+    Check::new("capabilities", 0, privileges::capabilities),
     Check::new("hostNamespaces", 0, host::namespaces),
     Check::new("hostPathVolumes", 0, volumes::host_paths),
     Check::new("hostPorts", 0, host::ports),
     Check::new("hostProbesAndHostLifecycle", 34, host::probes),
-    Check::new("privileged", 0, rights::privileged),
-    Check::new("procMount", 0, kernel::proc_mount).sparing(35, has_own_users),
+    Check::new("privileged", 0, privileges::privileged),
+    Check::new("procMount", 0, kernel::proc_mount).exempting(35, has_user_namespace),
     Check::new("seLinuxOptions", 0, kernel::se_linux),
     Check::new("seccompProfile", 0, kernel::seccomp),
     Check::new("sysctls", 0, kernel::sysctls),
     Check::new("windowsHostProcess", 0, host::windows_process),
 ];
 
-/// One of the same name as a check of the baseline stands in its place.
+/// A check here overrides the baseline check of the same name.
 const RESTRICTED: &[Check] = &[
-    Check::new("allowPrivilegeEscalation", 8, rights::escalation).sparing(25, is_windows),
-    Check::new("capabilities", 22, rights::few_capabilities).sparing(25, is_windows),
+    Check::new("allowPrivilegeEscalation", 8, privileges::privilege_escalation).exempting(25, is_windows),
+    Check::new("capabilities", 22, privileges::restricted_capabilities).exempting(25, is_windows),
     Check::new("procMount", 35, kernel::proc_mount),
     Check::new("hostPathVolumes", 0, volumes::restricted),
-    Check::new("runAsNonRoot", 0, rights::non_root).sparing(35, has_own_users),
-    Check::new("runAsUser", 23, rights::user).sparing(35, has_own_users),
-    Check::new("seccompProfile", 19, kernel::seccomp_required).sparing(25, is_windows),
+    Check::new("runAsNonRoot", 0, privileges::run_as_non_root).exempting(35, has_user_namespace),
+    Check::new("runAsUser", 23, privileges::run_as_user).exempting(35, has_user_namespace),
+    Check::new("seccompProfile", 19, kernel::seccomp_required).exempting(25, is_windows),
 ];
 
 fn is_windows(pod: &Value) -> bool {
     pod.text("spec.os.name") == "windows"
 }
 
-/// Root in the pod is nobody outside of it.
-fn has_own_users(pod: &Value) -> bool {
+/// Root in a user namespace is unprivileged on the host.
+fn has_user_namespace(pod: &Value) -> bool {
     pod.at("spec.hostUsers").as_bool() == Some(false)
 }
 
-/// Everything that a pod has against a standard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Violations(Vec<Violation>);
 
-/// Judges a pod, or a template.
-pub fn violations(standard: Standard, pod: &Value) -> Violations {
+/// Evaluates a pod or pod template.
+pub fn violations(standard: LevelVersion, pod: &Value) -> Violations {
     let minor = standard.minor.unwrap_or(u64::MAX);
     let strict: &[Check] = if standard.level == Level::Restricted { RESTRICTED } else { &[] };
     let strict = strict.iter().filter(|check| check.since <= minor);
     let basic: &[Check] = if standard.level == Level::Privileged { &[] } else { BASELINE };
     let basic =
         basic.iter().filter(|check| check.since <= minor && strict.clone().all(|other| other.name != check.name));
-    Violations(basic.chain(strict.clone()).filter_map(|check| check.judge(pod, minor)).collect())
+    Violations(basic.chain(strict.clone()).filter_map(|check| check.evaluate(pod, minor)).collect())
 }
 
 impl Violations {
-    /// There are none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// In a few words: `host namespaces, privileged`.
+    /// The short form: `host namespaces, privileged`.
     pub fn reasons(&self) -> String {
         self.0.iter().map(|violation| violation.reason).collect::<Vec<_>>().join(", ")
     }
 
-    /// With what it is about: `host namespaces (hostNetwork=true)`.
+    /// The long form: `host namespaces (hostNetwork=true)`.
     pub fn details(&self) -> String {
         self.0.iter().map(|Violation { reason, detail }| format!("{reason} ({detail})")).collect::<Vec<_>>().join(", ")
     }
 }
 
-/// All containers of a pod.
 pub(super) fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
     let spec = pod.at("spec");
     ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(move |list| spec.list(list))
 }
 
-/// Names of the containers of which something is true.
-fn named(pod: &Value, is: impl FnMut(&&Value) -> bool) -> Vec<&str> {
-    containers(pod).filter(is).map(|container| container.text("name")).collect()
+/// Returns the names of the containers that match `predicate`.
+fn container_names(pod: &Value, predicate: impl FnMut(&&Value) -> bool) -> Vec<&str> {
+    containers(pod).filter(predicate).map(|container| container.text("name")).collect()
 }
 
-/// `word` for one, `words` for several.
-fn plural(word: &str, count: usize) -> String {
-    if count == 1 { word.to_owned() } else { format!("{word}s") }
+/// Appends `s` unless `count` is 1.
+fn plural(noun: &str, count: usize) -> String {
+    if count == 1 { noun.to_owned() } else { format!("{noun}s") }
 }
 
 /// `"a", "b"`.
@@ -134,16 +130,16 @@ fn quoted<'a>(texts: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// `container "a"`, `containers "a", "b"`.
-fn listed(containers: &[&str]) -> String {
+fn format_containers(containers: &[&str]) -> String {
     format!("{} {}", plural("container", containers.len()), quoted(containers.iter().copied()))
 }
 
-/// Who set something: `pod and container "a"`; `None` if nobody did.
+/// Describes where a field is set: `pod and container "a"`. Returns `None` if it is set nowhere.
 fn setters(pod: bool, containers: &[&str]) -> Option<String> {
     match (pod, containers.is_empty()) {
         (false, true) => None,
         (true, true) => Some("pod".to_owned()),
-        (false, false) => Some(listed(containers)),
-        (true, false) => Some(format!("pod and {}", listed(containers))),
+        (false, false) => Some(format_containers(containers)),
+        (true, false) => Some(format!("pod and {}", format_containers(containers))),
     }
 }

@@ -1,12 +1,12 @@
-//! What a pod mounts.
+//! Pod Security checks for volume types.
 
 use super::{Violation, plural, quoted};
 use crate::value::At;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Kinds of volumes that any pod may have.
-const FINE: &[&str] = &[
+/// The volume types that the restricted level allows.
+const ALLOWED_VOLUME_TYPES: &[&str] = &[
     "configMap",
     "csi",
     "downwardAPI",
@@ -23,18 +23,18 @@ fn name(volume: &Value) -> &str {
 }
 
 /// `volume "a"`, `volumes "a", "b"`.
-fn listed(volumes: &[&Value]) -> String {
+fn format_volumes(volumes: &[&Value]) -> String {
     format!("{} {}", plural("volume", volumes.len()), quoted(volumes.iter().map(|volume| name(volume))))
 }
 
 pub(super) fn host_paths(pod: &Value, _: u64) -> Option<Violation> {
     let bad: Vec<&Value> = pod.list("spec.volumes").iter().filter(|volume| volume.has("hostPath")).collect();
-    (!bad.is_empty()).then(|| Violation { reason: "hostPath volumes", detail: listed(&bad) })
+    (!bad.is_empty()).then(|| Violation { reason: "hostPath volumes", detail: format_volumes(&bad) })
 }
 
 pub(super) fn restricted(pod: &Value, _: u64) -> Option<Violation> {
-    let is_fine = |volume: &&Value| FINE.iter().any(|kind| volume.has(kind));
-    let bad: Vec<&Value> = pod.list("spec.volumes").iter().filter(|volume| !is_fine(volume)).collect();
+    let is_allowed = |volume: &&Value| ALLOWED_VOLUME_TYPES.iter().any(|kind| volume.has(kind));
+    let bad: Vec<&Value> = pod.list("spec.volumes").iter().filter(|volume| !is_allowed(volume)).collect();
     if bad.is_empty() {
         return None;
     }
@@ -44,7 +44,7 @@ pub(super) fn restricted(pod: &Value, _: u64) -> Option<Violation> {
     };
     let kinds: BTreeSet<String> = bad.iter().map(kind).collect();
     let uses = if bad.len() == 1 { "uses" } else { "use" };
-    let word = plural("restricted volume type", kinds.len());
-    let detail = format!("{} {uses} {word} {}", listed(&bad), quoted(kinds.iter().map(String::as_str)));
+    let noun = plural("restricted volume type", kinds.len());
+    let detail = format!("{} {uses} {noun} {}", format_volumes(&bad), quoted(kinds.iter().map(String::as_str)));
     Some(Violation { reason: "restricted volume types", detail })
 }

@@ -1,4 +1,4 @@
-//! Which labels a node may give itself. Administrators use the others to steer sensitive pods.
+//! Which labels a node may set on itself. Administrators rely on the other labels to place sensitive pods.
 
 use crate::auth::UserInfo;
 
@@ -17,11 +17,12 @@ const MACHINE_LABELS: [&str; 11] = [
     "failure-domain.beta.kubernetes.io/region",
 ];
 
-/// Whether a node may add, change or remove a label of its own Node. `registers`: the write creates the Node.
+/// Whether a node may add, change or remove a label of its own Node. `is_registration` means that the write creates the
+/// Node.
 ///
-/// Two exceptions to upstream keep host configurations working: a node may register with a role other than the control
-/// plane's, and a host that is also a master, and so holds the CA's key, may set any label but the restricted ones.
-pub fn node_may_set_label(user: &UserInfo, key: &str, registers: bool) -> bool {
+/// Two exceptions to upstream keep host configurations working: a node may register with any role except the control
+/// plane's, and a host that is also a master (and so holds the CA key) may set any label except the restricted ones.
+pub fn node_may_set_label(user: &UserInfo, key: &str, is_registration: bool) -> bool {
     let Some((prefix, name)) = key.split_once('/') else { return true };
     let is_within = |domain: &str| prefix.strip_suffix(domain).is_some_and(|sub| sub.is_empty() || sub.ends_with('.'));
     if is_within("node-restriction.kubernetes.io") {
@@ -33,8 +34,8 @@ pub fn node_may_set_label(user: &UserInfo, key: &str, registers: bool) -> bool {
         || MACHINE_LABELS.contains(&key)
         || is_within("kubelet.kubernetes.io")
         || is_within("node.kubernetes.io")
-        || registers && is_plain_role
-        || user.is_in(raftsman_pki::MASTERS_GROUP)
+        || is_registration && is_plain_role
+        || user.is_in_group(raftsman_pki::MASTERS_GROUP)
 }
 
 #[cfg(test)]
@@ -56,7 +57,11 @@ mod tests {
             ("team.node-restriction.kubernetes.io/trusted", [false, false, false]),
         ] {
             let cases = [(&node, false), (&node, true), (&master, false)];
-            assert_eq!(cases.map(|(user, registers)| node_may_set_label(user, key, registers)), expected, "{key}");
+            assert_eq!(
+                cases.map(|(user, is_registration)| node_may_set_label(user, key, is_registration)),
+                expected,
+                "{key}"
+            );
         }
     }
 }

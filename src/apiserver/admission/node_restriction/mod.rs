@@ -1,4 +1,5 @@
-//! Limits what a node may write. Applies to the REST API and to the node stream alike: both use the one write path.
+//! The `NodeRestriction` plugin: limits what a node may write. Applies to both the REST API and the node stream, which
+//! share the write path.
 
 mod labels;
 mod pods;
@@ -6,9 +7,9 @@ mod pods;
 pub use labels::node_may_set_label;
 pub(super) use pods::references_secret;
 
-use super::{Admission, Operation, Review};
+use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{LEASE_NAMESPACE, node_name};
-use crate::outside::Halt;
+use crate::webhook_client::PlanError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::kind::Subresource;
@@ -19,8 +20,8 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer as _;
 
-/// The fields of a claim that a node has no business with; it reports capacity, conditions and the state of a resize.
-const CLAIM_FIELDS: [&str; 8] = [
+/// Claim fields that a node may not change. A node reports only capacity, conditions and resize state.
+const PROTECTED_CLAIM_FIELDS: [&str; 8] = [
     "metadata.labels",
     "metadata.annotations",
     "metadata.finalizers",
@@ -32,35 +33,35 @@ const CLAIM_FIELDS: [&str; 8] = [
 ];
 const KUBELET_SIGNERS: [&str; 2] = ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
 
-/// The reason for which a write is forbidden.
-type Verdict = Result<(), String>;
+/// The error is the reason why the write is forbidden.
+type AdmitResult = Result<(), String>;
 
-/// Upstream's `NodeRestriction`.
 pub(super) struct NodeRestriction;
 
-impl Admission for NodeRestriction {
+impl AdmissionPlugin for NodeRestriction {
     fn name(&self) -> &'static str {
         "NodeRestriction"
     }
 
-    // In the first phase, so that a node is not held responsible for what webhooks add to its request.
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    // Runs in the mutating phase, so that a node is not held responsible for what webhooks add to its request.
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         let Some(node) = node_name(review.user).filter(|_| review.operation != Operation::Connect) else {
             return Ok(());
         };
         let info = review.target.info();
-        admit(review, node).map_err(|why| Status::forbidden(info.group, info.plural, &review.target.name, &why).into())
+        admit(review, node)
+            .map_err(|reason| Status::forbidden(info.group, info.plural, &review.target.name, &reason).into())
     }
 }
 
-fn admit(review: &Review<'_>, node: &str) -> Verdict {
+fn admit(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     require(!node.is_empty(), || format!("could not determine node from user {:?}", review.user.name))?;
     let (target, info) = (review.target, review.target.info());
     match (info.group, info.plural) {
         ("", "nodes") => admit_node(review, node),
         ("", "pods") => pods::admit_pod(review, node),
         ("", "persistentvolumeclaims") => admit_claim(review, node),
-        ("", "serviceaccounts") if target.part == Some(Subresource::Token) => pods::admit_token(review, node),
+        ("", "serviceaccounts") if target.subresource == Some(Subresource::Token) => pods::admit_token(review, node),
         ("certificates.k8s.io", "podcertificaterequests") => pods::admit_certificate_request(review, node),
         ("certificates.k8s.io", "certificatesigningrequests") => admit_signing_request(review, node),
         ("coordination.k8s.io", "leases") => {
@@ -79,12 +80,12 @@ fn admit(review: &Review<'_>, node: &str) -> Verdict {
     }
 }
 
-fn require(holds: bool, why: impl FnOnce() -> String) -> Verdict {
-    if holds { Ok(()) } else { Err(why()) }
+fn require(condition: bool, reason: impl FnOnce() -> String) -> AdmitResult {
+    if condition { Ok(()) } else { Err(reason()) }
 }
 
 /// The first of these fields that an update changes. Absent and empty count as equal.
-fn changed_field(review: &Review<'_>, fields: &[&'static str]) -> Option<&'static str> {
+fn changed_field(review: &AdmissionContext<'_>, fields: &[&'static str]) -> Option<&'static str> {
     let is_empty = |value: &Value| match value {
         Value::Array(items) => items.is_empty(),
         Value::Object(entries) => entries.is_empty(),
@@ -97,7 +98,7 @@ fn changed_field(review: &Review<'_>, fields: &[&'static str]) -> Option<&'stati
     })
 }
 
-fn admit_node(review: &Review<'_>, node: &str) -> Verdict {
+fn admit_node(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     let name = &review.target.name;
     require(name == node, || format!("node {node:?} is not allowed to modify node {name:?}"))?;
     if review.operation == Operation::Delete {
@@ -115,23 +116,25 @@ fn admit_node(review: &Review<'_>, node: &str) -> Verdict {
     let (before, after) = (old.at("metadata.labels"), new.at("metadata.labels"));
     let keys = [before, after].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys);
     let changed = keys.map(String::as_str).filter(|key| before.get(key) != after.get(key));
-    let registers = review.operation == Operation::Create;
-    let mut forbidden: Vec<&str> = changed.filter(|key| !node_may_set_label(review.user, key, registers)).collect();
+    let is_registration = review.operation == Operation::Create;
+    let mut forbidden: Vec<&str> =
+        changed.filter(|key| !node_may_set_label(review.user, key, is_registration)).collect();
     forbidden.sort_unstable();
     forbidden.dedup();
     require(forbidden.is_empty(), || format!("node {node:?} is not allowed to modify labels: {}", forbidden.join(", ")))
 }
 
-fn admit_claim(review: &Review<'_>, node: &str) -> Verdict {
-    let updates_status = review.operation == Operation::Update && review.target.part == Some(Subresource::Status);
+fn admit_claim(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
+    let updates_status =
+        review.operation == Operation::Update && review.target.subresource == Some(Subresource::Status);
     require(updates_status, || format!("node {node:?} may only update the status of a PersistentVolumeClaim"))?;
-    match changed_field(review, &CLAIM_FIELDS) {
+    match changed_field(review, &PROTECTED_CLAIM_FIELDS) {
         Some(field) => Err(format!("node {node:?} is not allowed to update {field}")),
         None => Ok(()),
     }
 }
 
-fn admit_signing_request(review: &Review<'_>, node: &str) -> Verdict {
+fn admit_signing_request(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     if review.operation != Operation::Create || !KUBELET_SIGNERS.contains(&review.object.text("spec.signerName")) {
         return Ok(());
     }

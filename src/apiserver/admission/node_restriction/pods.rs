@@ -1,7 +1,7 @@
 //! What a node may do with pods, and which credentials it may request for them.
 
-use super::{Verdict, changed_field, require};
-use crate::admission::{Operation, Review};
+use super::{AdmitResult, changed_field, require};
+use crate::admission::{AdmissionContext, Operation};
 use crate::auth::{Attributes, Decision, MIRROR_ANNOTATION};
 use raftsman_api::kind::Subresource;
 use raftsman_api::meta;
@@ -10,7 +10,7 @@ use raftsman_state::{Key, Resource};
 use serde_json::Value;
 
 /// A status update must not touch these: labels select a pod for Services, and claim statuses give access to claims.
-const STATUS_KEEPS: [&str; 3] =
+const PROTECTED_STATUS_FIELDS: [&str; 3] =
     ["metadata.labels", "status.resourceClaimStatuses", "status.extendedResourceClaimStatus"];
 /// Volume sources that need a namespaced API object. Unlike upstream, inline `csi` volumes without a Secret and `clusterTrustBundle`
 /// projections are allowed: every node is sent all CSIDrivers and ClusterTrustBundles, so they grant nothing.
@@ -18,19 +18,21 @@ const API_VOLUMES: [&str; 6] = ["secret", "configMap", "persistentVolumeClaim", 
 /// The only sources that a mirror pod may project.
 const MIRROR_PROJECTIONS: [&str; 2] = ["downwardAPI", "clusterTrustBundle"];
 
-pub(super) fn admit_pod(review: &Review<'_>, node: &str) -> Verdict {
-    let own = |pod: Option<&Value>| {
+pub(super) fn admit_pod(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
+    let require_own_pod = |pod: Option<&Value>| {
         require(pod.is_some_and(|pod| pod.text("spec.nodeName") == node), || {
             format!("node {node:?} can only modify pods with spec.nodeName set to itself")
         })
     };
-    match (review.operation, review.target.part) {
+    match (review.operation, review.target.subresource) {
         (Operation::Create, None) => admit_mirror(review, node),
-        (Operation::Delete, None) => own(review.old),
-        (Operation::Create, Some(Subresource::Eviction)) => own(stored_pod(review, &review.target.name).as_ref()),
+        (Operation::Delete, None) => require_own_pod(review.old),
+        (Operation::Create, Some(Subresource::Eviction)) => {
+            require_own_pod(stored_pod(review, &review.target.name).as_ref())
+        }
         (Operation::Update, Some(Subresource::Status)) => {
-            own(review.old)?;
-            match changed_field(review, &STATUS_KEEPS) {
+            require_own_pod(review.old)?;
+            match changed_field(review, &PROTECTED_STATUS_FIELDS) {
                 Some(field) => Err(format!("node {node:?} cannot update {field} through pod status")),
                 None => Ok(()),
             }
@@ -39,7 +41,7 @@ pub(super) fn admit_pod(review: &Review<'_>, node: &str) -> Verdict {
     }
 }
 
-fn admit_mirror(review: &Review<'_>, node: &str) -> Verdict {
+fn admit_mirror(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     let pod = &*review.object;
     require(meta::annotation(pod, MIRROR_ANNOTATION).is_some(), || {
         format!("pod does not have {MIRROR_ANNOTATION:?} annotation, node {node:?} can only create mirror pods")
@@ -62,12 +64,12 @@ fn admit_mirror(review: &Review<'_>, node: &str) -> Verdict {
     }
 }
 
-/// Whether a pod's environment has a reference in one of these two forms.
-fn has_env_reference(pod: &Value, whole: &str, key: &str) -> bool {
+/// Whether any container has an `envFrom` or `valueFrom` source with the given field.
+fn has_env_reference(pod: &Value, env_from_field: &str, value_from_field: &str) -> bool {
     let lists = ["spec.containers", "spec.initContainers", "spec.ephemeralContainers"];
     lists.into_iter().flat_map(|list| pod.list(list)).any(|container| {
-        container.list("envFrom").iter().any(|source| source.has(whole))
-            || container.list("env").iter().any(|variable| variable.at("valueFrom").has(key))
+        container.list("envFrom").iter().any(|source| source.has(env_from_field))
+            || container.list("env").iter().any(|variable| variable.at("valueFrom").has(value_from_field))
     })
 }
 
@@ -105,7 +107,7 @@ fn api_reference(pod: &Value) -> Option<String> {
     Some(format!("API objects (volume {:?})", volume.text("name")))
 }
 
-pub(super) fn admit_token(review: &Review<'_>, node: &str) -> Verdict {
+pub(super) fn admit_token(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     let bound = review.object.at("spec.boundObjectRef");
     require((bound.text("apiVersion"), bound.text("kind")) == ("v1", "Pod"), || {
         "node requested token not bound to a pod".to_owned()
@@ -128,12 +130,12 @@ pub(super) fn admit_token(review: &Review<'_>, node: &str) -> Verdict {
         name: review.target.name.clone(),
         ..Attributes::default()
     };
-    require(matches!(review.access.decide(review.known.view, review.user, &grant), Decision::Allowed(_)), || {
+    require(matches!(review.access.decide(review.context.view, review.user, &grant), Decision::Allowed(_)), || {
         format!("audience {audience:?} not found in pod spec volume, and node {node:?} is not authorized to request it")
     })
 }
 
-pub(super) fn admit_certificate_request(review: &Review<'_>, node: &str) -> Verdict {
+pub(super) fn admit_certificate_request(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     require(review.operation == Operation::Create, || format!("node {node:?} can only create certificate requests"))?;
     let spec = review.object.at("spec");
     require(spec.text("nodeName") == node && has_uid(review, "nodes", "", node, spec.text("nodeUID")), || {
@@ -148,7 +150,7 @@ pub(super) fn admit_certificate_request(review: &Review<'_>, node: &str) -> Verd
 }
 
 /// The pod with this name and uid, if it was scheduled to the node. Mirror pods get no credentials.
-fn scheduled_pod(review: &Review<'_>, node: &str, name: &str, uid: &str) -> Result<Value, String> {
+fn scheduled_pod(review: &AdmissionContext<'_>, node: &str, name: &str, uid: &str) -> Result<Value, String> {
     let is_scheduled = |pod: &Value| {
         pod.text("spec.nodeName") == node && meta::uid(pod) == uid && meta::annotation(pod, MIRROR_ANNOTATION).is_none()
     };
@@ -156,12 +158,12 @@ fn scheduled_pod(review: &Review<'_>, node: &str, name: &str, uid: &str) -> Resu
     pod.ok_or_else(|| format!("no pod {name:?} with UID {uid:?} is scheduled on node {node:?}"))
 }
 
-fn stored_pod(review: &Review<'_>, name: &str) -> Option<Value> {
-    let pod = review.known.view.get(&Key::new(&Resource::from("pods"), &review.target.namespace, name))?;
+fn stored_pod(review: &AdmissionContext<'_>, name: &str) -> Option<Value> {
+    let pod = review.context.view.get(&Key::new(&Resource::from("pods"), &review.target.namespace, name))?;
     serde_json::from_slice(&pod.json).ok()
 }
 
-fn has_uid(review: &Review<'_>, resource: &str, namespace: &str, name: &str, uid: &str) -> bool {
-    let object = review.known.view.get(&Key::new(&Resource::from(resource), namespace, name));
+fn has_uid(review: &AdmissionContext<'_>, resource: &str, namespace: &str, name: &str, uid: &str) -> bool {
+    let object = review.context.view.get(&Key::new(&Resource::from(resource), namespace, name));
     object.is_some_and(|object| *object.meta.uid == *uid)
 }

@@ -1,17 +1,16 @@
-//! What a policy is bound to.
+//! Admission policy bindings.
 
-use super::super::matching::Matching;
+use super::super::matching::Matcher;
 use raftsman_api::value::At;
 use raftsman_state::Object;
 use serde_json::Value;
 
-/// A binding.
 pub(super) struct Binding {
     pub name: String,
     pub policy: String,
     /// `paramRef`; null if there is none.
     pub params: Value,
-    pub matching: Option<Matching>,
+    pub matching: Option<Matcher>,
     pub denies: bool,
     pub warns: bool,
     pub audits: bool,
@@ -20,15 +19,14 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// Reads a binding.
-    pub fn read(object: &Object, json: &Value) -> Vec<Self> {
+    pub fn parse(object: &Object, json: &Value) -> Vec<Self> {
         let spec = json.at("spec");
-        let has = |action: &str| spec.list("validationActions").iter().any(|one| one.as_str() == Some(action));
+        let has = |action: &str| spec.list("validationActions").iter().any(|item| item.as_str() == Some(action));
         vec![Self {
             name: object.key.name().to_owned(),
             policy: spec.text("policyName").to_owned(),
             params: spec.at("paramRef").clone(),
-            matching: spec.has("matchResources").then(|| Matching::read(spec.at("matchResources"))),
+            matching: spec.has("matchResources").then(|| Matcher::from_json(spec.at("matchResources"))),
             denies: has("Deny"),
             warns: has("Warn"),
             audits: has("Audit"),

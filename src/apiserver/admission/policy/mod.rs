@@ -1,4 +1,4 @@
-//! Admission policies: rules in CEL that objects of the cluster hold, and what they are bound to.
+//! CEL admission policies (`ValidatingAdmissionPolicy`, `MutatingAdmissionPolicy`) and their bindings.
 
 mod binding;
 mod definition;
@@ -10,15 +10,15 @@ mod tests;
 pub(super) use param_access::ParamAccess;
 
 use super::webhook::is_exempt;
-use super::webhook::request::{Told, conditions_hold, objects, take_in};
-use super::{Admission, Operation, Review};
+use super::webhook::request::{CelVariables, conditions_hold, objects, replace_object};
+use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::audit;
-use crate::kept::Kept;
-use crate::outside::Halt;
+use crate::revision_cache::RevisionCache;
+use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use binding::Binding;
 use definition::{Definition, Mutation};
-use raftsman_api::cel::{Budget, Fault, apply_configuration, apply_operations};
+use raftsman_api::cel::{Budget, EvalError, apply_configuration, apply_operations};
 use raftsman_api::kind::Strategy;
 use raftsman_api::status::{Cause, Status};
 use serde_json::{Value, json};
@@ -27,12 +27,12 @@ use std::sync::Arc;
 
 /// Policies of one kind with their bindings.
 struct Policies {
-    definitions: Kept<Definition>,
-    bindings: Kept<Binding>,
+    definitions: RevisionCache<Definition>,
+    bindings: RevisionCache<Binding>,
 }
 
-/// A policy that applies to a request, once for each of its parameters.
-struct Applied {
+/// One evaluation of a matching policy: there is one for each binding and parameter object.
+struct Invocation {
     definition: usize,
     binding: usize,
     kind: Arc<dyn Strategy>,
@@ -42,65 +42,77 @@ struct Applied {
 }
 
 impl Policies {
-    fn of(definitions: &'static str, bindings: &'static str) -> Self {
-        Self { definitions: Kept::of(definitions), bindings: Kept::of(bindings) }
+    fn new(definitions: &'static str, bindings: &'static str) -> Self {
+        Self { definitions: RevisionCache::new(definitions), bindings: RevisionCache::new(bindings) }
     }
 
-    fn all(&self, review: &Review<'_>) -> (Arc<Vec<Definition>>, Arc<Vec<Binding>>) {
-        let view = review.known.view;
-        (self.definitions.get(view, Definition::read), self.bindings.get(view, Binding::read))
+    fn all(&self, review: &AdmissionContext<'_>) -> (Arc<Vec<Definition>>, Arc<Vec<Binding>>) {
+        let view = review.context.view;
+        (self.definitions.get(view, Definition::parse), self.bindings.get(view, Binding::parse))
     }
 }
 
-/// What applies to a request, in the order of the bindings.
-fn applied(review: &Review<'_>, definitions: &[Definition], bindings: &[Binding]) -> Result<Vec<Applied>, Halt> {
+/// The policy invocations that match a request, in binding order.
+fn matching_invocations(
+    review: &AdmissionContext<'_>,
+    definitions: &[Definition],
+    bindings: &[Binding],
+) -> Result<Vec<Invocation>, PlanError> {
     let mut all = Vec::new();
     if bindings.is_empty() || is_exempt(review) {
         return Ok(all);
     }
-    for (binding, bound) in bindings.iter().enumerate() {
-        let found = definitions.iter().position(|definition| definition.name == bound.policy);
-        let Some((place, definition)) = found.and_then(|place| Some((place, definitions.get(place)?))) else {
+    for (binding_index, binding) in bindings.iter().enumerate() {
+        let found = definitions.iter().position(|definition| definition.name == binding.policy);
+        let Some((index, definition)) = found.and_then(|index| Some((index, definitions.get(index)?))) else {
             continue;
         };
-        let Some(kind) = definition.matching.kind(review) else { continue };
-        if bound.matching.as_ref().is_some_and(|matching| !matching.narrows_to(review)) {
+        let Some(kind) = definition.matching.matching_kind(review) else { continue };
+        if binding.matching.as_ref().is_some_and(|matching| !matching.matches_binding(review)) {
             continue;
         }
-        if definition.ignored && kind.converter().is_some() && matches!(objects(review, &*kind), Err(Halt::Refused(_)))
+        if definition.fail_open
+            && kind.conversion_webhook().is_some()
+            && matches!(objects(review, &*kind), Err(PlanError::Rejected(_)))
         {
             continue;
         }
-        let params = match params::of(review, definition, bound) {
+        let params = match params::resolve(review, definition, binding) {
             Ok(params) => params,
-            Err(_) if definition.ignored => continue,
-            // A request that the conditions leave out does not depend on the parameters.
+            Err(_) if definition.fail_open => continue,
+            // A request that the match conditions exclude does not depend on the parameters.
             Err(_) if matches!(conditions_hold(&definition.conditions, review, &kind, &Value::Null)?, Ok(false)) => {
                 continue;
             }
-            Err(why) => return Err(refused(review, definition, bound, &why, "")),
+            Err(message) => return Err(denial_error(review, definition, binding, &message, "")),
         };
         for params in params {
             let failure = match conditions_hold(&definition.conditions, review, &kind, &params)? {
                 Ok(false) => continue,
-                Ok(true) if definition.is_broken && !definition.ignored => {
+                Ok(true) if definition.is_broken && !definition.fail_open => {
                     Some("an expression of the policy does not compile; apply the policy again to see why".to_owned())
                 }
                 Ok(true) => None,
-                Err(_) if definition.ignored => continue,
-                Err(fault) => Some(fault.to_string()),
+                Err(_) if definition.fail_open => continue,
+                Err(error) => Some(error.to_string()),
             };
-            all.push(Applied { definition: place, binding, kind: kind.clone(), params, failure });
+            all.push(Invocation { definition: index, binding: binding_index, kind: kind.clone(), params, failure });
         }
     }
     Ok(all)
 }
 
-/// The refusal of a request in upstream's words.
-fn refused(review: &Review<'_>, definition: &Definition, binding: &Binding, why: &str, reason: &str) -> Halt {
+/// The error for a denied request, worded as upstream words it.
+fn denial_error(
+    review: &AdmissionContext<'_>,
+    definition: &Definition,
+    binding: &Binding,
+    detail: &str,
+    reason: &str,
+) -> PlanError {
     let info = review.target.info();
     let message =
-        format!("{} '{}' with binding '{}' denied request: {why}", definition.kind, definition.name, binding.name);
+        format!("{} '{}' with binding '{}' denied request: {detail}", definition.kind, definition.name, binding.name);
     let mut status = Status::forbidden(info.group, info.plural, &review.target.name, &message);
     (status.code, status.reason) = match reason {
         "Unauthorized" => (401, "Unauthorized"),
@@ -120,100 +132,117 @@ pub(super) struct Validating(Policies);
 
 impl Default for Validating {
     fn default() -> Self {
-        Self(Policies::of(
+        Self(Policies::new(
             "admissionregistration.k8s.io/validatingadmissionpolicies",
             "admissionregistration.k8s.io/validatingadmissionpolicybindings",
         ))
     }
 }
 
-impl Admission for Validating {
+impl AdmissionPlugin for Validating {
     fn name(&self) -> &'static str {
         "ValidatingAdmissionPolicy"
     }
 
-    fn validate(&self, review: &Review<'_>, _: &mut Effects) -> Result<(), Halt> {
+    fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
         let (definitions, bindings) = self.0.all(review);
-        let (mut denial, mut notes) = (None, Notes::new());
-        for one in applied(review, &definitions, &bindings)? {
-            let (Some(definition), Some(binding)) = (definitions.get(one.definition), bindings.get(one.binding)) else {
+        let (mut denial, mut annotations) = (None, AuditAnnotations::new());
+        for invocation in matching_invocations(review, &definitions, &bindings)? {
+            let (Some(definition), Some(binding)) =
+                (definitions.get(invocation.definition), bindings.get(invocation.binding))
+            else {
                 continue;
             };
-            for (place, why, reason) in violations(review, definition, &one, &mut notes)? {
-                // What cannot be noted is refused, whatever else becomes of violations.
-                let unnoted = one.failure.is_none() && place == definition.validations.len();
-                if binding.warns && !unnoted {
+            for (index, message, reason) in violations(review, definition, &invocation, &mut annotations)? {
+                // A failed audit annotation denies the request regardless of `validationActions`.
+                let is_annotation_error = invocation.failure.is_none() && index == definition.validations.len();
+                if binding.warns && !is_annotation_error {
                     let kind = definition.kind;
-                    let (name, bound) = (&definition.name, &binding.name);
-                    review.warnings.add(format!("Validation failed for {kind} '{name}' with binding '{bound}': {why}"));
+                    let (name, binding_name) = (&definition.name, &binding.name);
+                    review
+                        .warnings
+                        .add(format!("Validation failed for {kind} '{name}' with binding '{binding_name}': {message}"));
                 }
-                if binding.audits && !unnoted {
+                if binding.audits && !is_annotation_error {
                     let failure = json!([{
-                        "message": why, "policy": definition.name, "binding": binding.name, "expressionIndex": place,
+                        "message": message, "policy": definition.name, "binding": binding.name, "expressionIndex": index,
                         "validationActions": binding.actions,
                     }]);
                     let key = "validation.policy.admission.k8s.io/validation_failure";
                     audit::annotate(key, failure.to_string());
                 }
-                if binding.denies || unnoted {
-                    denial.get_or_insert_with(|| refused(review, definition, binding, &why, &reason));
+                if binding.denies || is_annotation_error {
+                    denial.get_or_insert_with(|| denial_error(review, definition, binding, &message, &reason));
                 }
             }
         }
-        notes.into_iter().for_each(|(key, values)| audit::annotate(key, values.join(", ")));
+        annotations.into_iter().for_each(|(key, values)| audit::annotate(key, values.join(", ")));
         denial.map_or(Ok(()), Err)
     }
 }
 
-/// What policies want the audit log to say: by their names and keys.
-type Notes = BTreeMap<String, Vec<String>>;
+/// Audit annotation values, keyed by `policy/key`.
+type AuditAnnotations = BTreeMap<String, Vec<String>>;
 
-/// Longer notes are cut, in bytes.
-const NOTE_MOST: usize = 10 * 1024;
+/// Longer audit annotation values are truncated.
+const MAX_ANNOTATION_BYTES: usize = 10 * 1024;
 
-/// What a policy holds against a request: by which of its rules, in which words, and for which reason.
+/// Evaluates a policy. Returns the expression index, message and reason of each violation.
 fn violations(
-    review: &Review<'_>,
+    review: &AdmissionContext<'_>,
     definition: &Definition,
-    one: &Applied,
-    notes: &mut Notes,
-) -> Result<Vec<(usize, String, String)>, Halt> {
-    if let Some(why) = &one.failure {
-        return Ok(vec![(0, why.clone(), String::new())]);
+    invocation: &Invocation,
+    annotations: &mut AuditAnnotations,
+) -> Result<Vec<(usize, String, String)>, PlanError> {
+    if let Some(message) = &invocation.failure {
+        return Ok(vec![(0, message.clone(), String::new())]);
     }
-    let told = Told::of(review, &*one.kind)?;
-    let inputs = told.inputs().with("params", &one.params);
-    let (mut budget, mut found) = (Budget::for_request(), Vec::new());
-    for (place, rule) in definition.validations.iter().enumerate() {
+    let variables = CelVariables::new(review, &*invocation.kind)?;
+    let inputs = variables.inputs().with("params", &invocation.params);
+    let (mut budget, mut violations) = (Budget::for_request(), Vec::new());
+    for (index, rule) in definition.validations.iter().enumerate() {
         match rule.expression.evaluate(&inputs, &mut budget) {
             Ok(Value::Bool(true)) => {}
             Ok(_) => {
-                let words = rule.words.as_ref().and_then(|words| words.evaluate(&inputs, &mut budget).ok());
-                let words = words.as_ref().and_then(Value::as_str).map(str::trim).filter(|words| !words.is_empty());
-                let why = match words {
-                    Some(words) => words.to_owned(),
+                let custom_message = rule
+                    .message_expression
+                    .as_ref()
+                    .and_then(|custom_message| custom_message.evaluate(&inputs, &mut budget).ok());
+                let custom_message = custom_message
+                    .as_ref()
+                    .and_then(Value::as_str)
+                    .map(str::trim)
+                    .filter(|custom_message| !custom_message.is_empty());
+                let message = match custom_message {
+                    Some(custom_message) => custom_message.to_owned(),
                     None if rule.message.is_empty() => format!("failed expression: {}", rule.text.trim()),
                     None => rule.message.clone(),
                 };
-                found.push((place, why, rule.reason.clone()));
+                violations.push((index, message, rule.reason.clone()));
             }
-            Err(_) if definition.ignored => {}
-            Err(fault) => {
-                found.push((place, format!("expression '{}' resulted in error: {fault}", rule.text), String::new()));
+            Err(_) if definition.fail_open => {}
+            Err(error) => {
+                violations.push((
+                    index,
+                    format!("expression '{}' resulted in error: {error}", rule.text),
+                    String::new(),
+                ));
             }
         }
     }
     for (key, text, expression) in &definition.annotations {
-        let why = match expression.evaluate(&inputs, &mut budget) {
+        let message = match expression.evaluate(&inputs, &mut budget) {
             Ok(Value::Null) => continue,
             Ok(Value::String(value)) => {
-                let letters =
-                    value.trim().char_indices().take_while(|(at, letter)| at + letter.len_utf8() <= NOTE_MOST);
-                let cut: String = letters.map(|(_, letter)| letter).collect();
-                if !cut.is_empty() {
-                    let all = notes.entry(format!("{}/{key}", definition.name)).or_default();
-                    if !all.contains(&cut) {
-                        all.push(cut);
+                let chars = value
+                    .trim()
+                    .char_indices()
+                    .take_while(|(offset, ch)| offset + ch.len_utf8() <= MAX_ANNOTATION_BYTES);
+                let truncated: String = chars.map(|(_, ch)| ch).collect();
+                if !truncated.is_empty() {
+                    let all = annotations.entry(format!("{}/{key}", definition.name)).or_default();
+                    if !all.contains(&truncated) {
+                        all.push(truncated);
                     }
                 }
                 continue;
@@ -221,13 +250,13 @@ fn violations(
             Ok(_) => format!(
                 "valueExpression '{text}' resulted in unsupported return type. Return type must be either string or null."
             ),
-            Err(fault) => format!("valueExpression '{text}' resulted in error: {fault}"),
+            Err(error) => format!("valueExpression '{text}' resulted in error: {error}"),
         };
-        if !definition.ignored {
-            found.push((definition.validations.len(), why, String::new()));
+        if !definition.fail_open {
+            violations.push((definition.validations.len(), message, String::new()));
         }
     }
-    Ok(found)
+    Ok(violations)
 }
 
 /// Upstream's `MutatingAdmissionPolicy`.
@@ -235,37 +264,39 @@ pub(super) struct Mutating(Policies);
 
 impl Default for Mutating {
     fn default() -> Self {
-        Self(Policies::of(
+        Self(Policies::new(
             "admissionregistration.k8s.io/mutatingadmissionpolicies",
             "admissionregistration.k8s.io/mutatingadmissionpolicybindings",
         ))
     }
 }
 
-impl Admission for Mutating {
+impl AdmissionPlugin for Mutating {
     fn name(&self) -> &'static str {
         "MutatingAdmissionPolicy"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         if !matches!(review.operation, Operation::Create | Operation::Update) {
             return Ok(());
         }
         let (definitions, bindings) = self.0.all(review);
-        // Policies that run again if a later one changes the object, each with the object as it left it.
+        // Policies to reinvoke if a later one changes the object, each with the object as that policy left it.
         let mut reinvoked = Vec::new();
-        for one in applied(review, &definitions, &bindings)? {
-            let (Some(definition), Some(binding)) = (definitions.get(one.definition), bindings.get(one.binding)) else {
+        for invocation in matching_invocations(review, &definitions, &bindings)? {
+            let (Some(definition), Some(binding)) =
+                (definitions.get(invocation.definition), bindings.get(invocation.binding))
+            else {
                 continue;
             };
-            apply(review, definition, binding, &one)?;
-            if definition.reinvoked {
-                reinvoked.push((definition, binding, one, review.object.clone()));
+            apply(review, definition, binding, &invocation)?;
+            if definition.reinvoke_if_needed {
+                reinvoked.push((definition, binding, invocation, review.object.clone()));
             }
         }
-        for (definition, binding, one, left) in reinvoked {
-            if left != *review.object {
-                apply(review, definition, binding, &one)?;
+        for (definition, binding, invocation, snapshot) in reinvoked {
+            if snapshot != *review.object {
+                apply(review, definition, binding, &invocation)?;
             }
         }
         Ok(())
@@ -273,38 +304,45 @@ impl Admission for Mutating {
 }
 
 /// Applies the mutations of one policy.
-fn apply(review: &mut Review<'_>, definition: &Definition, binding: &Binding, one: &Applied) -> Result<(), Halt> {
-    if let Some(why) = &one.failure {
-        return Err(refused(review, definition, binding, why, ""));
+fn apply(
+    review: &mut AdmissionContext<'_>,
+    definition: &Definition,
+    binding: &Binding,
+    invocation: &Invocation,
+) -> Result<(), PlanError> {
+    if let Some(message) = &invocation.failure {
+        return Err(denial_error(review, definition, binding, message, ""));
     }
     for mutation in &definition.mutations {
-        let made = changed(&Told::of(review, &*one.kind)?, mutation, one);
-        let taken = match made {
-            Ok(made) => take_in(review, &*one.kind, made)?,
-            Err(why) => Err(why),
+        let mutated = apply_mutation(&CelVariables::new(review, &*invocation.kind)?, mutation, invocation);
+        let result = match mutated {
+            Ok(mutated) => replace_object(review, &*invocation.kind, mutated)?,
+            Err(message) => Err(message),
         };
-        match taken {
-            Err(why) if !definition.ignored => return Err(refused(review, definition, binding, &why, "")),
+        match result {
+            Err(message) if !definition.fail_open => {
+                return Err(denial_error(review, definition, binding, &message, ""));
+            }
             _ => {}
         }
     }
     Ok(())
 }
 
-/// The object that a mutation makes of the present one.
-fn changed(told: &Told<'_>, mutation: &Mutation, one: &Applied) -> Result<Value, String> {
-    let kind = &*one.kind;
-    let inputs = told.inputs().with("params", &one.params);
-    let said = |fault: Fault| fault.to_string();
+/// Returns the object with one mutation applied.
+fn apply_mutation(variables: &CelVariables<'_>, mutation: &Mutation, invocation: &Invocation) -> Result<Value, String> {
+    let kind = &*invocation.kind;
+    let inputs = variables.inputs().with("params", &invocation.params);
+    let describe = |error: EvalError| error.to_string();
     let mut budget = Budget::for_request();
     match mutation {
-        Mutation::Configuration(expression) => {
-            let change = expression.evaluate(&inputs, &mut budget).map_err(said)?;
-            apply_configuration(kind, &told.object, &change)
+        Mutation::ApplyConfiguration(expression) => {
+            let change = expression.evaluate(&inputs, &mut budget).map_err(describe)?;
+            apply_configuration(kind, &variables.object, &change)
         }
-        Mutation::Operations(expression) => {
-            let operations = expression.evaluate(&inputs, &mut budget).map_err(said)?;
-            apply_operations(&told.object, &operations).map_err(|error| error.to_string())
+        Mutation::JsonPatch(expression) => {
+            let operations = expression.evaluate(&inputs, &mut budget).map_err(describe)?;
+            apply_operations(&variables.object, &operations).map_err(|error| error.to_string())
         }
     }
 }

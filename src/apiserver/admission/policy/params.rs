@@ -1,6 +1,6 @@
-//! The objects that a policy is configured by.
+//! Resolves a binding's `paramRef` to parameter objects.
 
-use super::super::Review;
+use super::super::AdmissionContext;
 use super::binding::Binding;
 use super::definition::Definition;
 use raftsman_api::selector::Selector;
@@ -9,16 +9,20 @@ use raftsman_state::{Key, Object, Resource};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The parameters with which a policy applies, each for itself; one null if it takes none.
+/// The parameter objects, each of which is evaluated separately; a single null if the policy takes none.
 ///
 /// # Errors
-/// They are not there, and must be.
-pub(super) fn of(review: &Review<'_>, definition: &Definition, binding: &Binding) -> Result<Vec<Value>, String> {
-    let Some((version, kind)) = &definition.params else { return Ok(vec![Value::Null]) };
-    let (group, number) = version.split_once('/').unwrap_or(("", version));
-    let found = review.known.kinds.by_kind(group, number, kind);
-    let found =
-        found.ok_or_else(|| format!("failed to find resource referenced by paramKind: '{version}, Kind={kind}'"))?;
+/// Required parameters are missing.
+pub(super) fn resolve(
+    review: &AdmissionContext<'_>,
+    definition: &Definition,
+    binding: &Binding,
+) -> Result<Vec<Value>, String> {
+    let Some((api_version, kind)) = &definition.params else { return Ok(vec![Value::Null]) };
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    let found = review.context.kinds.by_kind(group, version, kind);
+    let found = found
+        .ok_or_else(|| format!("failed to find resource referenced by paramKind: '{api_version}, Kind={kind}'"))?;
     let info = found.info();
     let reference = &binding.params;
     if reference.is_null() {
@@ -36,17 +40,17 @@ pub(super) fn of(review: &Review<'_>, definition: &Definition, binding: &Binding
     }
     let resource = Resource::new(info.group, info.plural);
     let json = |object: &Arc<Object>| {
-        let shown = found.shown(&object.json, object.revision);
-        shown.unwrap_or_else(|| serde_json::from_slice(&object.json).unwrap_or_default())
+        let converted = found.convert_stored(&object.json, object.revision);
+        converted.unwrap_or_else(|| serde_json::from_slice(&object.json).unwrap_or_default())
     };
     let all: Vec<Value> = match reference.text("name") {
         "" => {
             let selector = Selector::from_json(reference.at("selector")).unwrap_or_default();
             let selected = |object: &&Arc<Object>| selector.matches(|name| object.meta.label(name));
             let namespace = info.namespaced.then_some(namespace);
-            review.known.view.list(&resource, namespace).filter(selected).map(json).collect()
+            review.context.view.list(&resource, namespace).filter(selected).map(json).collect()
         }
-        name => review.known.view.get(&Key::new(&resource, namespace, name)).map(json).into_iter().collect(),
+        name => review.context.view.get(&Key::new(&resource, namespace, name)).map(json).into_iter().collect(),
     };
     if all.is_empty() && reference.text("parameterNotFoundAction") == "Deny" {
         return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());

@@ -22,11 +22,11 @@ impl Fixture {
         let namespace = if group == GROUP { "" } else { "default" };
         let target = Target::named(group, "v1", plural, namespace, "").unwrap();
         let options = WriteOptions::default();
-        let made = self.0.create(&self.1, &target, object, &options).await;
-        (made.map(|object| serde_json::from_slice(&object.json).unwrap()), options.warnings.take())
+        let created = self.0.create(&self.1, &target, object, &options).await;
+        (created.map(|object| serde_json::from_slice(&object.json).unwrap()), options.warnings.take())
     }
 
-    async fn map(&self, name: &str, size: &str) -> (Result<Value, Status>, Vec<String>) {
+    async fn create_config_map(&self, name: &str, size: &str) -> (Result<Value, Status>, Vec<String>) {
         self.create("", "configmaps", json!({ "metadata": { "name": name }, "data": { "size": size } })).await
     }
 }
@@ -38,7 +38,7 @@ fn constraints() -> Value {
 }
 
 #[tokio::test]
-async fn a_policy_refuses_or_warns_as_it_is_bound() {
+async fn policy_denies_or_warns_per_binding() {
     let f = Fixture::new().await;
     let policy = json!({
         "metadata": { "name": "small" },
@@ -61,23 +61,23 @@ async fn a_policy_refuses_or_warns_as_it_is_bound() {
         } })
     };
     f.create(GROUP, "validatingadmissionpolicybindings", binding("told", "Warn")).await.0.unwrap();
-    let (made, warnings) = f.map("a", "7").await;
-    assert!(made.is_ok());
+    let (created, warnings) = f.create_config_map("a", "7").await;
+    assert!(created.is_ok());
     assert_eq!(warnings, ["Validation failed for ValidatingAdmissionPolicy 'small' with binding 'told': at most 5"]);
     f.create(GROUP, "validatingadmissionpolicybindings", binding("held", "Deny")).await.0.unwrap();
-    let refused = f.map("b", "7").await.0.unwrap_err();
+    let error = f.create_config_map("b", "7").await.0.unwrap_err();
     assert_eq!(
-        refused.message,
+        error.message,
         "configmaps \"b\" is forbidden: ValidatingAdmissionPolicy 'small' with binding 'held' denied request: at most 5"
     );
-    assert_eq!((refused.code, refused.reason), (422, "Invalid"));
-    assert!(f.map("c", "5").await.0.is_ok());
+    assert_eq!((error.code, error.reason), (422, "Invalid"));
+    assert!(f.create_config_map("c", "5").await.0.is_ok());
 }
 
 #[tokio::test]
-async fn a_policy_refuses_an_update_that_changes_nothing() {
+async fn policy_denies_no_op_update() {
     let f = Fixture::new().await;
-    let stored = f.map("a", "7").await.0.unwrap();
+    let stored = f.create_config_map("a", "7").await.0.unwrap();
     let mut updates = constraints();
     updates["resourceRules"][0]["operations"] = json!(["UPDATE"]);
     let spec = json!({ "matchConstraints": updates, "validations": [{ "expression": "false" }] });
@@ -86,12 +86,12 @@ async fn a_policy_refuses_an_update_that_changes_nothing() {
     let binding = named(json!({ "policyName": "never", "validationActions": ["Deny"] }));
     f.create(GROUP, "validatingadmissionpolicybindings", binding).await.0.unwrap();
     let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
-    let refused = f.0.update(&f.1, &target, stored, &WriteOptions::default()).await.err().unwrap();
-    assert!(refused.message.contains("'never' denied request"), "{}", refused.message);
+    let error = f.0.update(&f.1, &target, stored, &WriteOptions::default()).await.err().unwrap();
+    assert!(error.message.contains("'never' denied request"), "{}", error.message);
 }
 
 #[tokio::test]
-async fn a_policy_changes_objects() {
+async fn policy_mutates_objects() {
     let f = Fixture::new().await;
     let mutations = json!([
         { "patchType": "ApplyConfiguration", "applyConfiguration": {
@@ -107,12 +107,12 @@ async fn a_policy_changes_objects() {
     f.create(GROUP, "mutatingadmissionpolicies", policy).await.0.unwrap();
     let binding = json!({ "metadata": { "name": "mark" }, "spec": { "policyName": "mark" } });
     f.create(GROUP, "mutatingadmissionpolicybindings", binding).await.0.unwrap();
-    let made = f.map("a", "1").await.0.unwrap();
-    assert_eq!(made["data"], json!({ "size": "1", "seen": "by system:apiserver", "twice": "11" }));
+    let created = f.create_config_map("a", "1").await.0.unwrap();
+    assert_eq!(created["data"], json!({ "size": "1", "seen": "by system:apiserver", "twice": "11" }));
 }
 
 #[tokio::test]
-async fn a_policy_changes_how_pods_are_bound() {
+async fn policy_mutates_pod_bindings() {
     let f = Fixture::new().await;
     let mutations = json!([{ "patchType": "JSONPatch", "jsonPatch": {
         "expression": "[JSONPatch{op: 'add', path: '/metadata/labels/zone', value: 'z'}]",

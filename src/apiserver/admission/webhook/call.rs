@@ -1,10 +1,10 @@
-//! Asking a webhook, and doing what it says.
+//! Calls an admission webhook and applies its response.
 
-use super::super::{Operation, Review};
-use super::hook::Hook;
-use super::request::{attributes, objects, take_in};
+use super::super::{AdmissionContext, Operation};
+use super::hook::Webhook;
+use super::request::{attributes, objects, replace_object};
 use crate::audit;
-use crate::outside::{Halt, Question};
+use crate::webhook_client::{PlanError, WebhookRequest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::kind::Strategy;
@@ -13,51 +13,51 @@ use raftsman_api::status::Status;
 use raftsman_api::value::At;
 use serde_json::{Value, json};
 
-fn internal(why: &str) -> Status {
-    Status::internal(format!("Internal error occurred: {why}"))
+fn internal_error(message: &str) -> Status {
+    Status::internal(format!("Internal error occurred: {message}"))
 }
 
-impl Hook {
-    /// The webhook's `response`; `None` if it may be left out and cannot be asked.
-    fn ask<'a>(&self, review: &Review<'a>, kind: &dyn Strategy) -> Result<Option<&'a Value>, Halt> {
-        if review.dry_run && !self.dry {
-            let why = format!("admission webhook {:?} does not support dry run", self.name);
-            return Err(Status::bad_request(why).into());
+impl Webhook {
+    /// Returns the webhook's `response`, or `None` if the call failed and `failurePolicy` is `Ignore`.
+    fn call<'a>(&self, review: &AdmissionContext<'a>, kind: &dyn Strategy) -> Result<Option<&'a Value>, PlanError> {
+        if review.dry_run && !self.supports_dry_run {
+            let message = format!("admission webhook {:?} does not support dry run", self.name);
+            return Err(Status::bad_request(message).into());
         }
         let mut request = attributes(review, kind);
         let [object, old] = objects(review, kind)?;
         request["object"] = object;
         request["oldObject"] = old;
-        let question = Question {
-            whom: self.whom.clone(),
-            authorities: self.authorities.clone(),
+        let webhook_request = WebhookRequest {
+            endpoint: self.endpoint.clone(),
+            ca_bundle: self.ca_bundle.clone(),
             body: json!({ "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "request": request }),
-            patience: self.patience,
+            timeout: self.timeout,
         };
-        let why = match review.known.ask(question)? {
-            Ok(answer) if answer.text("response.uid") == review.known.request => {
-                return Ok(Some(answer.at("response")));
+        let message = match review.context.webhook_response(webhook_request)? {
+            Ok(response) if response.text("response.uid") == review.context.request_uid => {
+                return Ok(Some(response.at("response")));
             }
-            Ok(answer) if answer.at("response").is_null() => "webhook response was absent".to_owned(),
-            Ok(answer) => {
-                let (found, wanted) = (answer.text("response.uid"), review.known.request);
-                format!("expected response.uid={wanted:?}, got {found:?}")
+            Ok(response) if response.at("response").is_null() => "webhook response was absent".to_owned(),
+            Ok(response) => {
+                let (found, expected) = (response.text("response.uid"), review.context.request_uid);
+                format!("expected response.uid={expected:?}, got {found:?}")
             }
-            Err(why) => format!("failed to call webhook: {why}"),
+            Err(message) => format!("failed to call webhook: {message}"),
         };
-        let why = format!("failed calling webhook {:?}: {why}", self.name);
-        if self.ignored {
-            tracing::warn!("{why}: the write goes on, as the webhook's failurePolicy says");
+        let message = format!("failed calling webhook {:?}: {message}", self.name);
+        if self.fail_open {
+            tracing::warn!("{message}; ignored because the webhook's failurePolicy is Ignore");
             return Ok(None);
         }
-        Err(internal(&why).into())
+        Err(internal_error(&message).into())
     }
 
-    /// Passes warnings on, and what the audit log should say.
+    /// Forwards the response's warnings and audit annotations.
     ///
     /// # Errors
-    /// The webhook says no.
-    fn heed(&self, review: &Review<'_>, response: &Value) -> Result<(), Halt> {
+    /// The webhook denied the request.
+    fn check_response(&self, review: &AdmissionContext<'_>, response: &Value) -> Result<(), PlanError> {
         for warning in response.list("warnings").iter().filter_map(Value::as_str) {
             review.warnings.add(warning.to_owned());
         }
@@ -70,45 +70,47 @@ impl Hook {
         let denied = format!("admission webhook {:?} denied the request", self.name);
         let message = match (response.text("status.message"), response.text("status.reason")) {
             ("", "") => format!("{denied} without explanation"),
-            ("", why) | (why, _) => format!("{denied}: {why}"),
+            ("", detail) | (detail, _) => format!("{denied}: {detail}"),
         };
         let code = response.int("status.code").and_then(|code| u16::try_from(code).ok()).filter(|code| *code >= 400);
-        let reason = raftsman_api::kind::kept(response.text("status.reason"));
+        let reason = raftsman_api::kind::intern(response.text("status.reason"));
         let details = Some(response.at("status.details").clone()).filter(Value::is_object);
         Err(Status { details, ..Status::new(code.unwrap_or(400), reason, message) }.into())
     }
 
-    /// Asks whether the write may be.
+    /// Runs a validating webhook.
     ///
     /// # Errors
-    /// It may not, or the webhook must be asked first.
-    pub fn validate(&self, review: &Review<'_>) -> Result<(), Halt> {
-        let Some(kind) = self.wants(review)? else { return Ok(()) };
-        match self.ask(review, &*kind)? {
-            Some(response) => self.heed(review, response),
+    /// The write is denied, or the webhook must be called first.
+    pub fn validate(&self, review: &AdmissionContext<'_>) -> Result<(), PlanError> {
+        let Some(kind) = self.matching_kind(review)? else { return Ok(()) };
+        match self.call(review, &*kind)? {
+            Some(response) => self.check_response(review, response),
             None => Ok(()),
         }
     }
 
-    /// Asks what the object should be. `false`: the webhook does not want to know.
+    /// Runs a mutating webhook. Returns `false` if the webhook does not match the request.
     ///
     /// # Errors
-    /// It refuses the write, it must be asked first, or its patch does not fit.
-    pub fn mutate(&self, review: &mut Review<'_>) -> Result<bool, Halt> {
-        let Some(kind) = self.wants(review)? else { return Ok(false) };
-        let Some(response) = self.ask(review, &*kind)? else { return Ok(true) };
-        self.heed(review, response)?;
+    /// The write is denied, the webhook must be called first, or its patch cannot be applied.
+    pub fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<bool, PlanError> {
+        let Some(kind) = self.matching_kind(review)? else { return Ok(false) };
+        let Some(response) = self.call(review, &*kind)? else { return Ok(true) };
+        self.check_response(review, response)?;
         let patch = response.text("patch");
         if patch.is_empty() || review.operation == Operation::Delete {
             return Ok(true);
         }
-        let unfit = |why: String| Halt::from(internal(&format!("admission webhook {:?}: {why}", self.name)));
-        let bytes = STANDARD.decode(patch).map_err(|error| unfit(format!("the patch is no base64: {error}")))?;
-        let patch: Value =
-            serde_json::from_slice(&bytes).map_err(|error| unfit(format!("the patch is no JSON: {error}")))?;
+        let invalid_patch =
+            |message: String| PlanError::from(internal_error(&format!("admission webhook {:?}: {message}", self.name)));
+        let bytes =
+            STANDARD.decode(patch).map_err(|error| invalid_patch(format!("the patch is not valid base64: {error}")))?;
+        let patch: Value = serde_json::from_slice(&bytes)
+            .map_err(|error| invalid_patch(format!("the patch is not valid JSON: {error}")))?;
         let [object, _] = objects(review, &*kind)?;
-        let patched = patch::json(&object, &patch).map_err(|error| unfit(error.to_string()))?;
-        take_in(review, &*kind, patched)?.map_err(unfit)?;
+        let patched = patch::json(&object, &patch).map_err(|error| invalid_patch(error.to_string()))?;
+        replace_object(review, &*kind, patched)?.map_err(invalid_patch)?;
         Ok(true)
     }
 }

@@ -1,9 +1,9 @@
-//! One webhook, as a configuration says it.
+//! One webhook of a webhook configuration.
 
-use super::super::Review;
-use super::super::matching::Matching;
+use super::super::AdmissionContext;
+use super::super::matching::Matcher;
 use super::request::conditions_hold;
-use crate::outside::{Halt, Whom};
+use crate::webhook_client::{PlanError, WebhookEndpoint};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::cel::{Environment, Expression};
@@ -14,64 +14,63 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A webhook.
-pub(super) struct Hook {
+pub(super) struct Webhook {
     pub name: String,
-    pub whom: Whom,
-    pub authorities: Vec<u8>,
-    pub patience: Duration,
-    /// When it cannot be asked, the write goes on.
-    pub ignored: bool,
-    /// It may be asked about what is not stored in the end.
-    pub dry: bool,
-    pub reinvoked: bool,
-    pub matching: Matching,
+    pub endpoint: WebhookEndpoint,
+    pub ca_bundle: Vec<u8>,
+    pub timeout: Duration,
+    /// `failurePolicy: Ignore`: the write proceeds if the call fails.
+    pub fail_open: bool,
+    pub supports_dry_run: bool,
+    pub reinvoke_if_needed: bool,
+    pub matching: Matcher,
     /// `matchConditions`: their names and expressions.
     pub conditions: Vec<(String, Expression)>,
 }
 
-impl Hook {
+impl Webhook {
     /// The webhooks of a configuration.
-    pub fn all(_: &Object, configuration: &Value) -> Vec<Self> {
-        configuration.list("webhooks").iter().map(Self::read).collect()
+    pub fn parse_all(_: &Object, configuration: &Value) -> Vec<Self> {
+        configuration.list("webhooks").iter().map(Self::from_json).collect()
     }
 
-    fn read(json: &Value) -> Self {
+    fn from_json(json: &Value) -> Self {
         let config = json.at("clientConfig");
         let seconds = json.int("timeoutSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(10);
         let environment = Environment::for_admission(false, true);
         let condition = |condition: &Value| {
-            // What does not compile was refused when it was written.
+            // Expressions that do not compile were rejected when the configuration was written.
             let expression = environment.compile(condition.text("expression")).ok()?;
             Some((condition.text("name").to_owned(), expression))
         };
         Self {
             name: json.text("name").to_owned(),
-            whom: Whom::read(config),
-            authorities: STANDARD.decode(config.text("caBundle")).unwrap_or_default(),
-            patience: Duration::from_secs(seconds.clamp(1, 30)),
-            ignored: json.text("failurePolicy") == "Ignore",
-            dry: matches!(json.text("sideEffects"), "None" | "NoneOnDryRun"),
-            reinvoked: json.text("reinvocationPolicy") == "IfNeeded",
-            matching: Matching::read(json),
+            endpoint: WebhookEndpoint::from_client_config(config),
+            ca_bundle: STANDARD.decode(config.text("caBundle")).unwrap_or_default(),
+            timeout: Duration::from_secs(seconds.clamp(1, 30)),
+            fail_open: json.text("failurePolicy") == "Ignore",
+            supports_dry_run: matches!(json.text("sideEffects"), "None" | "NoneOnDryRun"),
+            reinvoke_if_needed: json.text("reinvocationPolicy") == "IfNeeded",
+            matching: Matcher::from_json(json),
             conditions: json.list("matchConditions").iter().filter_map(condition).collect(),
         }
     }
 
-    /// The kind as which it wants to see a request; `None`: it does not.
+    /// The kind (version) under which the webhook wants to see the request, or `None` if it does not match.
     ///
     /// # Errors
-    /// Its conditions cannot be judged, and it must not be left out.
-    pub fn wants(&self, review: &Review<'_>) -> Result<Option<Arc<dyn Strategy>>, Halt> {
-        let Some(kind) = self.matching.kind(review) else { return Ok(None) };
+    /// The match conditions cannot be evaluated and `failurePolicy` is `Fail`.
+    pub fn matching_kind(&self, review: &AdmissionContext<'_>) -> Result<Option<Arc<dyn Strategy>>, PlanError> {
+        let Some(kind) = self.matching.matching_kind(review) else { return Ok(None) };
         match conditions_hold(&self.conditions, review, &kind, &Value::Null)? {
             Ok(true) => Ok(Some(kind)),
             Ok(false) => Ok(None),
-            Err(_) if self.ignored => Ok(None),
+            Err(_) if self.fail_open => Ok(None),
             Err(error) => {
                 let info = review.target.info();
-                let why = format!("failed to evaluate match conditions of webhook {:?}: {error}", self.name);
-                Err(raftsman_api::status::Status::forbidden(info.group, info.plural, &review.target.name, &why).into())
+                let message = format!("failed to evaluate match conditions of webhook {:?}: {error}", self.name);
+                Err(raftsman_api::status::Status::forbidden(info.group, info.plural, &review.target.name, &message)
+                    .into())
             }
         }
     }

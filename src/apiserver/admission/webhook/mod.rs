@@ -1,4 +1,4 @@
-//! Webhooks: others who change or refuse what is written.
+//! Mutating and validating admission webhooks.
 
 mod call;
 mod hook;
@@ -6,46 +6,46 @@ pub(super) mod request;
 #[cfg(test)]
 mod tests;
 
-use super::{Admission, Review};
-use crate::kept::Kept;
-use crate::outside::Halt;
+use super::{AdmissionContext, AdmissionPlugin};
+use crate::revision_cache::RevisionCache;
+use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use hook::Hook;
+use hook::Webhook;
 
 /// Upstream's `MutatingAdmissionWebhook`.
-pub(super) struct Mutating(Kept<Hook>);
+pub(super) struct Mutating(RevisionCache<Webhook>);
 
 impl Default for Mutating {
     fn default() -> Self {
-        Self(Kept::of("admissionregistration.k8s.io/mutatingwebhookconfigurations"))
+        Self(RevisionCache::new("admissionregistration.k8s.io/mutatingwebhookconfigurations"))
     }
 }
 
-impl Admission for Mutating {
+impl AdmissionPlugin for Mutating {
     fn name(&self) -> &'static str {
         "MutatingAdmissionWebhook"
     }
 
-    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
-        let hooks = self.0.get(review.known.view, Hook::all);
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
+        let hooks = self.0.get(review.context.view, Webhook::parse_all);
         if hooks.is_empty() || is_exempt(review) {
             return Ok(());
         }
-        // Those that want to see it again when others changed it after them.
-        let mut again = Vec::new();
+        // Webhooks to reinvoke if a later one changes the object.
+        let mut reinvoke = Vec::new();
         for hook in hooks.iter() {
             let before = review.object.clone();
             if !hook.mutate(review)? {
                 continue;
             }
             if *review.object != before {
-                again.iter_mut().for_each(|(_, changed)| *changed = true);
+                reinvoke.iter_mut().for_each(|(_, changed)| *changed = true);
             }
-            if hook.reinvoked {
-                again.push((hook, false));
+            if hook.reinvoke_if_needed {
+                reinvoke.push((hook, false));
             }
         }
-        for (hook, _) in again.into_iter().filter(|(_, changed)| *changed) {
+        for (hook, _) in reinvoke.into_iter().filter(|(_, changed)| *changed) {
             hook.mutate(review)?;
         }
         Ok(())
@@ -53,38 +53,38 @@ impl Admission for Mutating {
 }
 
 /// Upstream's `ValidatingAdmissionWebhook`.
-pub(super) struct Validating(Kept<Hook>);
+pub(super) struct Validating(RevisionCache<Webhook>);
 
 impl Default for Validating {
     fn default() -> Self {
-        Self(Kept::of("admissionregistration.k8s.io/validatingwebhookconfigurations"))
+        Self(RevisionCache::new("admissionregistration.k8s.io/validatingwebhookconfigurations"))
     }
 }
 
-impl Admission for Validating {
+impl AdmissionPlugin for Validating {
     fn name(&self) -> &'static str {
         "ValidatingAdmissionWebhook"
     }
 
-    fn validate(&self, review: &Review<'_>, _: &mut Effects) -> Result<(), Halt> {
-        let hooks = self.0.get(review.known.view, Hook::all);
+    fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
+        let hooks = self.0.get(review.context.view, Webhook::parse_all);
         if hooks.is_empty() || is_exempt(review) {
             return Ok(());
         }
-        // They are asked together: none hears of the others.
-        let mut questions = Vec::new();
+        // Validating webhooks are independent of each other, so they are called together.
+        let mut requests = Vec::new();
         for hook in hooks.iter() {
             match hook.validate(review) {
-                Err(Halt::Ask(more)) => questions.extend(more),
+                Err(PlanError::NeedsWebhooks(more)) => requests.extend(more),
                 other => other?,
             }
         }
-        if questions.is_empty() { Ok(()) } else { Err(Halt::Ask(questions)) }
+        if requests.is_empty() { Ok(()) } else { Err(PlanError::NeedsWebhooks(requests)) }
     }
 }
 
-/// Nobody can keep others from mending the list of those who are asked.
-pub(super) fn is_exempt(review: &Review<'_>) -> bool {
+/// Admission configuration is exempt, so that a broken webhook or policy cannot block its own repair.
+pub(super) fn is_exempt(review: &AdmissionContext<'_>) -> bool {
     let info = review.target.info();
     info.group == "admissionregistration.k8s.io"
 }

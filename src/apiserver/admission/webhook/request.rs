@@ -1,23 +1,28 @@
-//! What webhooks and policies are told of a request (`admission.k8s.io/v1 AdmissionRequest`).
+//! The request as webhooks and policies see it (`admission.k8s.io/v1 AdmissionRequest`).
 
-use super::super::asker::Asker;
-use super::super::{Operation, Review};
-use crate::outside::Halt;
-use crate::write::{self, Known, scale_of};
-use raftsman_api::cel::{Budget, Check, Expression, Fault, Inputs};
+use super::super::cel_authorizer::CelAuthorizer;
+use super::super::{AdmissionContext, Operation};
+use crate::webhook_client::PlanError;
+use crate::write::{self, WriteContext, scale_of};
+use raftsman_api::cel::{Budget, Check, EvalError, Expression, Inputs};
 use raftsman_api::kind::{Schema, Strategy, Subresource};
 use raftsman_api::value::{At, copy, set};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// An object as another version of its kind.
-fn converted(known: &Known<'_>, from: &dyn Strategy, to: &dyn Strategy, object: &Value) -> Result<Value, Halt> {
+/// Converts an object to another version of its kind.
+fn convert(
+    context: &WriteContext<'_>,
+    from: &dyn Strategy,
+    to: &dyn Strategy,
+    object: &Value,
+) -> Result<Value, PlanError> {
     if matches!(to.schema(), Schema::Custom(_)) {
         // Not pruned: a field that only the request's version has must survive the way back. The object of a delete is in its
         // stored version, whatever `from` is.
         let version = to.info().api_version();
-        let mut object = write::converted(known, to, object.clone(), &version)?;
+        let mut object = write::convert(context, to, object.clone(), &version)?;
         set(&mut object, "apiVersion", version);
         return Ok(object);
     }
@@ -25,45 +30,49 @@ fn converted(known: &Known<'_>, from: &dyn Strategy, to: &dyn Strategy, object: 
         return Ok(object.clone());
     }
     let stored = from.to_stored(object.clone());
-    Ok(to.shown(stored.to_string().as_bytes(), 0).unwrap_or(stored))
+    Ok(to.convert_stored(stored.to_string().as_bytes(), 0).unwrap_or(stored))
 }
 
-/// The object and the one before, as whoever is asked sees them; null where there is none.
+/// The new and the old object as a webhook or policy sees them; null where there is none.
 ///
 /// # Errors
 /// The conversion webhook must be called first, or has failed.
-pub(in super::super) fn objects(review: &Review<'_>, kind: &dyn Strategy) -> Result<[Value; 2], Halt> {
-    let own = &*review.target.kind;
-    let shown = |object: &Value| match review.target.part {
-        Some(Subresource::Scale) => Ok(scale_of(own, object)),
-        // Bodies of their own, which have no other version.
+pub(in super::super) fn objects(review: &AdmissionContext<'_>, kind: &dyn Strategy) -> Result<[Value; 2], PlanError> {
+    let requested = &*review.target.kind;
+    let present = |object: &Value| match review.target.subresource {
+        Some(Subresource::Scale) => Ok(scale_of(requested, object)),
+        // Other subresources have their own body, which has no other version.
         Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize)
-        | None => converted(review.known, own, kind, object),
+        | None => convert(review.context, requested, kind, object),
         Some(_) => Ok(object.clone()),
     };
-    let new = if review.operation == Operation::Delete { Value::Null } else { shown(review.object)? };
-    Ok([new, review.old.map(shown).transpose()?.unwrap_or_default()])
+    let new = if review.operation == Operation::Delete { Value::Null } else { present(review.object)? };
+    Ok([new, review.old.map(present).transpose()?.unwrap_or_default()])
 }
 
-/// Puts what was made of an object that [`objects`] has shown in its place.
+/// Replaces the object under review with a mutated form of what [`objects`] returned.
 ///
 /// # Errors
-/// As [`objects`]. The inner error: it is no longer an object of its kind.
-pub(in super::super) fn take_in(
-    review: &mut Review<'_>,
+/// As [`objects`]. The inner error: the result is no longer a valid object of its kind.
+pub(in super::super) fn replace_object(
+    review: &mut AdmissionContext<'_>,
     kind: &dyn Strategy,
-    made: Value,
-) -> Result<Result<(), String>, Halt> {
-    let own = &*review.target.kind;
-    match review.target.part {
+    mutated: Value,
+) -> Result<Result<(), String>, PlanError> {
+    let requested = &*review.target.kind;
+    match review.target.subresource {
         Some(Subresource::Scale) => {
-            let [wanted, ..] = own.scale_paths();
-            set(review.object, wanted, made.at("spec.replicas").clone());
+            let [replicas_path, ..] = requested.scale_paths();
+            set(review.object, replicas_path, mutated.at("spec.replicas").clone());
         }
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize) => {
-            let made = if kind.info() == own.info() { made } else { converted(review.known, kind, own, &made)? };
-            let mut changed = match own.decode(made) {
+            let mutated = if kind.info() == requested.info() {
+                mutated
+            } else {
+                convert(review.context, kind, requested, &mutated)?
+            };
+            let mut changed = match requested.decode(mutated) {
                 Ok(decoded) => decoded.object,
                 Err(causes) => {
                     let causes: Vec<String> =
@@ -71,26 +80,26 @@ pub(in super::super) fn take_in(
                     return Ok(Err(causes.join(", ")));
                 }
             };
-            own.default(&mut changed);
-            // Who owns what is not for others to say.
+            requested.default(&mut changed);
+            // Webhooks and policies may not change field ownership.
             copy(&mut changed, review.object, "metadata.managedFields");
             *review.object = changed;
         }
-        Some(_) => *review.object = made,
+        Some(_) => *review.object = mutated,
     }
     Ok(Ok(()))
 }
 
 /// The request without its objects.
-pub(in super::super) fn attributes(review: &Review<'_>, kind: &dyn Strategy) -> Value {
-    let (info, own, target) = (kind.info(), review.target.info(), review.target);
-    let part = target.part.map_or("", Subresource::path);
-    let identity = |of: &raftsman_api::kind::KindInfo| {
-        let [group, version, kind] = match target.part {
+pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Strategy) -> Value {
+    let (info, requested, target) = (kind.info(), review.target.info(), review.target);
+    let subresource = target.subresource.map_or("", Subresource::path);
+    let kind_of = |kind_info: &raftsman_api::kind::KindInfo| {
+        let [group, version, kind] = match target.subresource {
             None
             | Some(
                 Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize,
-            ) => [of.group, of.version, of.kind],
+            ) => [kind_info.group, kind_info.version, kind_info.kind],
             Some(Subresource::Scale) => ["autoscaling", "v1", "Scale"],
             Some(_) => {
                 let version = review.object.text("apiVersion");
@@ -100,8 +109,7 @@ pub(in super::super) fn attributes(review: &Review<'_>, kind: &dyn Strategy) -> 
         };
         json!({ "group": group, "version": version, "kind": kind })
     };
-    let resource =
-        |of: &raftsman_api::kind::KindInfo| json!({ "group": of.group, "version": of.version, "resource": of.plural });
+    let resource = |kind_info: &raftsman_api::kind::KindInfo| json!({ "group": kind_info.group, "version": kind_info.version, "resource": kind_info.plural });
     let options = match review.operation {
         Operation::Create => "CreateOptions",
         Operation::Update => "UpdateOptions",
@@ -109,17 +117,17 @@ pub(in super::super) fn attributes(review: &Review<'_>, kind: &dyn Strategy) -> 
         Operation::Connect => "",
     };
     let mut request = json!({
-        "uid": review.known.request,
-        "kind": identity(info), "resource": resource(info), "requestKind": identity(own), "requestResource": resource(own),
-        "name": target.name, "operation": review.operation.word(), "dryRun": review.dry_run,
+        "uid": review.context.request_uid,
+        "kind": kind_of(info), "resource": resource(info), "requestKind": kind_of(requested), "requestResource": resource(requested),
+        "name": target.name, "operation": review.operation.as_str(), "dryRun": review.dry_run,
         "userInfo": review.user.to_json(),
     });
     if !options.is_empty() {
         request["options"] = json!({ "kind": options, "apiVersion": "meta.k8s.io/v1" });
     }
-    if !part.is_empty() {
-        request["subResource"] = part.into();
-        request["requestSubResource"] = part.into();
+    if !subresource.is_empty() {
+        request["subResource"] = subresource.into();
+        request["requestSubResource"] = subresource.into();
     }
     let namespace = if target.is_core("namespaces") { &target.name } else { &target.namespace };
     if !namespace.is_empty() {
@@ -129,31 +137,38 @@ pub(in super::super) fn attributes(review: &Review<'_>, kind: &dyn Strategy) -> 
 }
 
 /// The namespace of a request, as expressions see it.
-fn namespace(review: &Review<'_>) -> Value {
+fn namespace(review: &AdmissionContext<'_>) -> Value {
     let key = Key::new(&Resource::from("namespaces"), "", &review.target.namespace);
-    let found = review.known.view.get(&key).filter(|_| review.target.info().namespaced);
+    let found = review.context.view.get(&key).filter(|_| review.target.info().namespaced);
     found.and_then(|object| serde_json::from_slice(&object.json).ok()).unwrap_or_default()
 }
 
-/// What expressions are told of a request.
-pub(in super::super) struct Told<'a> {
+/// The CEL variables that describe a request.
+pub(in super::super) struct CelVariables<'a> {
     pub object: Value,
     old: Value,
     request: Value,
     namespace: Value,
-    asker: Asker<'a>,
-    about: Check,
+    authorizer: CelAuthorizer<'a>,
+    request_resource: Check,
 }
 
-impl<'a> Told<'a> {
-    /// In the version of a rule's kind.
+impl<'a> CelVariables<'a> {
+    /// Builds the variables in the version of the kind that the rule matched.
     ///
     /// # Errors
     /// As [`objects`].
-    pub fn of(review: &Review<'a>, kind: &dyn Strategy) -> Result<Self, Halt> {
+    pub fn new(review: &AdmissionContext<'a>, kind: &dyn Strategy) -> Result<Self, PlanError> {
         let [object, old] = objects(review, kind)?;
         let (request, namespace) = (attributes(review, kind), namespace(review));
-        Ok(Self { object, old, request, namespace, asker: Asker::new(review), about: Asker::about(review) })
+        Ok(Self {
+            object,
+            old,
+            request,
+            namespace,
+            authorizer: CelAuthorizer::new(review),
+            request_resource: CelAuthorizer::request_resource(review),
+        })
     }
 
     /// The variables that every rule has.
@@ -163,32 +178,32 @@ impl<'a> Told<'a> {
             .with("oldObject", &self.old)
             .with("request", &self.request)
             .with("namespaceObject", &self.namespace)
-            .with_authorizer(&self.asker, self.about.clone())
+            .with_authorizer(&self.authorizer, self.request_resource.clone())
     }
 }
 
-/// All conditions hold. One that is false decides, whatever the others come to.
+/// Whether all match conditions hold. A false condition decides, even if others fail to evaluate.
 ///
 /// # Errors
-/// As [`objects`]. The inner error: none is false, and one cannot be evaluated.
+/// As [`objects`]. The inner error: no condition is false, and one cannot be evaluated.
 pub(in super::super) fn conditions_hold(
     conditions: &[(String, Expression)],
-    review: &Review<'_>,
+    review: &AdmissionContext<'_>,
     kind: &Arc<dyn Strategy>,
     params: &Value,
-) -> Result<Result<bool, Fault>, Halt> {
+) -> Result<Result<bool, EvalError>, PlanError> {
     if conditions.is_empty() {
         return Ok(Ok(true));
     }
-    let told = Told::of(review, &**kind)?;
-    let inputs = told.inputs().with("params", params);
-    let (mut budget, mut fault) = (Budget::for_conditions(), None);
+    let variables = CelVariables::new(review, &**kind)?;
+    let inputs = variables.inputs().with("params", params);
+    let (mut budget, mut first_error) = (Budget::for_conditions(), None);
     for (_, condition) in conditions {
         match condition.evaluate(&inputs, &mut budget) {
             Ok(Value::Bool(true)) => {}
             Ok(_) => return Ok(Ok(false)),
-            Err(error) => drop(fault.get_or_insert(error)),
+            Err(error) => drop(first_error.get_or_insert(error)),
         }
     }
-    Ok(fault.map_or(Ok(true), Err))
+    Ok(first_error.map_or(Ok(true), Err))
 }

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 use crate::config::ApiConfig;
-use crate::outside::{Outside, Question};
+use crate::webhook_client::{WebhookClient, WebhookRequest};
 use crate::write::{Api, Caller, Target, WriteOptions};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,19 +10,19 @@ use raftsman_store::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// A webhook that adds a label, refuses what is called `bad`, and is away for what is called `lost`.
-struct Hook;
+/// A webhook that adds a data key, denies objects named `bad`, and is unreachable for objects named `lost`.
+struct FakeWebhook;
 
 #[async_trait::async_trait]
-impl Outside for Hook {
-    async fn ask(&self, question: &Question) -> Result<Value, String> {
-        let request = question.body.at("request");
+impl WebhookClient for FakeWebhook {
+    async fn call(&self, call: &WebhookRequest) -> Result<Value, String> {
+        let request = call.body.at("request");
         let name = request.text("object.metadata.name");
         if name == "lost" {
             return Err("connection refused".to_owned());
         }
         let patch = json!([{ "op": "add", "path": "/data/seen", "value": request.text("operation") }]);
-        let patch = if question.whom.to_string().ends_with("/mutate") {
+        let patch = if call.endpoint.to_string().ends_with("/mutate") {
             STANDARD.encode(patch.to_string())
         } else {
             String::new()
@@ -55,40 +55,41 @@ struct Fixture(Arc<Api>, Caller);
 
 impl Fixture {
     async fn new(kind: &str, plural: &str, path: &str, policy: &str) -> Self {
-        let api = Api::asking(Arc::new(MemoryStore::default()), ApiConfig::default(), Arc::new(Hook));
+        let api =
+            Api::with_webhook_client(Arc::new(MemoryStore::default()), ApiConfig::default(), Arc::new(FakeWebhook));
         let caller = Caller::leader(0);
         let caller = Caller { term: None, ..caller };
         crate::bootstrap(&api, &caller).await.unwrap();
         let target = Target::named("admissionregistration.k8s.io", "v1", plural, "", "").unwrap();
-        let made = configuration(kind, path, policy);
-        api.create(&caller, &target, made, &WriteOptions::default()).await.unwrap();
+        let config = configuration(kind, path, policy);
+        api.create(&caller, &target, config, &WriteOptions::default()).await.unwrap();
         Self(api, caller)
     }
 
     async fn create(&self, name: &str) -> (Result<Value, Status>, Vec<String>) {
         let target = Target::named("", "v1", "configmaps", "default", "").unwrap();
         let (options, map) = (WriteOptions::default(), json!({ "metadata": { "name": name }, "data": { "a": "b" } }));
-        let made = self.0.create(&self.1, &target, map, &options).await;
-        (made.map(|object| serde_json::from_slice(&object.json).unwrap()), options.warnings.take())
+        let created = self.0.create(&self.1, &target, map, &options).await;
+        (created.map(|object| serde_json::from_slice(&object.json).unwrap()), options.warnings.take())
     }
 }
 
 #[tokio::test]
-async fn a_webhook_changes_what_its_rules_and_conditions_match() {
+async fn webhook_mutates_matching_requests() {
     let f = Fixture::new("MutatingWebhookConfiguration", "mutatingwebhookconfigurations", "/mutate", "Fail").await;
-    let (made, warnings) = f.create("one").await;
-    assert_eq!(made.unwrap()["data"], json!({ "a": "b", "seen": "CREATE" }));
+    let (created, warnings) = f.create("one").await;
+    assert_eq!(created.unwrap()["data"], json!({ "a": "b", "seen": "CREATE" }));
     assert_eq!(warnings, ["looked at"]);
     assert_eq!(f.create("skip").await.0.unwrap()["data"], json!({ "a": "b" }));
 }
 
 #[tokio::test]
-async fn a_webhook_refuses_and_a_lost_one_counts_as_it_says() {
+async fn webhook_denies_and_failure_policy_applies() {
     let f = Fixture::new("ValidatingWebhookConfiguration", "validatingwebhookconfigurations", "/look", "Fail").await;
     assert!(f.create("one").await.0.is_ok());
-    let refused = f.create("bad").await.0.unwrap_err();
-    assert_eq!(refused.message, "admission webhook \"maps.example.com\" denied the request: not this one");
-    assert_eq!(refused.code, 403);
+    let error = f.create("bad").await.0.unwrap_err();
+    assert_eq!(error.message, "admission webhook \"maps.example.com\" denied the request: not this one");
+    assert_eq!(error.code, 403);
     let lost = f.create("lost").await.0.unwrap_err();
     assert_eq!(
         lost.message,

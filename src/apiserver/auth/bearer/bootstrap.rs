@@ -1,6 +1,6 @@
-//! Hosts that are new: bootstrap tokens, each a Secret of the namespace `kube-system`.
+//! Bootstrap tokens for joining hosts. Each is a Secret in `kube-system`.
 
-use super::Tokens;
+use super::TokenAuthenticator;
 use crate::auth::UserInfo;
 use jiff::Timestamp;
 use raftsman_api::bootstrap_token::{self, BootstrapToken};
@@ -8,35 +8,35 @@ use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-/// How the names of such users begin; the token's id follows.
-const USER: &str = "system:bootstrap:";
+/// The token ID follows this prefix in the user name.
+const USER_PREFIX: &str = "system:bootstrap:";
 
-/// Finds a token's Secret and takes its word.
+/// Checks a token against its Secret.
 pub(super) struct BootstrapTokens;
 
-impl Tokens for BootstrapTokens {
-    fn user(&self, token: &str, view: &View, now: i64) -> Option<Result<UserInfo, String>> {
+impl TokenAuthenticator for BootstrapTokens {
+    fn authenticate_token(&self, token: &str, view: &View, now: i64) -> Option<Result<UserInfo, String>> {
         let (id, secret) = bootstrap_token::parse(token)?;
         let name = bootstrap_token::secret_name(id);
         let found = view.get(&Key::new(&Resource::from("secrets"), bootstrap_token::NAMESPACE, &name))?;
-        let refused = |why: &str| Some(Err(format!("bootstrap secret {name} matching bearer token {why}")));
+        let rejected = |reason: &str| Some(Err(format!("bootstrap secret {name} matching bearer token {reason}")));
         if found.meta.deleting {
-            return refused("is deleted and awaiting removal");
+            return rejected("is deleted and awaiting removal");
         }
         let json: Value = serde_json::from_slice(&found.json).ok()?;
-        let Some(known) = BootstrapToken::read(&json) else { return refused("holds no bootstrap token") };
-        // Of hashes, the time that a comparison takes tells nothing.
-        if Sha256::digest(&known.secret) != Sha256::digest(secret) {
-            return refused("has another secret");
+        let Some(stored) = BootstrapToken::from_secret(&json) else { return rejected("holds no bootstrap token") };
+        // Comparing hashes keeps the comparison's timing from leaking the secret.
+        if Sha256::digest(&stored.secret) != Sha256::digest(secret) {
+            return rejected("has a different token secret");
         }
-        if known.is_expired(Timestamp::from_second(now).unwrap_or(Timestamp::MAX)) {
-            return refused("has expired");
+        if stored.is_expired(Timestamp::from_second(now).unwrap_or(Timestamp::MAX)) {
+            return rejected("has expired");
         }
-        if !known.authenticates {
-            return refused("not marked usage-bootstrap-authentication=true");
+        if !stored.allows_authentication {
+            return rejected("not marked usage-bootstrap-authentication=true");
         }
-        Some(match known.groups() {
-            Ok(groups) => Ok(UserInfo::new(format!("{USER}{id}"), groups)),
+        Some(match stored.groups() {
+            Ok(groups) => Ok(UserInfo::new(format!("{USER_PREFIX}{id}"), groups)),
             Err(group) => Err(format!("bootstrap secret {name}: bootstrap group {group:?} is invalid")),
         })
     }

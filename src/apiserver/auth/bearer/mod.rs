@@ -1,4 +1,5 @@
-//! `Authorization: Bearer`: tokens of every kind. One more kind is one file and one line in [`Bearers::new`].
+//! Bearer token authentication (`Authorization: Bearer`). Each kind of token is one file and one line in
+//! [`BearerAuthenticator::new`].
 
 mod bootstrap;
 #[cfg(test)]
@@ -7,39 +8,38 @@ mod token_file;
 
 use super::oidc::Issuers;
 use super::tokens::{KeyFile, ServiceAccountTokens};
-use super::{Authenticator, Request, UserInfo};
+use super::{Authenticator, AuthnRequest, UserInfo};
 use crate::config::ApiConfig;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use raftsman_state::View;
 use std::sync::Arc;
 
-/// A kind of tokens that are for this API, whatever else they are for.
-pub(super) trait Tokens: Send + Sync {
-    /// Whom a token proves; `None` if it is none of this kind.
-    fn user(&self, token: &str, view: &View, now: i64) -> Option<Result<UserInfo, String>>;
+/// Authenticates one kind of token that is always valid for this API's audience.
+pub(super) trait TokenAuthenticator: Send + Sync {
+    /// The token's user; `None` if the token is not of this kind.
+    fn authenticate_token(&self, token: &str, view: &View, now: i64) -> Option<Result<UserInfo, String>>;
 }
 
-/// All kinds of tokens.
-pub(crate) struct Bearers {
+/// The union of all token authenticators.
+pub(crate) struct BearerAuthenticator {
     issuers: Option<Issuers>,
     accounts: ServiceAccountTokens,
-    others: Vec<Box<dyn Tokens>>,
-    /// What this API is called where tokens say for whom they are.
+    others: Vec<Box<dyn TokenAuthenticator>>,
+    /// This API server's token audience.
     audience: String,
 }
 
-/// The token that a request comes with.
-fn token(headers: &HeaderMap) -> Option<&str> {
-    let mut words = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split(' ');
-    let scheme = words.next()?;
-    words.next().filter(|token| scheme.eq_ignore_ascii_case("bearer") && !token.is_empty())
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let mut parts = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split(' ');
+    let scheme = parts.next()?;
+    parts.next().filter(|token| scheme.eq_ignore_ascii_case("bearer") && !token.is_empty())
 }
 
-impl Bearers {
-    /// Begins to fetch the keys of those whose tokens are believed.
+impl BearerAuthenticator {
+    /// Starts fetching the keys of the configured OIDC issuers.
     pub(super) fn new(config: &ApiConfig, keys: Arc<KeyFile>) -> Self {
-        let mut others: Vec<Box<dyn Tokens>> = vec![Box::new(bootstrap::BootstrapTokens)];
+        let mut others: Vec<Box<dyn TokenAuthenticator>> = vec![Box::new(bootstrap::BootstrapTokens)];
         if let Some(path) = &config.authentication.token_file {
             others.push(Box::new(token_file::TokenFile::new(path.clone())));
         }
@@ -51,55 +51,62 @@ impl Bearers {
         }
     }
 
-    /// What this API is called where tokens say for whom they are.
     pub(crate) fn audience(&self) -> &str {
         &self.audience
     }
 
-    /// Whom a token proves, and to which of these audiences.
+    /// Returns the token's user and those of `audiences` that the token is valid for.
     ///
     /// # Errors
-    /// Why it proves nobody.
-    pub(crate) fn user(
+    /// Why the token is rejected.
+    pub(crate) fn authenticate_for_audiences(
         &self,
         token: &str,
         audiences: &[String],
         view: &View,
         now: i64,
     ) -> Result<(UserInfo, Vec<String>), String> {
-        let own = audiences.contains(&self.audience);
-        let to_us = |user| (user, vec![self.audience.clone()]);
-        // Nobody else signs in the name of such an issuer.
-        if let Some(found) = self.issuers.as_ref().filter(|_| own).and_then(|issuers| issuers.user(token, view, now)) {
-            return found.map(to_us);
+        let is_api_audience = audiences.contains(&self.audience);
+        let with_api_audience = |user| (user, vec![self.audience.clone()]);
+        // No other authenticator accepts a token from a configured OIDC issuer.
+        if let Some(found) = self
+            .issuers
+            .as_ref()
+            .filter(|_| is_api_audience)
+            .and_then(|issuers| issuers.authenticate_token(token, view, now))
+        {
+            return found.map(with_api_audience);
         }
-        let why = match self.accounts.user(token, audiences, view, now) {
+        let reason = match self.accounts.authenticate(token, audiences, view, now) {
             Some(Ok(found)) => return Ok(found),
-            Some(Err(why)) => why,
+            Some(Err(reason)) => reason,
             None => "invalid bearer token".to_owned(),
         };
-        let mut others = self.others.iter().filter(|_| own);
-        others.find_map(|kind| kind.user(token, view, now)).map_or(Err(why), |found| found.map(to_us))
+        let mut others = self.others.iter().filter(|_| is_api_audience);
+        others
+            .find_map(|kind| kind.authenticate_token(token, view, now))
+            .map_or(Err(reason), |found| found.map(with_api_audience))
     }
 
-    /// Waits for what may help a request whose token proves nobody; `false`: nothing does.
-    pub(super) async fn learn(&self, headers: &HeaderMap) -> bool {
-        match (&self.issuers, token(headers)) {
-            (Some(issuers), Some(token)) => issuers.learn(token).await,
+    /// After a token was rejected, waits for new OIDC keys if they could help. Returns whether to retry.
+    pub(super) async fn refresh_keys(&self, headers: &HeaderMap) -> bool {
+        match (&self.issuers, bearer_token(headers)) {
+            (Some(issuers), Some(token)) => issuers.refresh_keys(token).await,
             _ => false,
         }
     }
 
-    /// In Prometheus' text form.
+    /// Metrics in the Prometheus text format.
     pub(super) fn metrics(&self) -> String {
         self.issuers.as_ref().map(Issuers::metrics).unwrap_or_default()
     }
 }
 
-impl Authenticator for Arc<Bearers> {
-    fn authenticate(&self, request: &Request<'_>) -> Option<Result<UserInfo, String>> {
+impl Authenticator for Arc<BearerAuthenticator> {
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>> {
         let audience = std::slice::from_ref(&self.audience);
-        let found = self.user(token(request.headers)?, audience, request.view, request.now);
+        let found =
+            self.authenticate_for_audiences(bearer_token(request.headers)?, audience, request.view, request.now);
         Some(found.map(|(user, _)| user))
     }
 }

@@ -1,9 +1,9 @@
-//! Tokens that stand in a file, and those that are Secrets.
+//! Tests of static token files and bootstrap tokens.
 #![allow(clippy::unwrap_used)]
 
 use super::bootstrap::BootstrapTokens;
 use super::token_file::TokenFile;
-use super::{Tokens, token};
+use super::{TokenAuthenticator, bearer_token};
 use crate::auth::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,47 +12,53 @@ use raftsman_state::{Body, Key, Meta, Op, State, Txn, View};
 use serde_json::json;
 use std::sync::Arc;
 
-fn of(tokens: &dyn Tokens, token: &str, view: &View) -> Option<UserInfo> {
-    tokens.user(token, view, 1_800_000_000)?.ok()
+fn authenticate(tokens: &dyn TokenAuthenticator, token: &str, view: &View) -> Option<UserInfo> {
+    tokens.authenticate_token(token, view, 1_800_000_000)?.ok()
 }
 
 #[test]
-fn a_header_holds_one_token() {
-    let of = |value: &'static str| {
+fn parses_authorization_header() {
+    let parse = |value: &'static str| {
         let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, HeaderValue::from_static(value))]);
-        token(&headers).map(str::to_owned)
+        bearer_token(&headers).map(str::to_owned)
     };
     assert_eq!(
-        [of("Bearer a"), of("bearer a b"), of(" BEARER a ")],
+        [parse("Bearer a"), parse("bearer a b"), parse(" BEARER a ")],
         [Some("a".to_owned()), Some("a".to_owned()), Some("a".to_owned())]
     );
-    assert_eq!([of("Bearer"), of("Bearer  a"), of("Basic a"), of("")], [None, None, None, None]);
-    assert_eq!(token(&HeaderMap::new()), None);
+    assert_eq!([parse("Bearer"), parse("Bearer  a"), parse("Basic a"), parse("")], [None, None, None, None]);
+    assert_eq!(bearer_token(&HeaderMap::new()), None);
 }
 
 #[test]
-fn a_file_of_tokens_counts_as_it_is_now() {
+fn token_file_changes_apply_immediately() {
     let (dir, view) = (tempfile::tempdir().unwrap(), View::default());
     let path = dir.path().join("tokens.csv");
     let file = TokenFile::new(path.clone());
-    assert_eq!(of(&file, "t1", &view), None);
+    assert_eq!(authenticate(&file, "t1", &view), None);
     std::fs::write(&path, "t1,jane,7,\"dev,ops\"\nt2,\"joe, the second\",8\n,nobody,9\n").unwrap();
-    let jane = of(&file, "t1", &view).unwrap();
+    let jane = authenticate(&file, "t1", &view).unwrap();
     assert_eq!((jane.name.as_str(), jane.uid.as_str()), ("jane", "7"));
     assert_eq!(jane.groups, ["dev", "ops", "system:authenticated"]);
-    assert_eq!(of(&file, "t2", &view).unwrap().name, "joe, the second");
-    assert_eq!((of(&file, "t3", &view), of(&file, "", &view)), (None, None));
-    // A malformed line locks nobody else out, and does not keep a removed token valid.
+    assert_eq!(authenticate(&file, "t2", &view).unwrap().name, "joe, the second");
+    assert_eq!((authenticate(&file, "t3", &view), authenticate(&file, "", &view)), (None, None));
+    // A malformed line does not lock out other users, and does not keep a removed token valid.
     std::fs::write(&path, "t3,jim\nt4,\"open,4\nt1,jane,7\n").unwrap();
-    assert_eq!(["t1", "t2", "t3", "t4"].map(|token| of(&file, token, &view).is_some()), [true, false, false, false]);
+    assert_eq!(
+        ["t1", "t2", "t3", "t4"].map(|token| authenticate(&file, token, &view).is_some()),
+        [true, false, false, false]
+    );
     std::fs::write(&path, "t2,joe,8\n").unwrap();
-    assert_eq!((of(&file, "t1", &view), of(&file, "t2", &view).unwrap().name.as_str()), (None, "joe"));
+    assert_eq!(
+        (authenticate(&file, "t1", &view), authenticate(&file, "t2", &view).unwrap().name.as_str()),
+        (None, "joe")
+    );
     std::fs::remove_file(&path).unwrap();
-    assert_eq!(of(&file, "t2", &view), None);
+    assert_eq!(authenticate(&file, "t2", &view), None);
 }
 
 #[test]
-fn a_bootstrap_token_is_what_its_secret_says() {
+fn bootstrap_token_follows_its_secret() {
     let mut state = State::default();
     let mut put = |id: &str, entries: &[(&str, &str)]| {
         let mut data = json!({ "token-id": STANDARD.encode(id), "token-secret": STANDARD.encode("0123456789abcdef") });
@@ -71,25 +77,25 @@ fn a_bootstrap_token_is_what_its_secret_says() {
     put("signer", &[("usage-bootstrap-signing", "true")]);
     put("master", &[usage, ("auth-extra-groups", "system:masters")]);
     let view = state.view();
-    let user = of(&BootstrapTokens, "goodid.0123456789abcdef", &view).unwrap();
+    let user = authenticate(&BootstrapTokens, "goodid.0123456789abcdef", &view).unwrap();
     assert_eq!(user.name, "system:bootstrap:goodid");
     assert_eq!(user.groups, ["system:bootstrappers", "system:bootstrappers:x", "system:authenticated"]);
     for other in
         ["goodid.0123456789abcdee", "oldone.0123456789abcdef", "signer.0123456789abcdef", "master.0123456789abcdef"]
     {
-        assert!(BootstrapTokens.user(other, &view, 1_800_000_000).unwrap().is_err(), "{other}");
+        assert!(BootstrapTokens.authenticate_token(other, &view, 1_800_000_000).unwrap().is_err(), "{other}");
     }
-    assert!(BootstrapTokens.user("nobody.0123456789abcdef", &view, 1_800_000_000).is_none());
+    assert!(BootstrapTokens.authenticate_token("nobody.0123456789abcdef", &view, 1_800_000_000).is_none());
 }
 
 #[test]
-fn a_token_file_is_read_as_people_type_it() {
+fn token_file_tolerates_whitespace_comments_and_bom() {
     let (dir, view) = (tempfile::tempdir().unwrap(), View::default());
     let path = dir.path().join("tokens.csv");
     let text = "\u{feff}t0,first,0\r\n# staff\r\n  \r\n#t2,joe,8\r\n t1 , jane, 7, \"dev, ops\" \r\n\r\n";
     std::fs::write(&path, text).unwrap();
     let file = TokenFile::new(path);
     let jane = UserInfo { uid: "7".to_owned(), ..UserInfo::new("jane", ["dev".to_owned(), "ops".to_owned()]) };
-    assert_eq!(of(&file, "t1", &view), Some(jane));
-    assert_eq!(["t0", "t2", "#t2"].map(|token| of(&file, token, &view).is_some()), [true, false, false]);
+    assert_eq!(authenticate(&file, "t1", &view), Some(jane));
+    assert_eq!(["t0", "t2", "#t2"].map(|token| authenticate(&file, token, &view).is_some()), [true, false, false]);
 }

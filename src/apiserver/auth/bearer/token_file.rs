@@ -1,6 +1,6 @@
-//! A file of tokens, as upstream's `--token-auth-file`. What is changed in it counts from the next request on.
+//! A static token file, like upstream's `--token-auth-file`. Changes apply from the next request on.
 
-use super::Tokens;
+use super::TokenAuthenticator;
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
 use raftsman_api::yaml;
@@ -14,13 +14,12 @@ use std::sync::Arc;
 
 /// Users by their tokens' hashes.
 type Users = HashMap<[u8; 32], UserInfo>;
-/// Which state of the file was read: inode, size and ctime, which also moves when its permissions are fixed.
+/// Identifies a version of the file: inode, size and ctime. The ctime also changes when permissions are fixed.
 type Stamp = [i64; 4];
 
-/// The file.
 pub(super) struct TokenFile {
     path: PathBuf,
-    read: Mutex<(Option<Stamp>, Arc<Users>)>,
+    cache: Mutex<(Option<Stamp>, Arc<Users>)>,
 }
 
 fn stamp(file: &Metadata) -> Stamp {
@@ -28,7 +27,7 @@ fn stamp(file: &Metadata) -> Stamp {
 }
 
 /// Splits a CSV line. Whitespace around a field is dropped, also around its quotes.
-fn fields(line: &str) -> Result<Vec<String>, &'static str> {
+fn split_fields(line: &str) -> Result<Vec<String>, &'static str> {
     let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
     let mut chars = line.chars().peekable();
     while let Some(next) = chars.next() {
@@ -44,8 +43,8 @@ fn fields(line: &str) -> Result<Vec<String>, &'static str> {
 }
 
 /// Reads a line of token, user, uid and, in quotes, groups.
-fn entry(line: &str) -> Result<(String, UserInfo), &'static str> {
-    let fields = fields(line)?;
+fn parse_line(line: &str) -> Result<(String, UserInfo), &'static str> {
+    let fields = split_fields(line)?;
     let [token, name, uid, rest @ ..] = fields.as_slice() else {
         return Err("expected token, user name and uid, separated by commas");
     };
@@ -62,7 +61,7 @@ fn parse(path: &Path, text: &str) -> Users {
     let (file, mut users) = (path.display(), Users::new());
     let lines = text.lines().map(str::trim).zip(1_usize..);
     for (text, line) in lines.filter(|(text, _)| !text.is_empty() && !text.starts_with('#')) {
-        match entry(text) {
+        match parse_line(text) {
             Ok((token, user)) => {
                 if users.insert(Sha256::digest(token).into(), user).is_some() {
                     tracing::warn!(%file, line, "duplicate token in the token file; the last one counts");
@@ -75,38 +74,38 @@ fn parse(path: &Path, text: &str) -> Users {
 }
 
 impl TokenFile {
-    /// Reads it, and logs what is wrong with it.
+    /// Loads the file and logs any errors in it.
     pub(super) fn new(path: PathBuf) -> Self {
         // No file has this stamp.
-        let file = Self { path, read: Mutex::new((Some([-1; 4]), Arc::default())) };
+        let file = Self { path, cache: Mutex::new((Some([-1; 4]), Arc::default())) };
         file.users();
         file
     }
 
     /// The users in the file as it is now; none if it cannot be read.
     fn users(&self) -> Arc<Users> {
-        let now = std::fs::metadata(&self.path).map(|file| stamp(&file));
-        let mut read = self.read.lock();
-        let known = now.as_ref().ok().copied();
-        if read.0 == known {
-            return read.1.clone();
+        let stat = std::fs::metadata(&self.path).map(|file| stamp(&file));
+        let mut cache = self.cache.lock();
+        let current_stamp = stat.as_ref().ok().copied();
+        if cache.0 == current_stamp {
+            return cache.1.clone();
         }
-        let bytes = now.and_then(|_| std::fs::read(&self.path));
-        let users = match bytes.map_err(|error| error.to_string()).and_then(|bytes| yaml::text(&bytes)) {
+        let bytes = stat.and_then(|_| std::fs::read(&self.path));
+        let users = match bytes.map_err(|error| error.to_string()).and_then(|bytes| yaml::decode_text(&bytes)) {
             Ok(text) => parse(&self.path, &text),
             Err(error) => {
                 tracing::error!(file = %self.path.display(), error, "cannot read the token file; rejecting its tokens");
                 Users::new()
             }
         };
-        read.1 = Arc::new(users);
-        read.0 = known;
-        read.1.clone()
+        cache.1 = Arc::new(users);
+        cache.0 = current_stamp;
+        cache.1.clone()
     }
 }
 
-impl Tokens for TokenFile {
-    fn user(&self, token: &str, _: &View, _: i64) -> Option<Result<UserInfo, String>> {
+impl TokenAuthenticator for TokenFile {
+    fn authenticate_token(&self, token: &str, _: &View, _: i64) -> Option<Result<UserInfo, String>> {
         let hash: [u8; 32] = Sha256::digest(token).into();
         self.users().get(&hash).cloned().map(Ok)
     }

@@ -1,10 +1,10 @@
-//! One issuer of tokens: its keys, kept and made new in the background, and whom its tokens prove.
+//! One OIDC issuer: refreshes its keys in the background and verifies its tokens.
 
-use super::keys::{Keys, Unsigned};
-use super::mapping::Mapping;
+use super::keys::{KeySet, SignatureError};
+use super::mapping::ClaimMapper;
 use super::token::Token;
 use crate::auth::UserInfo;
-use crate::reach::{Trust, get};
+use crate::dialer::{Trust, get};
 use raftsman_api::config::{JwtAuthenticator, TokenIssuer};
 use raftsman_api::value::At;
 use serde_json::Value;
@@ -13,196 +13,197 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-/// A server that does not answer within this is down.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// One that is down is asked again after this.
-const AGAIN: Duration = Duration::from_secs(10);
-/// Keys are no older than this, so that one which an issuer has withdrawn is believed no longer.
-const AGE: Duration = Duration::from_secs(3600);
-/// However many tokens have unknown keys, an issuer is not asked more often.
-const PAUSE: Duration = Duration::from_secs(1);
-/// A request whose token has an unknown key waits so long for new ones.
-const WAIT: Duration = Duration::from_secs(5);
-/// Clocks may differ by so many seconds where a token says from when on it is good.
-const LEEWAY: i64 = 300;
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Keys are refetched after this long, so that a key that the issuer has withdrawn stops being trusted.
+const KEY_TTL: Duration = Duration::from_secs(3600);
+/// Limits the fetch rate, however many tokens have unknown keys.
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a request whose token has an unknown key waits for a refresh.
+const UNKNOWN_KEY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Allowed clock skew for the `nbf` claim.
+const NOT_BEFORE_LEEWAY_SECS: i64 = 300;
 
-/// What is known of an issuer's keys.
-pub(super) struct News {
-    pub(super) keys: Arc<Keys>,
-    /// How often they were asked for.
-    pub(super) asked: u64,
-    /// How often in vain.
-    pub(super) failed: u64,
-    /// Why there are none, or no newer ones.
-    pub(super) trouble: Option<String>,
+/// An issuer's keys and the outcome of fetching them.
+pub(super) struct KeyState {
+    pub(super) keys: Arc<KeySet>,
+    /// Number of fetch attempts.
+    pub(super) fetches: u64,
+    pub(super) failures: u64,
+    /// Why the keys are missing or stale.
+    pub(super) last_error: Option<String>,
 }
 
-/// An issuer.
 pub(super) struct Issuer {
     config: TokenIssuer,
-    mapping: Mapping,
-    news: watch::Sender<News>,
-    wanted: Notify,
+    mapping: ClaimMapper,
+    key_state: watch::Sender<KeyState>,
+    refresh_requested: Notify,
 }
 
-/// A user, and from when until when the token is good for them (seconds since 1970).
+/// A token's user and validity period (Unix time in seconds).
 #[derive(Debug, Clone)]
-pub(super) struct Proven {
+pub(super) struct VerifiedToken {
     pub(super) user: UserInfo,
-    pub(super) from: i64,
-    pub(super) until: i64,
+    pub(super) not_before: i64,
+    pub(super) expires_at: i64,
 }
 
-impl Proven {
-    /// The user, if the token is good now.
-    pub(super) fn now(&self, now: i64) -> Result<UserInfo, String> {
-        if now >= self.until {
-            return Err(format!("oidc: verify token: token is expired since {}", self.until));
+impl VerifiedToken {
+    /// The user, if the token is valid at `now`.
+    pub(super) fn user_at(&self, now: i64) -> Result<UserInfo, String> {
+        if now >= self.expires_at {
+            return Err(format!("oidc: verify token: token is expired since {}", self.expires_at));
         }
-        if now < self.from {
-            return Err(format!("oidc: verify token: it is good from {} on", self.from));
+        if now < self.not_before {
+            return Err(format!("oidc: verify token: token is not valid before {}", self.not_before));
         }
         Ok(self.user.clone())
     }
 }
 
 impl Issuer {
-    /// Without keys yet.
+    /// Creates an issuer that has no keys yet.
     ///
     /// # Errors
     /// An expression does not compile.
     pub(super) fn new(config: &JwtAuthenticator) -> Result<Self, String> {
-        let trouble = Some("its keys were not asked for yet".to_owned());
-        let news = News { keys: Arc::default(), asked: 0, failed: 0, trouble };
+        let last_error = Some("the keys have not been fetched yet".to_owned());
+        let key_state = KeyState { keys: Arc::default(), fetches: 0, failures: 0, last_error };
         Ok(Self {
             config: config.issuer.clone(),
-            mapping: Mapping::new(config)?,
-            news: watch::Sender::new(news),
-            wanted: Notify::new(),
+            mapping: ClaimMapper::new(config)?,
+            key_state: watch::Sender::new(key_state),
+            refresh_requested: Notify::new(),
         })
     }
 
-    /// What tokens have as `iss`.
+    /// The `iss` claim of the issuer's tokens.
     pub(super) fn url(&self) -> &str {
         &self.config.url
     }
 
-    /// What is known of its keys.
-    pub(super) fn news(&self) -> watch::Ref<'_, News> {
-        self.news.borrow()
+    pub(super) fn key_state(&self) -> watch::Ref<'_, KeyState> {
+        self.key_state.borrow()
     }
 
-    /// Whom one of its tokens proves.
+    /// Verifies a token and maps its claims to a user.
     ///
     /// # Errors
-    /// Why it proves nobody.
-    pub(super) fn prove(&self, token: &Token<'_>) -> Result<Proven, String> {
-        let keys = self.news.borrow().keys.clone();
+    /// Why the token is rejected.
+    pub(super) fn verify(&self, token: &Token<'_>) -> Result<VerifiedToken, String> {
+        let keys = self.key_state.borrow().keys.clone();
         if keys.len() == 0 {
             return Err("oidc: authenticator not initialized".to_owned());
         }
         let claims = &token.claims;
         let audiences: Vec<&str> = match claims.at("aud") {
-            Value::String(one) => vec![one],
+            Value::String(audience) => vec![audience],
             other => other.as_array().into_iter().flatten().filter_map(Value::as_str).collect(),
         };
-        if !audiences.iter().any(|one| self.config.audiences.iter().any(|own| own == one)) {
+        if !audiences.iter().any(|audience| self.config.audiences.iter().any(|configured| configured == audience)) {
             let expected = &self.config.audiences;
             return Err(format!("oidc: verify token: expected audience in {expected:?} got {audiences:?}"));
         }
-        keys.verify(token).map_err(|why| match why {
-            Unsigned::NoKey => {
-                "oidc: verify token: failed to verify signature: no key of the issuer has made it".to_owned()
+        keys.verify(token).map_err(|error| match error {
+            SignatureError::NoMatchingKey => {
+                "oidc: verify token: failed to verify signature: no key of the issuer matches".to_owned()
             }
-            Unsigned::Malformed(why) => format!("oidc: verify token: {why}"),
+            SignatureError::Malformed(error) => format!("oidc: verify token: {error}"),
         })?;
-        // Some issuers write fractions.
+        // Some issuers use fractional seconds.
         let time = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);
-        let until = time("exp").ok_or("oidc: verify token: it does not say when it expires")?;
-        let from = time("nbf").map_or(i64::MIN, |from| from.saturating_sub(LEEWAY));
-        Ok(Proven { user: self.mapping.user(claims)?, from, until })
+        let expires_at = time("exp").ok_or("oidc: verify token: missing exp claim")?;
+        let not_before = time("nbf").map_or(i64::MIN, |not_before| not_before.saturating_sub(NOT_BEFORE_LEEWAY_SECS));
+        Ok(VerifiedToken { user: self.mapping.map_user(claims)?, not_before, expires_at })
     }
 
-    /// Waits for new keys, if that may help a token which has proved nobody; `false`: it does not.
-    pub(super) async fn learn(&self, token: &Token<'_>) -> bool {
-        let mut news = self.news.subscribe();
-        let asked = {
-            let known = news.borrow();
-            // Who is down is asked again soon, and nobody waits for that. A master that has just started waits for the first answer.
-            let helps = known.trouble.is_none() && known.keys.verify(token) == Err(Unsigned::NoKey);
-            if known.asked > 0 && !helps {
+    /// After a token was rejected, waits for new keys if they could help. Returns whether to retry.
+    pub(super) async fn refresh_keys(&self, token: &Token<'_>) -> bool {
+        let mut key_state = self.key_state.subscribe();
+        let fetches = {
+            let state = key_state.borrow();
+            // No request waits for an issuer that is down; it is retried soon anyway. Right after startup, requests
+            // wait for the first fetch.
+            let may_help = state.last_error.is_none() && state.keys.verify(token) == Err(SignatureError::NoMatchingKey);
+            if state.fetches > 0 && !may_help {
                 return false;
             }
-            known.asked
+            state.fetches
         };
-        // The first time they are asked for by themselves.
-        if asked > 0 {
-            self.wanted.notify_one();
+        // The first fetch starts without being requested.
+        if fetches > 0 {
+            self.refresh_requested.notify_one();
         }
-        timeout(WAIT, news.wait_for(|news| news.asked > asked)).await.is_ok_and(|news| news.is_ok())
+        timeout(UNKNOWN_KEY_TIMEOUT, key_state.wait_for(|key_state| key_state.fetches > fetches))
+            .await
+            .is_ok_and(|key_state| key_state.is_ok())
     }
 
-    /// Keeps its keys new for ever.
-    pub(super) async fn keep(self: Arc<Self>) {
+    /// Refreshes the keys forever.
+    pub(super) async fn run_key_refresh(self: Arc<Self>) {
         loop {
-            let found = timeout(PATIENCE, self.fetch()).await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
-            let well = found.is_ok();
-            self.tell(found);
-            if well {
-                sleep(PAUSE).await;
-                let _ = timeout(AGE, self.wanted.notified()).await;
+            let result =
+                timeout(FETCH_TIMEOUT, self.fetch()).await.unwrap_or_else(|_| Err("the request timed out".to_owned()));
+            let succeeded = result.is_ok();
+            self.record_fetch(result);
+            if succeeded {
+                sleep(MIN_FETCH_INTERVAL).await;
+                let _ = timeout(KEY_TTL, self.refresh_requested.notified()).await;
             } else {
-                sleep(AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
 
-    fn tell(&self, found: Result<Keys, String>) {
+    fn record_fetch(&self, result: Result<KeySet, String>) {
         let issuer = self.url();
-        self.news.send_modify(|news| {
-            news.asked += 1;
-            match found {
+        self.key_state.send_modify(|key_state| {
+            key_state.fetches += 1;
+            match result {
                 Ok(keys) => {
-                    if news.trouble.take().is_some() {
-                        tracing::info!(issuer, keys = keys.len(), "the issuer of tokens has told its keys");
+                    if key_state.last_error.take().is_some() {
+                        tracing::info!(issuer, keys = keys.len(), "fetched the keys of the OIDC issuer");
                     }
-                    news.keys = Arc::new(keys);
+                    key_state.keys = Arc::new(keys);
                 }
-                Err(why) => {
-                    news.failed += 1;
-                    if news.trouble.as_ref() != Some(&why) {
-                        let keys = news.keys.len();
+                Err(error) => {
+                    key_state.failures += 1;
+                    if key_state.last_error.as_ref() != Some(&error) {
+                        let keys = key_state.keys.len();
                         tracing::warn!(
                             issuer,
-                            why,
+                            error,
                             keys,
-                            "the issuer of tokens does not tell its keys: those known are kept"
+                            "failed to fetch the keys of the OIDC issuer; keeping the cached keys"
                         );
                     }
-                    news.trouble = Some(why);
+                    key_state.last_error = Some(error);
                 }
             }
         });
     }
 
-    /// Finds the keys as OpenID Connect's discovery says.
-    async fn fetch(&self) -> Result<Keys, String> {
+    /// Fetches the keys through OIDC discovery.
+    async fn fetch(&self) -> Result<KeySet, String> {
         let trust = match self.config.certificate_authority.as_bytes() {
             [] => Trust::System,
-            pem => Trust::Authorities(pem),
+            pem => Trust::CaBundle(pem),
         };
-        let document = match self.config.discovery_url.as_deref() {
+        let discovery_url = match self.config.discovery_url.as_deref() {
             Some(url) if !url.is_empty() => url.to_owned(),
             _ => format!("{}/.well-known/openid-configuration", self.url().trim_end_matches('/')),
         };
-        let said = get(&document, trust).await.map_err(|why| format!("{document}: {why}"))?;
-        let said: Value = serde_json::from_slice(&said).map_err(|why| format!("{document} is no JSON: {why}"))?;
-        if said.text("issuer") != self.url() {
-            return Err(format!("{document} is that of another issuer, {:?}", said.text("issuer")));
+        let discovery = get(&discovery_url, trust).await.map_err(|error| format!("{discovery_url}: {error}"))?;
+        let discovery: Value = serde_json::from_slice(&discovery)
+            .map_err(|error| format!("{discovery_url} is not valid JSON: {error}"))?;
+        if discovery.text("issuer") != self.url() {
+            return Err(format!("{discovery_url} names a different issuer, {:?}", discovery.text("issuer")));
         }
-        let place = said.text("jwks_uri");
-        let keys = get(place, trust).await.map_err(|why| format!("its keys at {place:?}: {why}"))?;
-        let keys = Keys::read(&keys)?;
-        if keys.len() == 0 { Err(format!("there is no key that can be used at {place}")) } else { Ok(keys) }
+        let jwks_uri = discovery.text("jwks_uri");
+        let keys =
+            get(jwks_uri, trust).await.map_err(|error| format!("failed to fetch keys from {jwks_uri:?}: {error}"))?;
+        let keys = KeySet::parse(&keys)?;
+        if keys.len() == 0 { Err(format!("no usable key at {jwks_uri}")) } else { Ok(keys) }
     }
 }

@@ -9,10 +9,10 @@ use p521::ecdsa::{Signature, VerifyingKey};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// What is signed with the curve P-521, which ring does not know.
+/// The algorithm for the P-521 curve, which ring does not support.
 const ES512: &str = "ES512";
 
-/// The form of a key, as far as it matters.
+/// The relevant fields of a JSON Web Key.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Jwk {
@@ -27,29 +27,29 @@ struct Jwk {
 
 enum Key {
     Rsa(DecodingKey),
-    /// With the only algorithm that its curve is for.
-    Curve(Algorithm, DecodingKey),
+    /// An EC key with the only algorithm that its curve allows.
+    Ec(Algorithm, DecodingKey),
     P521(Box<VerifyingKey>),
 }
 
-/// All keys that an issuer signs with now.
+/// An issuer's current signing keys, by key ID.
 #[derive(Default)]
-pub(super) struct Keys(Vec<(String, Key)>);
+pub(super) struct KeySet(Vec<(String, Key)>);
 
-/// A signature that none of the keys has made.
+/// Why a signature could not be verified.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unsigned {
+pub(super) enum SignatureError {
     /// The issuer may have newer keys.
-    NoKey,
+    NoMatchingKey,
     /// No key can help.
     Malformed(String),
 }
 
 impl Jwk {
     fn key(&self) -> Option<Key> {
-        // Some issuers pad what the standard wants without.
+        // Some issuers add base64 padding, which the standard forbids.
         let [n, e, x, y] = [&self.n, &self.e, &self.x, &self.y].map(|text| text.trim_end_matches('='));
-        let curve = |algorithm| Some(Key::Curve(algorithm, DecodingKey::from_ec_components(x, y).ok()?));
+        let curve = |algorithm| Some(Key::Ec(algorithm, DecodingKey::from_ec_components(x, y).ok()?));
         match (self.kty.as_str(), self.crv.as_str()) {
             ("RSA", _) if !n.is_empty() && !e.is_empty() => DecodingKey::from_rsa_components(n, e).ok().map(Key::Rsa),
             ("EC", "P-256") => curve(Algorithm::ES256),
@@ -65,53 +65,55 @@ impl Jwk {
     }
 }
 
-impl Keys {
-    /// From what an issuer serves. Keys of other kinds are for others.
+impl KeySet {
+    /// Parses a JSON Web Key Set, skipping unsupported keys.
     ///
     /// # Errors
-    /// It is no set of keys.
-    pub(super) fn read(text: &[u8]) -> Result<Self, String> {
-        let set: Value = serde_json::from_slice(text).map_err(|error| format!("its keys are no JSON: {error}"))?;
-        let all = set.get("keys").and_then(Value::as_array).ok_or("its keys are no JSON Web Key Set")?;
-        let read = all.iter().filter_map(|key| Jwk::deserialize(key).ok());
-        Ok(Self(read.filter_map(|jwk| jwk.key().map(|key| (jwk.kid, key))).collect()))
+    /// The document is not a key set.
+    pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
+        let set: Value =
+            serde_json::from_slice(text).map_err(|error| format!("the key set is not valid JSON: {error}"))?;
+        let all = set.get("keys").and_then(Value::as_array).ok_or("the response is not a JSON Web Key Set")?;
+        let jwks = all.iter().filter_map(|key| Jwk::deserialize(key).ok());
+        Ok(Self(jwks.filter_map(|jwk| jwk.key().map(|key| (jwk.kid, key))).collect()))
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Checks who has signed a token.
+    /// Verifies a token's signature.
     ///
     /// # Errors
-    /// None of these keys.
-    pub(super) fn verify(&self, token: &Token<'_>) -> Result<(), Unsigned> {
-        let header = token.header().map_err(Unsigned::Malformed)?;
+    /// None of the keys signed the token.
+    pub(super) fn verify(&self, token: &Token<'_>) -> Result<(), SignatureError> {
+        let header = token.header().map_err(SignatureError::Malformed)?;
         let algorithm = match header.alg.parse::<Algorithm>() {
             _ if header.alg == ES512 => None,
             Ok(Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 | Algorithm::EdDSA) | Err(_) => {
-                let why = format!("id token signed with unsupported algorithm {:?}", header.alg);
-                return Err(Unsigned::Malformed(why));
+                let reason = format!("id token signed with unsupported algorithm {:?}", header.alg);
+                return Err(SignatureError::Malformed(reason));
             }
             Ok(algorithm) => Some(algorithm),
         };
         let signature = URL_SAFE_NO_PAD.decode(token.signature).unwrap_or_default();
-        let signed = |key: &Key| {
-            let known = |key, algorithm| {
-                crypto::verify(token.signature, token.signed.as_bytes(), key, algorithm).unwrap_or(false)
+        let is_signed_by = |key: &Key| {
+            let verify_with = |key, algorithm| {
+                crypto::verify(token.signature, token.signing_input.as_bytes(), key, algorithm).unwrap_or(false)
             };
             match (key, algorithm) {
                 (Key::Rsa(key), Some(algorithm)) => {
-                    !matches!(algorithm, Algorithm::ES256 | Algorithm::ES384) && known(key, algorithm)
+                    !matches!(algorithm, Algorithm::ES256 | Algorithm::ES384) && verify_with(key, algorithm)
                 }
-                (Key::Curve(own, key), Some(algorithm)) => *own == algorithm && known(key, algorithm),
+                (Key::Ec(key_algorithm, key), Some(algorithm)) => {
+                    *key_algorithm == algorithm && verify_with(key, algorithm)
+                }
                 (Key::P521(key), None) => Signature::from_slice(&signature)
-                    .is_ok_and(|signature| key.verify(token.signed.as_bytes(), &signature).is_ok()),
+                    .is_ok_and(|signature| key.verify(token.signing_input.as_bytes(), &signature).is_ok()),
                 _ => false,
             }
         };
-        let mut fitting = self.0.iter().filter(|(id, _)| header.kid.is_empty() || *id == header.kid);
-        if fitting.any(|(_, key)| signed(key)) { Ok(()) } else { Err(Unsigned::NoKey) }
+        let mut candidates = self.0.iter().filter(|(id, _)| header.kid.is_empty() || *id == header.kid);
+        if candidates.any(|(_, key)| is_signed_by(key)) { Ok(()) } else { Err(SignatureError::NoMatchingKey) }
     }
 }

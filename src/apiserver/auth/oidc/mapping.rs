@@ -1,54 +1,53 @@
-//! Whom a token proves, by what it says: upstream's rules, in upstream's order.
+//! Maps a token's claims to a user, applying upstream's rules in upstream's order.
 
 use crate::auth::UserInfo;
 use raftsman_api::cel::{Budget, Environment, Expression, Inputs};
 use raftsman_api::config::{Claim, JwtAuthenticator, PrefixedClaim};
 use serde_json::{Map, Value, json};
 
-/// Names the token that somebody came with.
-const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
+/// The key in `extra` that identifies the presented token.
+const CREDENTIAL_ID_KEY: &str = "authentication.kubernetes.io/credential-id";
 
-/// Where a text or texts come from.
+/// Where a user attribute comes from.
 enum Source {
-    Nothing,
-    /// A claim, and what is put before its values.
+    Unset,
+    /// A claim name, and the prefix for its values.
     Claim(String, String),
     Expression(Expression),
 }
 
-/// An expression that must be true, as it was written, and what is said when it is not.
+/// A validation rule: the compiled expression, its source text and its failure message.
 type Rule = (Expression, String, String);
 
-/// The rules for the tokens of one issuer, compiled.
-pub(super) struct Mapping {
+/// The compiled claim mappings and validation rules of one issuer.
+pub(super) struct ClaimMapper {
     username: Source,
     groups: Source,
     uid: Source,
     extra: Vec<(String, Expression)>,
-    required: Vec<(String, String)>,
-    claims: Vec<Rule>,
-    user: Vec<Rule>,
+    required_claims: Vec<(String, String)>,
+    claim_rules: Vec<Rule>,
+    user_rules: Vec<Rule>,
 }
 
 type Claims = Map<String, Value>;
 
 fn source(environment: &Environment<'_>, claim: &str, prefix: &str, expression: &str) -> Result<Source, String> {
     Ok(match (claim, expression) {
-        ("", "") => Source::Nothing,
+        ("", "") => Source::Unset,
         ("", text) => Source::Expression(environment.compile(text)?),
         (claim, _) => Source::Claim(claim.to_owned(), prefix.to_owned()),
     })
 }
 
-impl Mapping {
-    /// Compiles them.
-    ///
+impl ClaimMapper {
     /// # Errors
-    /// What does not compile, which the configuration's own check has told.
+    /// An expression does not compile. Configuration validation has already reported it.
     pub(super) fn new(config: &JwtAuthenticator) -> Result<Self, String> {
         let (claims, user) = (Environment::for_claims(), Environment::for_user());
-        let prefixed =
-            |of: &PrefixedClaim| source(&claims, &of.claim, of.prefix.as_deref().unwrap_or_default(), &of.expression);
+        let prefixed = |mapping: &PrefixedClaim| {
+            source(&claims, &mapping.claim, mapping.prefix.as_deref().unwrap_or_default(), &mapping.expression)
+        };
         let Claim { claim, expression } = &config.claim_mappings.uid;
         let rule = |environment: &Environment<'_>, text: &str, message: &str| -> Result<Rule, String> {
             Ok((environment.compile(text)?, text.to_owned(), message.to_owned()))
@@ -63,43 +62,47 @@ impl Mapping {
             extra: extra
                 .map(|extra| Ok((extra.key.clone(), claims.compile(&extra.value_expression)?)))
                 .collect::<Result<_, String>>()?,
-            required: by_value.into_iter().map(|rule| (rule.claim.clone(), rule.required_value.clone())).collect(),
-            claims: by_expression
+            required_claims: by_value
                 .into_iter()
-                .map(|one| rule(&claims, &one.expression, &one.message))
+                .map(|rule| (rule.claim.clone(), rule.required_value.clone()))
+                .collect(),
+            claim_rules: by_expression
+                .into_iter()
+                .map(|item| rule(&claims, &item.expression, &item.message))
                 .collect::<Result<_, _>>()?,
-            user: config
+            user_rules: config
                 .user_validation_rules
                 .iter()
-                .map(|one| rule(&user, &one.expression, &one.message))
+                .map(|item| rule(&user, &item.expression, &item.message))
                 .collect::<Result<_, _>>()?,
         })
     }
 
-    /// The user whom these claims prove.
+    /// Maps claims to a user and validates both.
     ///
     /// # Errors
-    /// Why they prove nobody.
-    pub(super) fn user(&self, claims: &Value) -> Result<UserInfo, String> {
+    /// Why the claims are rejected.
+    pub(super) fn map_user(&self, claims: &Value) -> Result<UserInfo, String> {
         let empty = Claims::new();
-        let own = claims.as_object().unwrap_or(&empty);
+        let fields = claims.as_object().unwrap_or(&empty);
         let mut budget = Budget::for_request();
         let inputs = Inputs::new().with("claims", claims);
-        let mut of = |expression: &Expression, what: &str| {
+        let mut evaluate = |expression: &Expression, label: &str| {
             let found = expression.evaluate(&inputs, &mut budget);
-            found.map_err(|fault| format!("oidc: error evaluating {what} expression: {fault}"))
+            found.map_err(|error| format!("oidc: error evaluating {label} expression: {error}"))
         };
 
         let name = match &self.username {
-            Source::Nothing => return Err("oidc: nothing says how users are called".to_owned()),
+            Source::Unset => return Err("oidc: no username claim mapping is configured".to_owned()),
             Source::Claim(claim, prefix) => {
-                let name = text(own, claim).map_err(|why| format!("oidc: parse username claims {claim:?}: {why}"))?;
+                let name = string_claim(fields, claim)
+                    .map_err(|reason| format!("oidc: parse username claims {claim:?}: {reason}"))?;
                 if claim == "email" {
-                    check_email(own)?;
+                    check_email(fields)?;
                 }
                 format!("{prefix}{name}")
             }
-            Source::Expression(expression) => match of(expression, "username claim")? {
+            Source::Expression(expression) => match evaluate(expression, "username claim")? {
                 Value::String(name) if name.is_empty() => {
                     return Err("oidc: empty username via CEL expression is not allowed".to_owned());
                 }
@@ -108,64 +111,64 @@ impl Mapping {
             },
         };
         let groups = match &self.groups {
-            Source::Nothing => Vec::new(),
-            Source::Claim(claim, _) if !own.contains_key(claim) => {
-                check_distributed(own, claim)?;
+            Source::Unset => Vec::new(),
+            Source::Claim(claim, _) if !fields.contains_key(claim) => {
+                check_distributed(fields, claim)?;
                 Vec::new()
             }
             Source::Claim(claim, prefix) => {
-                let wrong = || format!("oidc: parse groups claim {claim:?}: it is neither a text nor a list of them");
-                let all: Vec<&str> = match &own[claim] {
-                    Value::String(one) => vec![one],
-                    Value::Array(all) => all.iter().map(Value::as_str).collect::<Option<_>>().ok_or_else(wrong)?,
+                let type_error = || format!("oidc: parse groups claim {claim:?}: not a string or a list of strings");
+                let all: Vec<&str> = match &fields[claim] {
+                    Value::String(item) => vec![item],
+                    Value::Array(all) => all.iter().map(Value::as_str).collect::<Option<_>>().ok_or_else(type_error)?,
                     Value::Null => Vec::new(),
-                    _ => return Err(wrong()),
+                    _ => return Err(type_error()),
                 };
                 all.into_iter().map(|group| format!("{prefix}{group}")).collect()
             }
-            Source::Expression(expression) => texts(of(expression, "group claim")?)?,
+            Source::Expression(expression) => string_list(evaluate(expression, "group claim")?)?,
         };
         let uid = match &self.uid {
-            Source::Nothing => String::new(),
-            Source::Claim(claim, _) => {
-                text(own, claim).map_err(|why| format!("oidc: parse uid claim {claim:?}: {why}"))?.to_owned()
-            }
-            Source::Expression(expression) => match of(expression, "uid claim")? {
+            Source::Unset => String::new(),
+            Source::Claim(claim, _) => string_claim(fields, claim)
+                .map_err(|reason| format!("oidc: parse uid claim {claim:?}: {reason}"))?
+                .to_owned(),
+            Source::Expression(expression) => match evaluate(expression, "uid claim")? {
                 Value::String(uid) => uid,
                 _ => return Err("oidc: uid claim expression must return a string".to_owned()),
             },
         };
         let mut user = UserInfo { name, uid, groups, ..UserInfo::default() };
-        if let Some(id) = own.get("jti").and_then(Value::as_str).filter(|id| !id.is_empty()) {
-            user.extra.insert(CREDENTIAL.to_owned(), vec![format!("JTI={id}")]);
+        if let Some(id) = fields.get("jti").and_then(Value::as_str).filter(|id| !id.is_empty()) {
+            user.extra.insert(CREDENTIAL_ID_KEY.to_owned(), vec![format!("JTI={id}")]);
         }
         for (key, expression) in &self.extra {
-            let values = texts(of(expression, "extra claim")?)?;
+            let values = string_list(evaluate(expression, "extra claim")?)?;
             if !values.is_empty() {
                 user.extra.insert(key.clone(), values);
             }
         }
-        for (claim, value) in &self.required {
-            let given = text(own, claim).map_err(|why| format!("oidc: required claim {claim}: {why}"))?;
-            if given != value {
+        for (claim, value) in &self.required_claims {
+            let actual =
+                string_claim(fields, claim).map_err(|reason| format!("oidc: required claim {claim}: {reason}"))?;
+            if actual != value {
                 return Err(format!(
-                    "oidc: required claim {claim} value does not match. Got = {given}, want = {value}"
+                    "oidc: required claim {claim} value does not match. Got = {actual}, want = {value}"
                 ));
             }
         }
-        hold(&self.claims, &inputs, &mut budget)
-            .map_err(|why| format!("oidc: error evaluating claim validation expression: {why}"))?;
-        let shown = json!({ "username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra });
-        hold(&self.user, &Inputs::new().with("user", &shown), &mut budget)
-            .map_err(|why| format!("oidc: error evaluating user info validation rule: {why}"))?;
+        check_rules(&self.claim_rules, &inputs, &mut budget)
+            .map_err(|reason| format!("oidc: error evaluating claim validation expression: {reason}"))?;
+        let user_json = json!({ "username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra });
+        check_rules(&self.user_rules, &Inputs::new().with("user", &user_json), &mut budget)
+            .map_err(|reason| format!("oidc: error evaluating user info validation rule: {reason}"))?;
         Ok(user.authenticated())
     }
 }
 
-/// All of them are true.
-fn hold(rules: &[Rule], inputs: &Inputs<'_>, budget: &mut Budget) -> Result<(), String> {
+fn check_rules(rules: &[Rule], inputs: &Inputs<'_>, budget: &mut Budget) -> Result<(), String> {
     for (expression, text, message) in rules {
-        match expression.evaluate(inputs, budget).map_err(|fault| fault.to_string())? {
+        match expression.evaluate(inputs, budget).map_err(|error| error.to_string())? {
             Value::Bool(true) => {}
             Value::Bool(false) => return Err(format!("validation expression '{text}' failed: {message}")),
             _ => return Err("validation expression must return a boolean".to_owned()),
@@ -174,41 +177,41 @@ fn hold(rules: &[Rule], inputs: &Inputs<'_>, budget: &mut Budget) -> Result<(), 
     Ok(())
 }
 
-fn text<'a>(claims: &'a Claims, name: &str) -> Result<&'a str, &'static str> {
-    claims.get(name).ok_or("claim not present")?.as_str().ok_or("it is no text")
+fn string_claim<'a>(claims: &'a Claims, name: &str) -> Result<&'a str, &'static str> {
+    claims.get(name).ok_or("claim not present")?.as_str().ok_or("claim is not a string")
 }
 
-/// An address that was not verified is anybody's.
+/// Rejects an unverified address, which could belong to anyone.
 fn check_email(claims: &Claims) -> Result<(), String> {
     match claims.get("email_verified") {
         None | Some(Value::Bool(true)) => Ok(()),
         Some(Value::Bool(false)) => Err("oidc: email not verified".to_owned()),
-        Some(_) => Err("oidc: parse 'email_verified' claim: it is no boolean".to_owned()),
+        Some(_) => Err("oidc: parse 'email_verified' claim: not a boolean".to_owned()),
     }
 }
 
-/// Who is in so many groups that the token only says where they are would be let in without them.
+/// Rejects a distributed groups claim, which only says where to fetch the groups. The user would otherwise be admitted
+/// without them.
 fn check_distributed(claims: &Claims, groups: &str) -> Result<(), String> {
     match claims.get("_claim_names").and_then(|names| names.get(groups)) {
         None => Ok(()),
         Some(_) => Err(format!(
-            "oidc: could not expand distributed claims: the token only says where its claim {groups:?} is to be fetched; have the \
-             issuer put fewer groups into it"
+            "oidc: could not expand distributed claims: claim {groups:?} refers to an external source; configure the issuer to include fewer groups in the token"
         )),
     }
 }
 
-/// A text or a list of them; empty ones say nothing.
-fn texts(found: Value) -> Result<Vec<String>, String> {
-    let wrong = || "oidc: expression must return a string or a list of strings".to_owned();
+/// Converts a string or a list of strings, dropping empty ones.
+fn string_list(found: Value) -> Result<Vec<String>, String> {
+    let type_error = || "oidc: expression must return a string or a list of strings".to_owned();
     let all = match found {
         Value::Null => Vec::new(),
         Value::Array(all) => all,
-        one => vec![one],
+        item => vec![item],
     };
-    let all = all.into_iter().map(|one| match one {
+    let all = all.into_iter().map(|item| match item {
         Value::String(text) => Ok(text),
-        _ => Err(wrong()),
+        _ => Err(type_error()),
     });
     Ok(all.collect::<Result<Vec<_>, _>>()?.into_iter().filter(|text| !text.is_empty()).collect())
 }

@@ -1,4 +1,4 @@
-//! An issuer in the test's own process.
+//! An in-process OIDC issuer for tests.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use base64::Engine as _;
@@ -20,19 +20,19 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-/// What it answers by path.
-type Pages = Arc<Mutex<Vec<(String, Value)>>>;
+/// JSON responses by path.
+type Documents = Arc<Mutex<Vec<(String, Value)>>>;
 
-/// It serves until it is dropped.
+/// Serves until dropped.
 pub(super) struct MockIssuer {
     pub(super) url: String,
-    /// Its server's certificate, PEM.
+    /// The server certificate, in PEM.
     pub(super) certificate: String,
-    pages: Pages,
-    _serving: JoinSet<()>,
+    documents: Documents,
+    _server_task: JoinSet<()>,
 }
 
-/// A key of its own.
+/// A generated P-256 signing key.
 pub(super) struct SigningKey {
     id: String,
     key: EncodingKey,
@@ -57,47 +57,49 @@ impl SigningKey {
 
 impl MockIssuer {
     pub(super) async fn start() -> Self {
-        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).unwrap();
+        let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let key = PrivateKeyDer::try_from(self_signed.signing_key.serialize_der()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(vec![own.cert.der().clone()], key)
+            .with_single_cert(vec![self_signed.cert.der().clone()], key)
             .unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
         let document = json!({ "issuer": url, "jwks_uri": format!("{url}/keys") });
-        let pages: Pages = Arc::new(Mutex::new(vec![("/.well-known/openid-configuration".to_owned(), document)]));
-        let mut serving = JoinSet::new();
-        serving.spawn(serve(listener, TlsAcceptor::from(Arc::new(config)), pages.clone()));
-        Self { url, certificate: own.cert.pem(), pages, _serving: serving }
+        let documents: Documents =
+            Arc::new(Mutex::new(vec![("/.well-known/openid-configuration".to_owned(), document)]));
+        let mut server_task = JoinSet::new();
+        server_task.spawn(serve(listener, TlsAcceptor::from(Arc::new(config)), documents.clone()));
+        Self { url, certificate: self_signed.cert.pem(), documents, _server_task: server_task }
     }
 
-    /// Signs with these keys from now on.
-    pub(super) fn have(&self, keys: &[&SigningKey]) {
+    /// Publishes these keys in place of the previous ones.
+    pub(super) fn set_keys(&self, keys: &[&SigningKey]) {
         let keys: Vec<&Value> = keys.iter().map(|key| &key.public).collect();
-        let mut pages = self.pages.lock();
-        pages.retain(|(path, _)| path != "/keys");
-        pages.push(("/keys".to_owned(), json!({ "keys": keys })));
+        let mut documents = self.documents.lock();
+        documents.retain(|(path, _)| path != "/keys");
+        documents.push(("/keys".to_owned(), json!({ "keys": keys })));
     }
 }
 
-async fn serve(listener: TcpListener, tls: TlsAcceptor, pages: Pages) {
+async fn serve(listener: TcpListener, tls: TlsAcceptor, documents: Documents) {
     while let Ok((stream, _)) = listener.accept().await {
         let Ok(stream) = tls.accept(stream).await else { continue };
-        let answer = |request: Request<Incoming>| {
-            let pages = pages.lock();
-            let page = pages.iter().find(|(path, _)| path == request.uri().path());
-            let mut response =
-                Response::new(Full::new(Bytes::from(page.map_or(String::new(), |(_, page)| page.to_string()))));
-            if page.is_none() {
+        let respond = |request: Request<Incoming>| {
+            let documents = documents.lock();
+            let document = documents.iter().find(|(path, _)| path == request.uri().path());
+            let mut response = Response::new(Full::new(Bytes::from(
+                document.map_or(String::new(), |(_, document)| document.to_string()),
+            )));
+            if document.is_none() {
                 *response.status_mut() = StatusCode::NOT_FOUND;
             }
             std::future::ready(Ok::<_, Infallible>(response))
         };
         let _ =
-            http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service_fn(answer)).await;
+            http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service_fn(respond)).await;
     }
 }

@@ -1,7 +1,7 @@
-//! Users of issuers elsewhere: OpenID Connect's ID tokens, judged as upstream's AuthenticationConfiguration says.
+//! OpenID Connect ID token authentication, configured like upstream's `AuthenticationConfiguration`.
 //!
-//! What a token says is judged without I/O, by keys that are known; each issuer's are fetched in the background. Only a request whose
-//! token has a key that nobody knows yet waits a moment for newer ones, and none for an issuer that is down.
+//! Tokens are verified without I/O against cached keys, which are fetched in the background for each issuer. Only a
+//! request whose token has an unknown key waits briefly for a refresh, and no request waits for an issuer that is down.
 
 mod issuer;
 mod keys;
@@ -15,8 +15,8 @@ mod tests;
 mod token;
 
 use super::UserInfo;
-use super::bearer::Tokens;
-use issuer::{Issuer, Proven};
+use super::bearer::TokenAuthenticator;
+use issuer::{Issuer, VerifiedToken};
 use parking_lot::Mutex;
 use raftsman_api::config::JwtAuthenticator;
 use raftsman_state::View;
@@ -27,88 +27,94 @@ use std::sync::Arc;
 use token::Token;
 use tokio::task::JoinSet;
 
-/// Tokens that need not be judged again: signatures and expressions cost more than the rest of a small request.
-const REMEMBERED: usize = 4096;
+/// Verified tokens are cached because signatures and expressions cost more than the rest of a small request.
+const MAX_CACHED_TOKENS: usize = 4096;
 
-/// By a token's hash: whom it proves, and by the how manieth keys of its issuer.
-type Known = HashMap<[u8; 32], (Proven, Arc<Issuer>, u64)>;
+/// Verified tokens by hash, each with its issuer and the issuer's fetch count at verification.
+type TokenCache = HashMap<[u8; 32], (VerifiedToken, Arc<Issuer>, u64)>;
 
-/// All issuers that are believed.
+/// All configured OIDC issuers.
 pub(super) struct Issuers {
     all: Vec<Arc<Issuer>>,
-    proven: Mutex<Known>,
-    /// They end with this.
-    _keepers: JoinSet<()>,
+    cache: Mutex<TokenCache>,
+    /// Aborts the key refresh tasks on drop.
+    _refresh_tasks: JoinSet<()>,
 }
 
 impl Issuers {
-    /// Begins to fetch their keys; `None`: there are no issuers.
+    /// Starts fetching the issuers' keys; `None` if there are no issuers.
     pub(super) fn new(config: &[JwtAuthenticator]) -> Option<Self> {
         let all: Vec<Arc<Issuer>> = config
             .iter()
-            .filter_map(|one| match Issuer::new(one) {
+            .filter_map(|authenticator| match Issuer::new(authenticator) {
                 Ok(issuer) => Some(Arc::new(issuer)),
-                Err(why) => {
-                    tracing::error!(issuer = one.issuer.url, why, "its tokens are not believed");
+                Err(error) => {
+                    tracing::error!(
+                        issuer = authenticator.issuer.url,
+                        error,
+                        "invalid OIDC issuer configuration; rejecting tokens of this issuer"
+                    );
                     None
                 }
             })
             .collect();
-        let mut keepers = JoinSet::new();
+        let mut refresh_tasks = JoinSet::new();
         for issuer in &all {
-            keepers.spawn(issuer.clone().keep());
+            refresh_tasks.spawn(issuer.clone().run_key_refresh());
         }
-        (!all.is_empty()).then(|| Self { all, proven: Mutex::default(), _keepers: keepers })
+        (!all.is_empty()).then(|| Self { all, cache: Mutex::default(), _refresh_tasks: refresh_tasks })
     }
 
-    fn of(&self, token: &Token<'_>) -> Option<&Arc<Issuer>> {
+    fn issuer_of(&self, token: &Token<'_>) -> Option<&Arc<Issuer>> {
         self.all.iter().find(|issuer| issuer.url() == token.issuer())
     }
 
-    /// Waits for new keys, if that may help a token which has proved nobody; `false`: it does not.
-    pub(super) async fn learn(&self, token: &str) -> bool {
+    /// After a token was rejected, waits for new keys if they could help. Returns whether to retry.
+    pub(super) async fn refresh_keys(&self, token: &str) -> bool {
         let Some(token) = Token::parse(token) else { return false };
-        match self.of(&token) {
-            Some(issuer) => issuer.learn(&token).await,
+        match self.issuer_of(&token) {
+            Some(issuer) => issuer.refresh_keys(&token).await,
             None => false,
         }
     }
 
-    /// In Prometheus' text form.
+    /// Metrics in the Prometheus text format.
     pub(super) fn metrics(&self) -> String {
         let mut out = String::new();
-        let mut each = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Issuer) -> u64| {
+        let mut write_metric = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Issuer) -> u64| {
             let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
             for issuer in &self.all {
                 let _ = writeln!(out, "{name}{{issuer={:?}}} {}", issuer.url(), value(issuer));
             }
         };
-        let help = "Whether an issuer of tokens has told its keys when it was asked last.";
-        each("raftsman_token_issuer_up", "gauge", help, &|issuer| issuer.news().trouble.is_none().into());
-        let help = "How often an issuer of tokens was asked for its keys in vain.";
-        each("raftsman_token_issuer_failures_total", "counter", help, &|issuer| issuer.news().failed);
+        let help = "Whether the last key fetch from the OIDC issuer succeeded.";
+        write_metric("raftsman_token_issuer_up", "gauge", help, &|issuer| {
+            issuer.key_state().last_error.is_none().into()
+        });
+        let help = "Number of failed key fetches from the OIDC issuer.";
+        write_metric("raftsman_token_issuer_failures_total", "counter", help, &|issuer| issuer.key_state().failures);
         out
     }
 }
 
-impl Tokens for Issuers {
-    fn user(&self, text: &str, _: &View, now: i64) -> Option<Result<UserInfo, String>> {
+impl TokenAuthenticator for Issuers {
+    fn authenticate_token(&self, text: &str, _: &View, now: i64) -> Option<Result<UserInfo, String>> {
         let hash: [u8; 32] = Sha256::digest(text).into();
-        if let Some((proven, issuer, asked)) = self.proven.lock().get(&hash)
-            && issuer.news().asked == *asked
+        if let Some((verified, issuer, fetches)) = self.cache.lock().get(&hash)
+            && issuer.key_state().fetches == *fetches
         {
-            return Some(proven.now(now));
+            return Some(verified.user_at(now));
         }
         let token = Token::parse(text)?;
-        let issuer = self.of(&token)?;
-        let asked = issuer.news().asked;
-        Some(issuer.prove(&token).and_then(|proven| {
-            let user = proven.now(now)?;
-            let mut known = self.proven.lock();
-            if known.len() >= REMEMBERED {
-                known.clear();
+        let issuer = self.issuer_of(&token)?;
+        let fetches = issuer.key_state().fetches;
+        Some(issuer.verify(&token).and_then(|verified| {
+            let user = verified.user_at(now)?;
+            let mut cache = self.cache.lock();
+            if cache.len() >= MAX_CACHED_TOKENS {
+                cache.clear();
             }
-            known.insert(hash, (proven, issuer.clone(), asked));
+            cache.insert(hash, (verified, issuer.clone(), fetches));
             Ok(user)
         }))
     }

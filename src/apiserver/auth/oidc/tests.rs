@@ -1,11 +1,11 @@
-//! From an issuer's keys to the users whom its tokens prove.
+//! Tests of OIDC authentication, from key fetching to user mapping.
 #![allow(clippy::unwrap_used)]
 
 use super::Issuers;
-use super::mapping::Mapping;
+use super::mapping::ClaimMapper;
 use super::mock::{MockIssuer, SigningKey};
-use crate::auth::bearer::Tokens as _;
-use crate::auth::{Access, Unknown, UserInfo};
+use crate::auth::bearer::TokenAuthenticator as _;
+use crate::auth::{Access, AuthnError, UserInfo};
 use crate::config::ApiConfig;
 use http::{HeaderMap, HeaderValue};
 use raftsman_api::config::{AuthenticationConfig, JwtAuthenticator};
@@ -38,10 +38,10 @@ fn with(mut claims: Value, name: &str, value: impl Into<Value>) -> Value {
     claims
 }
 
-async fn sender(access: &Access, token: &str) -> Result<UserInfo, Unknown> {
+async fn authenticate(access: &Access, token: &str) -> Result<UserInfo, AuthnError> {
     let value = HeaderValue::from_str(&format!("Bearer {token}")).unwrap();
     let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, value)]);
-    access.sender(View::default(), &Err(Unknown::Nameless), &headers, "/api").await
+    access.authenticate_request(View::default(), &Err(AuthnError::NoCredentials), &headers, "/api").await
 }
 
 fn access(jwt: Vec<JwtAuthenticator>) -> Access {
@@ -50,82 +50,82 @@ fn access(jwt: Vec<JwtAuthenticator>) -> Access {
 }
 
 #[tokio::test]
-async fn users_of_several_issuers_sign_in_from_the_first_request_on() {
-    let (one, two) = (MockIssuer::start().await, MockIssuer::start().await);
+async fn authenticates_users_of_several_issuers_from_the_first_request() {
+    let (first, second) = (MockIssuer::start().await, MockIssuer::start().await);
     let key = SigningKey::new("a");
-    one.have(&[&key]);
-    two.have(&[&key]);
-    let access = access(vec![config(&one), config(&two)]);
-    let jane = sender(&access, &key.sign(&claims(&one))).await.unwrap();
+    first.set_keys(&[&key]);
+    second.set_keys(&[&key]);
+    let access = access(vec![config(&first), config(&second)]);
+    let jane = authenticate(&access, &key.sign(&claims(&first))).await.unwrap();
     assert_eq!(
         (jane.name.as_str(), &*jane.groups),
         ("oidc:jane", ["oidc:dev", "system:authenticated"].map(String::from).as_slice())
     );
     assert_eq!(jane.extra["authentication.kubernetes.io/credential-id"], ["JTI=7"]);
-    assert!(sender(&access, &key.sign(&claims(&two))).await.is_ok());
-    let refused = async |claims: Value| match sender(&access, &key.sign(&claims)).await {
-        Err(Unknown::Refused(why)) => why,
+    assert!(authenticate(&access, &key.sign(&claims(&second))).await.is_ok());
+    let rejection = async |claims: Value| match authenticate(&access, &key.sign(&claims)).await {
+        Err(AuthnError::Rejected(reason)) => reason,
         other => format!("{other:?}"),
     };
-    for (claims, says) in [
-        (with(claims(&one), "exp", now() - 1), "expired"),
-        (with(claims(&one), "exp", Value::Null), "does not say when it expires"),
-        (with(claims(&one), "nbf", now() + 400), "good from"),
-        (with(claims(&one), "aud", json!(["x"])), "expected audience in [\"raftsman\", \"other\"] got [\"x\"]"),
-        (with(claims(&one), "iss", "https://example.com"), "invalid bearer token"),
-        (with(claims(&one), "sub", 5), "parse username claims"),
+    for (claims, expected) in [
+        (with(claims(&first), "exp", now() - 1), "expired"),
+        (with(claims(&first), "exp", Value::Null), "missing exp claim"),
+        (with(claims(&first), "nbf", now() + 400), "not valid before"),
+        (with(claims(&first), "aud", json!(["x"])), "expected audience in [\"raftsman\", \"other\"] got [\"x\"]"),
+        (with(claims(&first), "iss", "https://example.com"), "invalid bearer token"),
+        (with(claims(&first), "sub", 5), "parse username claims"),
     ] {
-        let why = refused(claims).await;
-        assert!(why.contains(says), "{why}");
+        let reason = rejection(claims).await;
+        assert!(reason.contains(expected), "{reason}");
     }
-    // Clocks may differ by five minutes, and an audience among others is enough.
-    let late = with(with(claims(&one), "nbf", now() + 200), "aud", json!(["x", "other"]));
-    assert!(sender(&access, &key.sign(&late)).await.is_ok());
-    assert!(access.metrics().contains(&format!("raftsman_token_issuer_up{{issuer=\"{}\"}} 1", one.url)));
+    // Five minutes of clock skew are allowed, and one matching audience is enough.
+    let late = with(with(claims(&first), "nbf", now() + 200), "aud", json!(["x", "other"]));
+    assert!(authenticate(&access, &key.sign(&late)).await.is_ok());
+    assert!(access.metrics().contains(&format!("raftsman_token_issuer_up{{issuer=\"{}\"}} 1", first.url)));
 }
 
 #[tokio::test]
-async fn new_keys_are_asked_for_when_a_token_has_one_and_old_ones_end() {
+async fn unknown_key_triggers_refresh_and_old_keys_are_dropped() {
     let issuer = MockIssuer::start().await;
     let (old, new) = (SigningKey::new("old"), SigningKey::new("new"));
-    issuer.have(&[&old]);
+    issuer.set_keys(&[&old]);
     let access = access(vec![config(&issuer)]);
     let (before, after) = (old.sign(&claims(&issuer)), new.sign(&claims(&issuer)));
-    assert!(sender(&access, &before).await.is_ok());
-    issuer.have(&[&new]);
-    assert!(sender(&access, &before).await.is_ok(), "nobody has asked since");
-    assert!(sender(&access, &after).await.is_ok());
-    assert!(sender(&access, &before).await.is_err());
+    assert!(authenticate(&access, &before).await.is_ok());
+    issuer.set_keys(&[&new]);
+    assert!(authenticate(&access, &before).await.is_ok(), "the keys have not been refreshed yet");
+    assert!(authenticate(&access, &after).await.is_ok());
+    assert!(authenticate(&access, &before).await.is_err());
 }
 
 #[tokio::test]
-async fn an_issuer_that_is_down_holds_nobody_up() {
+async fn unreachable_issuer_does_not_delay_requests() {
     let issuer = MockIssuer::start().await;
     let (known, unknown) = (SigningKey::new("known"), SigningKey::new("unknown"));
-    issuer.have(&[&known]);
+    issuer.set_keys(&[&known]);
     let config = config(&issuer);
     let issuers = Issuers::new(std::slice::from_ref(&config)).unwrap();
     let [known, unknown] = [&known, &unknown].map(|key| key.sign(&claims(&issuer)));
-    assert!(issuers.learn(&known).await);
+    assert!(issuers.refresh_keys(&known).await);
     drop(issuer);
-    // One request finds out, and the next does not wait for what will not come.
-    issuers.learn(&unknown).await;
-    let begun = Instant::now();
-    assert!(!issuers.learn(&unknown).await);
-    assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
+    // The first request detects the outage; the next one does not wait.
+    issuers.refresh_keys(&unknown).await;
+    let start = Instant::now();
+    assert!(!issuers.refresh_keys(&unknown).await);
+    assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
     let view = View::default();
-    assert!(issuers.user(&known, &view, now()).unwrap().is_ok(), "its keys are known");
-    assert!(issuers.user(&unknown, &view, now()).unwrap().is_err());
+    assert!(issuers.authenticate_token(&known, &view, now()).unwrap().is_ok(), "the cached keys still work");
+    assert!(issuers.authenticate_token(&unknown, &view, now()).unwrap().is_err());
     let metrics = issuers.metrics();
     assert!(metrics.contains("\"} 0\n") && metrics.contains("\"} 1\n"), "{metrics}");
 }
 
 #[test]
-fn claims_become_users_as_upstream_maps_them() {
+fn maps_claims_like_upstream() {
     let user = |config: &str, claims: Value| {
         let text = format!("{{ issuer: {{ url: 'https://x', audiences: [a] }}, {config} }}");
         let config: JwtAuthenticator = serde_yaml::from_str(&text).unwrap();
-        Mapping::new(&config).unwrap().user(&claims)
+        ClaimMapper::new(&config).unwrap().map_user(&claims)
     };
     let by_expression = "claimMappings: {
         username: { expression: 'claims.sub + \"@x\"' }, groups: { expression: 'claims.roles.map(r, \"x:\" + r)' },
@@ -140,7 +140,7 @@ fn claims_become_users_as_upstream_maps_them() {
     assert_eq!(jane.extra["x.io/team"], ["t"]);
     assert!(user(by_expression, with(good.clone(), "team", "")).unwrap().extra.is_empty());
     let by_email = "claimMappings: { username: { claim: email, prefix: '' }, groups: { claim: role, prefix: 'x:' } }";
-    for (config, claims, says) in [
+    for (config, claims, expected) in [
         (by_expression, with(good.clone(), "hd", "y"), "required claim hd value does not match"),
         (by_expression, with(good.clone(), "level", 1), "validation expression 'claims.level > 1' failed: too low"),
         (by_expression, with(good.clone(), "sub", "system:a"), "failed: reserved"),
@@ -151,9 +151,9 @@ fn claims_become_users_as_upstream_maps_them() {
         (by_email, json!({ "email": "a@x", "_claim_names": { "role": "src1" } }), "distributed claims"),
         (by_email, json!({}), "claim not present"),
     ] {
-        let why = user(config, claims).unwrap_err();
-        assert!(why.contains(says), "{why}");
+        let reason = user(config, claims).unwrap_err();
+        assert!(reason.contains(expected), "{reason}");
     }
-    let one = user(by_email, json!({ "email": "a@x", "email_verified": true, "role": "dev" })).unwrap();
-    assert_eq!((one.name.as_str(), one.groups[0].as_str()), ("a@x", "x:dev"));
+    let verified = user(by_email, json!({ "email": "a@x", "email_verified": true, "role": "dev" })).unwrap();
+    assert_eq!((verified.name.as_str(), verified.groups[0].as_str()), ("a@x", "x:dev"));
 }

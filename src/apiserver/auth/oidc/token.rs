@@ -1,4 +1,4 @@
-//! A JSON Web Token, taken apart and not believed yet.
+//! A parsed but unverified JSON Web Token.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -6,64 +6,61 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-/// Google says its own name in two ways (OpenID Connect, section 15.6.2).
-const GOOGLE: [&str; 2] = ["accounts.google.com", "https://accounts.google.com"];
+/// Google's issuer name has two forms (OpenID Connect, section 15.6.2).
+const GOOGLE_ISSUERS: [&str; 2] = ["accounts.google.com", "https://accounts.google.com"];
 
-/// What stands in a token's header.
+/// The JOSE header.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Header {
     pub(super) alg: String,
-    /// The key's id; empty: any of the issuer's.
+    /// The key ID; empty matches any of the issuer's keys.
     #[serde(default)]
     pub(super) kid: String,
-    /// What must be understood besides; there is nothing that is.
+    /// Critical extensions. None are supported.
     #[serde(default)]
     crit: Option<IgnoredAny>,
 }
 
-/// A token.
 #[derive(Debug)]
 pub(super) struct Token<'a> {
-    /// What is signed.
-    pub(super) signed: &'a str,
-    /// Its signature, as it stands there.
+    /// The encoded header and claims, which the signature covers.
+    pub(super) signing_input: &'a str,
+    /// The signature, still base64url-encoded.
     pub(super) signature: &'a str,
     pub(super) claims: Value,
 }
 
-fn part<T: for<'de> Deserialize<'de>>(text: &str, what: &str) -> Result<T, String> {
-    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|error| format!("malformed token: {what}: {error}"))?;
-    serde_json::from_slice(&bytes).map_err(|error| format!("malformed token: {what}: {error}"))
+fn decode_segment<T: for<'de> Deserialize<'de>>(text: &str, label: &str) -> Result<T, String> {
+    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|error| format!("malformed token: {label}: {error}"))?;
+    serde_json::from_slice(&bytes).map_err(|error| format!("malformed token: {label}: {error}"))
 }
 
 impl<'a> Token<'a> {
-    /// Takes one apart; `None`: it is no such token at all.
+    /// `None` if the text is not a JWT.
     pub(super) fn parse(text: &'a str) -> Option<Self> {
-        let (signed, signature) = text.rsplit_once('.')?;
-        let (header, claims) = signed.split_once('.')?;
+        let (signing_input, signature) = text.rsplit_once('.')?;
+        let (header, claims) = signing_input.split_once('.')?;
         if header.is_empty() || claims.contains('.') {
             return None;
         }
-        let claims: Value = part(claims, "claims").ok().filter(Value::is_object)?;
-        Some(Self { signed, signature, claims })
+        let claims: Value = decode_segment(claims, "claims").ok().filter(Value::is_object)?;
+        Some(Self { signing_input, signature, claims })
     }
 
-    /// How it says that it is signed.
-    ///
     /// # Errors
-    /// The header cannot be read, or asks for what is not understood.
+    /// The header cannot be decoded or lists critical extensions.
     pub(super) fn header(&self) -> Result<Header, String> {
-        let header: Header = part(self.signed.split('.').next().unwrap_or_default(), "header")?;
+        let header: Header = decode_segment(self.signing_input.split('.').next().unwrap_or_default(), "header")?;
         match header.crit {
             None => Ok(header),
-            Some(_) => Err("malformed token: its header asks for extensions that are not understood".to_owned()),
+            Some(_) => Err("malformed token: the header requires unsupported extensions".to_owned()),
         }
     }
 
-    /// Whose it says it is.
+    /// The unverified `iss` claim.
     pub(super) fn issuer(&self) -> &str {
         match self.claims.get("iss").and_then(Value::as_str).unwrap_or_default() {
-            short if short == GOOGLE[0] => GOOGLE[1],
+            short if short == GOOGLE_ISSUERS[0] => GOOGLE_ISSUERS[1],
             issuer => issuer,
         }
     }

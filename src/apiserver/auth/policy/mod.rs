@@ -1,4 +1,4 @@
-//! The roles that every cluster has, and who has them from the start.
+//! The default RBAC roles and bindings of every cluster (upstream's `bootstrappolicy`).
 
 use crate::write::{Api, Caller, Target, WriteOptions};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -6,50 +6,49 @@ use raftsman_api::status::Status;
 use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 
-/// As facts, one object a line; see its head.
+/// One object per line in a compact form; see the file's header.
 const DEFAULTS: &str = include_str!("defaults.jsonl");
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Under way at once.
-const TOGETHER: usize = 16;
+const MAX_CONCURRENT_CREATES: usize = 16;
 
-/// Makes those that are missing and whose name is wanted; what exists is left as it is.
+/// Creates the missing defaults whose names pass the filter. Existing objects are left unchanged.
 ///
 /// # Errors
-/// What the store refuses; it is safe to call again.
-pub async fn make_default_roles(api: &Api, caller: &Caller, wanted: fn(&str) -> bool) -> Result<(), Status> {
+/// A write failed. It is safe to call again.
+pub async fn create_default_roles(api: &Api, caller: &Caller, is_wanted: fn(&str) -> bool) -> Result<(), Status> {
     let view = api.store().view();
     let missing =
-        defaults().filter(|(_, object)| wanted(object.text("metadata.name"))).filter_map(|(plural, object)| {
+        defaults().filter(|(_, object)| is_wanted(object.text("metadata.name"))).filter_map(|(plural, object)| {
             let target = Target::named(GROUP, "v1", plural, object.text("metadata.namespace"), "")?;
-            let there = view.get(&target.named_as(object.text("metadata.name")).key()).is_some();
-            (!there).then_some((target, object))
+            let exists = view.get(&target.with_name(object.text("metadata.name")).key()).is_some();
+            (!exists).then_some((target, object))
         });
-    // A controller fills in the rules of these at once, which it may only when its own role is there.
+    // A controller fills in aggregated roles immediately, and may do so only once its own role exists.
     let (aggregated, plain) = missing.partition(|(_, object)| object.has("aggregationRule"));
-    make(api, caller, plain).await?;
-    make(api, caller, aggregated).await
+    create_all(api, caller, plain).await?;
+    create_all(api, caller, aggregated).await
 }
 
-async fn make(api: &Api, caller: &Caller, objects: Vec<(Target, Value)>) -> Result<(), Status> {
-    let made = objects.into_iter().map(|(target, object)| async move {
+async fn create_all(api: &Api, caller: &Caller, objects: Vec<(Target, Value)>) -> Result<(), Status> {
+    let creates = objects.into_iter().map(|(target, object)| async move {
         match api.create(caller, &target, object, &WriteOptions::default()).await {
             Err(status) if status.reason != "AlreadyExists" => Err(status),
             _ => Ok(()),
         }
     });
-    futures::stream::iter(made.collect::<Vec<_>>()).buffer_unordered(TOGETHER).try_collect().await
+    futures::stream::iter(creates.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_CREATES).try_collect().await
 }
 
-/// Each with its plural.
+/// The default objects, each with its plural resource name.
 fn defaults() -> impl Iterator<Item = (&'static str, Value)> {
     let lines = DEFAULTS.lines().filter(|line| !line.starts_with('#'));
-    lines.filter_map(|line| serde_json::from_str::<Value>(line).ok()).filter_map(|short| object(&short))
+    lines.filter_map(|line| serde_json::from_str::<Value>(line).ok()).filter_map(|compact| expand(&compact))
 }
 
-fn object(short: &Value) -> Option<(&'static str, Value)> {
-    let kind = short.text("kind");
+fn expand(compact: &Value) -> Option<(&'static str, Value)> {
+    let kind = compact.text("kind");
     let plural = match kind {
         "ClusterRole" => "clusterroles",
         "ClusterRoleBinding" => "clusterrolebindings",
@@ -60,21 +59,21 @@ fn object(short: &Value) -> Option<(&'static str, Value)> {
     let mut object = json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": kind,
         "metadata": {
-            "name": short.text("name"),
-            "labels": short.get("labels").cloned().unwrap_or_else(|| json!({})),
+            "name": compact.text("name"),
+            "labels": compact.get("labels").cloned().unwrap_or_else(|| json!({})),
             "annotations": { "rbac.authorization.kubernetes.io/autoupdate": "true" },
         },
     });
     object["metadata"]["labels"]["kubernetes.io/bootstrapping"] = "rbac-defaults".into();
-    if short.has("namespace") {
-        set(&mut object, "metadata.namespace", short.text("namespace"));
+    if compact.has("namespace") {
+        set(&mut object, "metadata.namespace", compact.text("namespace"));
     }
     for field in ["rules", "aggregationRule"] {
-        set(&mut object, field, short.at(field).clone());
+        set(&mut object, field, compact.at(field).clone());
     }
-    if let Some((kind, name)) = short.text("role").split_once('/') {
+    if let Some((kind, name)) = compact.text("role").split_once('/') {
         object["roleRef"] = json!({ "apiGroup": GROUP, "kind": kind, "name": name });
-        object["subjects"] = short.list("subjects").iter().filter_map(Value::as_str).filter_map(subject).collect();
+        object["subjects"] = compact.list("subjects").iter().filter_map(Value::as_str).filter_map(subject).collect();
     }
     Some((plural, object))
 }
@@ -95,19 +94,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn roles_that_a_controller_fills_come_after_its_right_to_do_so() {
+    async fn aggregated_roles_are_created_after_the_controller_role() {
         let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
         let (api, caller) = (Api::new(store, crate::ApiConfig::default()), Caller { term: None, ..Caller::leader(0) });
         crate::bootstrap(&api, &caller).await.unwrap();
-        make_default_roles(&api, &caller, |_| true).await.unwrap();
+        create_default_roles(&api, &caller, |_| true).await.unwrap();
         let view = api.store().view();
-        let made = |plural: &str, name: &str| {
+        let revision = |plural: &str, name: &str| {
             view.get(&Target::named(GROUP, "v1", plural, "", name).unwrap().key()).unwrap().revision
         };
-        let own = "system:controller:clusterrole-aggregation-controller";
-        let right = made("clusterroles", own).max(made("clusterrolebindings", own));
+        let controller = "system:controller:clusterrole-aggregation-controller";
+        let granted_at = revision("clusterroles", controller).max(revision("clusterrolebindings", controller));
         for role in ["admin", "edit", "view"] {
-            assert!(made("clusterroles", role) > right, "{role} is there before anybody may fill it");
+            assert!(
+                revision("clusterroles", role) > granted_at,
+                "{role} was created before the aggregation controller could update it"
+            );
         }
     }
 

@@ -6,9 +6,9 @@
 use super::rule::{Rule, has, has_resource, has_url};
 use raftsman_api::bounds::truncated;
 
-/// Most missing permissions that are reported.
+/// Limit on the missing permissions that are reported.
 const MAX_MISSING: usize = 200;
-/// Most string comparisons for one check.
+/// Limit on the string comparisons of one check.
 const MAX_COMPARISONS: usize = 20_000_000;
 
 /// The check reached its work limit.
@@ -29,7 +29,7 @@ enum Dimension {
 }
 
 impl Dimension {
-    fn of(self, rule: &Rule) -> &[String] {
+    fn values(self, rule: &Rule) -> &[String] {
         match self {
             Self::Verb => &rule.verbs,
             Self::Group => &rule.api_groups,
@@ -40,7 +40,7 @@ impl Dimension {
     }
 
     fn matches(self, rule: &Rule, value: &str) -> bool {
-        let list = self.of(rule);
+        let list = self.values(rule);
         match self {
             Self::Verb | Self::Group => has(list, value),
             Self::Resource => has_resource(list, value),
@@ -83,7 +83,7 @@ impl Check {
     }
 
     fn matches(&mut self, dimension: Dimension, held: &Rule, value: &str) -> Result<bool, Stop> {
-        self.charge((dimension.of(held).len() + 1).saturating_mul(value.len() / 64 + 1))?;
+        self.charge((dimension.values(held).len() + 1).saturating_mul(value.len() / 64 + 1))?;
         Ok(dimension.matches(held, value))
     }
 
@@ -109,7 +109,7 @@ impl Check {
     fn covers_whole(&mut self, held: &Rule, wanted: &Rule) -> Result<bool, Stop> {
         self.charge(1)?;
         for dimension in [Dimension::Verb, Dimension::Group, Dimension::Resource, Dimension::Name, Dimension::Url] {
-            for value in dimension.of(wanted) {
+            for value in dimension.values(wanted) {
                 if !self.matches(dimension, held, value)? {
                     return Ok(false);
                 }
@@ -140,14 +140,14 @@ impl Check {
                     if by_resource.iter().any(|held| held.resource_names.is_empty()) {
                         continue;
                     }
-                    let about = || Rule { api_groups: quoted(group), resources: quoted(resource), ..Rule::default() };
+                    let target = || Rule { api_groups: quoted(group), resources: quoted(resource), ..Rule::default() };
                     if wanted.resource_names.is_empty() {
-                        self.report(verb, about())?;
+                        self.report(verb, target())?;
                     }
                     for name in &wanted.resource_names {
                         self.narrow(Dimension::Name, name, &by_resource, &mut by_all)?;
                         if by_all.is_empty() {
-                            self.report(verb, Rule { resource_names: quoted(name), ..about() })?;
+                            self.report(verb, Rule { resource_names: quoted(name), ..target() })?;
                         }
                     }
                 }
@@ -156,17 +156,17 @@ impl Check {
         Ok(())
     }
 
-    /// Records that `verb` is not held for `about`, a rule without verbs.
-    fn report(&mut self, verb: &str, about: Rule) -> Result<(), Stop> {
+    /// Records that `verb` is not held for `target`, a rule without verbs.
+    fn report(&mut self, verb: &str, target: Rule) -> Result<(), Stop> {
         let verb = truncated(verb).to_owned();
         let same = |rule: &&mut Rule| {
             (&rule.api_groups, &rule.resources, &rule.resource_names, &rule.urls)
-                == (&about.api_groups, &about.resources, &about.resource_names, &about.urls)
+                == (&target.api_groups, &target.resources, &target.resource_names, &target.urls)
         };
         match self.missing.iter_mut().find(same) {
             Some(rule) if rule.verbs.contains(&verb) => {}
             Some(rule) => rule.verbs.push(verb),
-            None => self.missing.push(Rule { verbs: vec![verb], ..about }),
+            None => self.missing.push(Rule { verbs: vec![verb], ..target }),
         }
         self.missing_count += 1;
         if self.missing_count < MAX_MISSING { Ok(()) } else { Err(Stop::EnoughMissing) }

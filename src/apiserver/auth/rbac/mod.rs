@@ -1,6 +1,7 @@
-//! Roles and who has them (`rbac.authorization.k8s.io`).
+//! The RBAC authorizer (`rbac.authorization.k8s.io`).
 //!
-//! What they say together is worked out when one of them has changed, and looked up by the user's name and groups at each request.
+//! An index of grants is rebuilt when a role or binding changes, and is looked up by user name and groups on each
+//! request.
 
 mod coverage;
 mod grants;
@@ -19,22 +20,22 @@ use raftsman_state::View;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// The roles of the state that was last asked about.
+/// Caches the grants of the most recently queried state.
 #[derive(Default)]
 pub(crate) struct Rbac(Mutex<Option<Arc<Grants>>>);
 
 impl Rbac {
     fn grants(&self, view: &View) -> Arc<Grants> {
         let stamp = grants::stamp(view);
-        let known = self.0.lock().clone().filter(|known| known.stamp == stamp);
-        known.unwrap_or_else(|| {
-            let grants = Arc::new(Grants::of(view, stamp));
+        let cached = self.0.lock().clone().filter(|cached| cached.stamp == stamp);
+        cached.unwrap_or_else(|| {
+            let grants = Arc::new(Grants::build(view, stamp));
             *self.0.lock() = Some(grants.clone());
             grants
         })
     }
 
-    /// The rules of the role that a binding in this namespace names; `None` if it is not there.
+    /// The rules of the role that a binding in this namespace refers to; `None` if the role does not exist.
     pub(crate) fn role(&self, view: &View, role: &RoleRef, namespace: &str) -> Option<Arc<[Rule]>> {
         self.grants(view).role(role, namespace)
     }
@@ -44,16 +45,18 @@ impl Rbac {
         let grants = self.grants(view);
         // A role counts once, however many bindings lead to it.
         let mut seen = HashSet::new();
-        let found = grants.to(user, namespace).filter(|grant| seen.insert(grant.rules.as_ptr()));
+        let found = grants.for_user(user, namespace).filter(|grant| seen.insert(grant.rules.as_ptr()));
         found.flat_map(|grant| grant.rules.iter().cloned()).collect()
     }
 }
 
 impl Authorizer for Arc<Rbac> {
-    fn decide(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Decision {
+    fn decide(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> Decision {
         let grants = self.grants(view);
-        let found = grants.to(user, &asked.namespace).find(|grant| grant.rules.iter().any(|rule| rule.allows(asked)));
-        found.map_or(Decision::Unknown, |grant| {
+        let found = grants
+            .for_user(user, &attributes.namespace)
+            .find(|grant| grant.rules.iter().any(|rule| rule.allows(attributes)));
+        found.map_or(Decision::NoOpinion, |grant| {
             Decision::Allowed(format!("RBAC: allowed by {} to {}", grant.binding, grant.subject))
         })
     }

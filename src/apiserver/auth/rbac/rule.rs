@@ -1,11 +1,11 @@
-//! One rule of a role.
+//! An RBAC `PolicyRule` and request matching.
 
 use crate::auth::Attributes;
 use k8s_openapi::api::rbac::v1::PolicyRule;
 use serde::Serialize;
 use std::fmt;
 
-/// What may be done with what.
+/// The verbs allowed on some resources or non-resource URLs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rule {
@@ -36,13 +36,14 @@ pub(super) fn has(list: &[String], wanted: &str) -> bool {
     list.iter().any(|item| item == "*" || item == wanted)
 }
 
-/// `pods/log` is meant by itself, by `*` and by `*/log`.
+/// `pods/log` is matched by itself, by `*` and by `*/log`.
 pub(super) fn has_resource(list: &[String], wanted: &str) -> bool {
-    let part = wanted.split_once('/').map(|(_, part)| part);
-    has(list, wanted) || part.is_some_and(|part| list.iter().any(|item| item.strip_prefix("*/") == Some(part)))
+    let subresource = wanted.split_once('/').map(|(_, subresource)| subresource);
+    has(list, wanted)
+        || subresource.is_some_and(|subresource| list.iter().any(|item| item.strip_prefix("*/") == Some(subresource)))
 }
 
-/// `/api/*` means all that begins with `/api/`.
+/// `/api/*` matches every path that starts with `/api/`.
 pub(super) fn has_url(list: &[String], wanted: &str) -> bool {
     let matches = |item: &String| match item.strip_suffix('*') {
         Some(prefix) => wanted.starts_with(prefix),
@@ -52,21 +53,20 @@ pub(super) fn has_url(list: &[String], wanted: &str) -> bool {
 }
 
 impl Rule {
-    /// It allows this.
-    pub(in crate::auth) fn allows(&self, asked: &Attributes) -> bool {
-        if !has(&self.verbs, &asked.verb) {
+    pub(in crate::auth) fn allows(&self, attributes: &Attributes) -> bool {
+        if !has(&self.verbs, &attributes.verb) {
             return false;
         }
-        if asked.resource.is_empty() {
-            return has_url(&self.urls, &asked.path);
+        if attributes.resource.is_empty() {
+            return has_url(&self.urls, &attributes.path);
         }
-        has(&self.api_groups, &asked.group)
-            && has_resource(&self.resources, &asked.resource)
-            && (self.resource_names.is_empty() || self.resource_names.contains(&asked.name))
+        has(&self.api_groups, &attributes.group)
+            && has_resource(&self.resources, &attributes.resource)
+            && (self.resource_names.is_empty() || self.resource_names.contains(&attributes.name))
     }
 }
 
-/// As upstream's messages show it.
+/// Formats the rule as upstream's messages do.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
@@ -76,10 +76,10 @@ impl fmt::Display for Rule {
             ("NonResourceURLs", &self.urls),
             ("Verbs", &self.verbs),
         ];
-        let shown = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| {
+        let formatted = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| {
             let items: Vec<String> = list.iter().map(|item| format!("{item:?}")).collect();
             format!("{name}:[{}]", items.join(" "))
         });
-        write!(f, "{{{}}}", shown.collect::<Vec<_>>().join(", "))
+        write!(f, "{{{}}}", formatted.collect::<Vec<_>>().join(", "))
     }
 }

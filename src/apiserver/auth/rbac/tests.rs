@@ -1,4 +1,4 @@
-//! Roles as values: who may what, and what nobody may give away.
+//! Tests of RBAC authorization and the escalation check.
 #![allow(clippy::unwrap_used)]
 
 use super::{Rbac, Rule, uncovered};
@@ -16,7 +16,7 @@ fn put(state: &mut State, plural: &str, namespace: &str, name: &str, mut object:
     state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
 }
 
-fn asked(verb: &str, resource: &str, namespace: &str, name: &str) -> Attributes {
+fn attributes(verb: &str, resource: &str, namespace: &str, name: &str) -> Attributes {
     let text = str::to_owned;
     Attributes {
         verb: text(verb),
@@ -27,15 +27,15 @@ fn asked(verb: &str, resource: &str, namespace: &str, name: &str) -> Attributes 
     }
 }
 
-fn may(rbac: &Arc<Rbac>, state: &State, user: &UserInfo, asked: &Attributes) -> bool {
-    matches!(rbac.decide(&state.view(), user, asked), Decision::Allowed(_))
+fn is_allowed(rbac: &Arc<Rbac>, state: &State, user: &UserInfo, request: &Attributes) -> bool {
+    matches!(rbac.decide(&state.view(), user, request), Decision::Allowed(_))
 }
 
 #[test]
 fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
     let (mut state, rbac) = (State::default(), Arc::<Rbac>::default());
     let account = UserInfo::service_account("a", "reader");
-    assert!(!may(&rbac, &state, &account, &asked("get", "pods", "a", "x")));
+    assert!(!is_allowed(&rbac, &state, &account, &attributes("get", "pods", "a", "x")));
     let rules = json!([{ "verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods", "*/scale"] }]);
     put(&mut state, "roles", "a", "read", json!({ "rules": rules }));
     let subjects = json!([{ "kind": "ServiceAccount", "name": "reader" }]);
@@ -55,19 +55,28 @@ fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
         (false, "get", "pods", "b"),
         (false, "list", "pods", ""),
     ] {
-        assert_eq!(may(&rbac, &state, &account, &asked(verb, resource, namespace, "x")), allowed, "{verb} {resource}");
+        assert_eq!(
+            is_allowed(&rbac, &state, &account, &attributes(verb, resource, namespace, "x")),
+            allowed,
+            "{verb} {resource}"
+        );
     }
-    let why = rbac.decide(&state.view(), &account, &asked("get", "pods", "a", "x"));
-    let told = "RBAC: allowed by RoleBinding \"b/a\" of Role \"read\" to ServiceAccount \"reader\"";
-    assert_eq!(why, Decision::Allowed(told.to_owned()));
-    assert!(!may(&rbac, &state, &UserInfo::service_account("b", "reader"), &asked("get", "pods", "a", "x")));
-    // A change of a role counts at once.
+    let decision = rbac.decide(&state.view(), &account, &attributes("get", "pods", "a", "x"));
+    let expected = "RBAC: allowed by RoleBinding \"b/a\" of Role \"read\" to ServiceAccount \"reader\"";
+    assert_eq!(decision, Decision::Allowed(expected.to_owned()));
+    assert!(!is_allowed(
+        &rbac,
+        &state,
+        &UserInfo::service_account("b", "reader"),
+        &attributes("get", "pods", "a", "x")
+    ));
+    // A change to a role applies immediately.
     put(&mut state, "roles", "a", "read", json!({ "rules": [] }));
-    assert!(!may(&rbac, &state, &account, &asked("get", "pods", "a", "x")));
+    assert!(!is_allowed(&rbac, &state, &account, &attributes("get", "pods", "a", "x")));
 }
 
 #[test]
-fn cluster_roles_are_taken_together_by_their_labels() {
+fn aggregates_cluster_roles_by_label() {
     let (mut state, rbac) = (State::default(), Arc::<Rbac>::default());
     let selects = |label: &str| json!({ "clusterRoleSelectors": [{ "matchLabels": { label: "true" } }] });
     put(&mut state, "clusterroles", "", "admin", json!({ "aggregationRule": selects("to-admin") }));
@@ -85,13 +94,13 @@ fn cluster_roles_are_taken_together_by_their_labels() {
     let binding = json!({ "roleRef": { "kind": "ClusterRole", "name": "admin" }, "subjects": subjects });
     put(&mut state, "clusterrolebindings", "", "b", binding);
     let jane = UserInfo::new("jane", ["people".to_owned()]);
-    assert!(may(&rbac, &state, &jane, &asked("delete", "pods", "any", "x")));
-    assert!(!may(&rbac, &state, &jane, &asked("delete", "pods", "any", "y")));
-    assert!(!may(&rbac, &state, &UserInfo::named("people"), &asked("delete", "pods", "any", "x")));
+    assert!(is_allowed(&rbac, &state, &jane, &attributes("delete", "pods", "any", "x")));
+    assert!(!is_allowed(&rbac, &state, &jane, &attributes("delete", "pods", "any", "y")));
+    assert!(!is_allowed(&rbac, &state, &UserInfo::named("people"), &attributes("delete", "pods", "any", "x")));
 }
 
 #[test]
-fn what_is_not_held_is_told_together() {
+fn groups_missing_permissions() {
     let rule = |verbs: &[&str], resources: &[&str]| Rule {
         verbs: verbs.iter().map(|verb| (*verb).to_owned()).collect(),
         api_groups: vec![String::new()],
@@ -101,8 +110,8 @@ fn what_is_not_held_is_told_together() {
     let held = [rule(&["get", "list"], &["pods"]), rule(&["get"], &["nodes"])];
     assert!(uncovered(&[rule(&["get"], &["pods", "nodes"])], &held).unwrap().is_empty());
     let missing = uncovered(&[rule(&["get", "list", "watch"], &["nodes"])], &held).unwrap();
-    let shown: Vec<String> = missing.iter().map(ToString::to_string).collect();
-    assert_eq!(shown, [r#"{APIGroups:[""], Resources:["nodes"], Verbs:["list" "watch"]}"#]);
+    let formatted: Vec<String> = missing.iter().map(ToString::to_string).collect();
+    assert_eq!(formatted, [r#"{APIGroups:[""], Resources:["nodes"], Verbs:["list" "watch"]}"#]);
     let all = Rule { verbs: vec!["*".to_owned()], urls: vec!["*".to_owned()], ..Rule::default() };
     assert_eq!(
         uncovered(std::slice::from_ref(&all), &held).unwrap()[0].to_string(),
@@ -129,8 +138,8 @@ fn the_escalation_check_does_not_build_the_product_of_a_rule() {
 
 #[test]
 fn the_escalation_check_agrees_with_the_authorizer() {
-    fn some(random: &mut StdRng, words: &[&str], chance: f64) -> Vec<String> {
-        words.iter().filter(|_| random.random_bool(chance)).map(|word| (*word).to_owned()).collect()
+    fn some(random: &mut StdRng, values: &[&str], chance: f64) -> Vec<String> {
+        values.iter().filter(|_| random.random_bool(chance)).map(|value| (*value).to_owned()).collect()
     }
     let rule = |random: &mut StdRng| Rule {
         verbs: some(random, &["get", "list", "*"], 0.5),
@@ -148,9 +157,9 @@ fn the_escalation_check_agrees_with_the_authorizer() {
         for verb in &wanted.verbs {
             for group in &wanted.api_groups {
                 for (resource, name) in
-                    wanted.resources.iter().flat_map(|one| names.iter().map(move |name| (one, name)))
+                    wanted.resources.iter().flat_map(|item| names.iter().map(move |name| (item, name)))
                 {
-                    let request = Attributes { group: group.clone(), ..asked(verb, resource, "", name) };
+                    let request = Attributes { group: group.clone(), ..attributes(verb, resource, "", name) };
                     expected += usize::from(!held.iter().any(|rule| rule.allows(&request)));
                 }
             }

@@ -1,9 +1,9 @@
-//! Who a token proves.
+//! Authenticates service account tokens.
 
-use super::claims::{Claims, Named, Said};
+use super::claims::{Claims, ObjectRef, TokenClaims};
 use super::key_file::KeyFile;
 use super::keys::TokenKeys;
-use super::of_secret;
+use super::legacy;
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
 use raftsman_api::{meta, time};
@@ -13,15 +13,14 @@ use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Tokens whose signature need not be computed again: that costs more than the rest of a small request.
-const REMEMBERED: usize = 4096;
+/// Verified tokens are cached because a signature check costs more than the rest of a small request.
+const MAX_CACHED_TOKENS: usize = 4096;
 /// A token outlives the `deletionTimestamp` of what it is bound to by this much, as upstream.
 const DELETION_LEEWAY_SECONDS: i64 = 60;
 
-/// Knows whom tokens of service accounts prove.
 pub(in crate::auth) struct ServiceAccountTokens {
     keys: Arc<KeyFile>,
-    verified: Mutex<HashMap<[u8; 32], Arc<Said>>>,
+    verified: Mutex<HashMap<[u8; 32], Arc<TokenClaims>>>,
 }
 
 impl ServiceAccountTokens {
@@ -29,22 +28,22 @@ impl ServiceAccountTokens {
         Self { keys, verified: Mutex::default() }
     }
 
-    fn claims(&self, keys: &TokenKeys, token: &str) -> Result<Arc<Said>, String> {
+    fn claims(&self, keys: &TokenKeys, token: &str) -> Result<Arc<TokenClaims>, String> {
         let hash: [u8; 32] = Sha256::digest(token).into();
-        if let Some(known) = self.verified.lock().get(&hash) {
-            return Ok(known.clone());
+        if let Some(cached) = self.verified.lock().get(&hash) {
+            return Ok(cached.clone());
         }
-        let claims = Arc::new(keys.read(token)?);
+        let claims = Arc::new(keys.verify(token)?);
         let mut verified = self.verified.lock();
-        if verified.len() >= REMEMBERED {
+        if verified.len() >= MAX_CACHED_TOKENS {
             verified.clear();
         }
         verified.insert(hash, claims.clone());
         Ok(claims)
     }
 
-    /// Whom a token proves, and for which of these audiences; `None` while there is no key.
-    pub(in crate::auth) fn user(
+    /// Returns the token's user and those of `audiences` that it is valid for; `None` while there is no signing key.
+    pub(in crate::auth) fn authenticate(
         &self,
         token: &str,
         audiences: &[String],
@@ -52,19 +51,19 @@ impl ServiceAccountTokens {
         now: i64,
     ) -> Option<Result<(UserInfo, Vec<String>), String>> {
         let keys = self.keys.keys()?;
-        let api = keys.issuer();
-        Some(self.claims(keys, token).and_then(|said| match &*said {
-            Said::Requested(claims) => user(claims, audiences, view, now),
-            Said::OfSecret(claims) if audiences.iter().any(|audience| audience == api) => {
-                Ok((of_secret::user(claims, token, view)?, vec![api.to_owned()]))
+        let api_audience = keys.issuer();
+        Some(self.claims(keys, token).and_then(|verified| match &*verified {
+            TokenClaims::Requested(claims) => validate_bound(claims, audiences, view, now),
+            TokenClaims::OfSecret(claims) if audiences.iter().any(|audience| audience == api_audience) => {
+                Ok((legacy::validate(claims, token, view)?, vec![api_audience.to_owned()]))
             }
-            Said::OfSecret(_) => Err(format!("the token is for {:?}", [api])),
+            TokenClaims::OfSecret(_) => Err(format!("the token is only valid for the audiences {:?}", [api_audience])),
         }))
     }
 }
 
-/// The user, and those of the audiences that the token is for.
-pub(super) fn user(
+/// Validates a bound token's claims. Returns the user and the matching audiences.
+pub(super) fn validate_bound(
     claims: &Claims,
     audiences: &[String],
     view: &View,
@@ -73,9 +72,9 @@ pub(super) fn user(
     if now >= claims.exp || now < claims.nbf {
         return Err("the token has expired, or is not valid yet".to_owned());
     }
-    let meant: Vec<String> = audiences.iter().filter(|audience| claims.aud.contains(audience)).cloned().collect();
-    if meant.is_empty() {
-        return Err(format!("the token is for {:?}", claims.aud));
+    let matched: Vec<String> = audiences.iter().filter(|audience| claims.aud.contains(audience)).cloned().collect();
+    if matched.is_empty() {
+        return Err(format!("the token is only valid for the audiences {:?}", claims.aud));
     }
     let bound = &claims.kubernetes;
     let (namespace, account) = (bound.namespace.as_str(), &bound.serviceaccount);
@@ -101,19 +100,19 @@ pub(super) fn user(
         extra("node-name", &node.name);
         extra("node-uid", &node.uid);
     }
-    Ok((user, meant))
+    Ok((user, matched))
 }
 
 /// Checks that the object exists with the same uid, and is not merely held back by a finalizer.
-fn exists(view: &View, plural: &str, namespace: &str, named: &Named, now: i64) -> Result<(), String> {
-    let found = view.get(&Key::new(&Resource::from(plural), namespace, &named.name));
+fn exists(view: &View, plural: &str, namespace: &str, reference: &ObjectRef, now: i64) -> Result<(), String> {
+    let found = view.get(&Key::new(&Resource::from(plural), namespace, &reference.name));
     let is_deleted = |object: &Object| {
         let object: Value = serde_json::from_slice(&object.json).unwrap_or_default();
         let deleted_at = meta::deletion_timestamp(&object).and_then(time::parse);
         deleted_at.is_none_or(|deleted_at| deleted_at.as_second() < now - DELETION_LEEWAY_SECONDS)
     };
-    if found.is_some_and(|object| *object.meta.uid == *named.uid && !(object.meta.deleting && is_deleted(object))) {
+    if found.is_some_and(|object| *object.meta.uid == *reference.uid && !(object.meta.deleting && is_deleted(object))) {
         return Ok(());
     }
-    Err(format!("the token ended with {plural} {namespace}/{}", named.name))
+    Err(format!("the token is bound to {plural} {namespace}/{}, which has been deleted", reference.name))
 }

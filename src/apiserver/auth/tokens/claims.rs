@@ -1,21 +1,21 @@
-//! What a token says, in upstream's form.
+//! The claims of service account tokens, in upstream's format.
 
 use serde::{Deserialize, Serialize};
 
-/// Who the tokens of Secrets say they are from, in every cluster.
-pub(super) const ISSUER_OF_SECRETS: &str = "kubernetes/serviceaccount";
+/// The issuer of legacy tokens, the same in every cluster.
+pub(super) const LEGACY_ISSUER: &str = "kubernetes/serviceaccount";
 
-/// Of either kind of token.
+/// The claims of either kind of token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub(super) enum Said {
-    /// It was asked for, and ends.
+pub(super) enum TokenClaims {
+    /// A bound token from the TokenRequest API, which expires.
     Requested(Box<Claims>),
-    /// A Secret holds it.
+    /// A legacy token, stored in a Secret.
     OfSecret(SecretClaims),
 }
 
-/// What the token of a Secret says: no time, and no audience.
+/// The claims of a legacy token, which has no expiry and no audience.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SecretClaims {
     pub(super) iss: String,
@@ -30,7 +30,7 @@ pub(super) struct SecretClaims {
     pub(super) sub: String,
 }
 
-/// The whole of a requested one (RFC 7519). Times are in seconds since 1970.
+/// The claims of a bound token (RFC 7519). Times are Unix seconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claims {
     pub(super) aud: Vec<String>,
@@ -39,30 +39,30 @@ pub(super) struct Claims {
     pub(super) iss: String,
     pub(super) jti: String,
     #[serde(rename = "kubernetes.io")]
-    pub(super) kubernetes: Bound,
+    pub(super) kubernetes: PrivateClaims,
     pub(super) nbf: i64,
     pub(super) sub: String,
 }
 
-/// Whose it is, and with what it ends.
+/// The `kubernetes.io` claim: the service account and the objects that the token is bound to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Bound {
+pub(super) struct PrivateClaims {
     pub(super) namespace: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) node: Option<Named>,
+    pub(super) node: Option<ObjectRef>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) pod: Option<Named>,
+    pub(super) pod: Option<ObjectRef>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) secret: Option<Named>,
-    pub(super) serviceaccount: Named,
-    /// Clients that still use it after this do not read their file again.
+    pub(super) secret: Option<ObjectRef>,
+    pub(super) serviceaccount: ObjectRef,
+    /// A client that uses the token after this time is not reloading its token file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) warnafter: Option<i64>,
 }
 
-/// An object, and no later one of its name.
+/// Refers to an object by name and UID, so a later object of the same name does not match.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Named {
+pub(super) struct ObjectRef {
     pub(super) name: String,
     pub(super) uid: String,
 }

@@ -1,38 +1,39 @@
-//! Where the key of tokens is: a master that has just joined gets it after it began to serve.
+//! Lazily loads the token signing key, which a newly joined master receives after it starts serving.
 
 use super::keys::TokenKeys;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-/// The key, once it is there.
 #[derive(Debug, Default)]
 pub(crate) struct KeyFile {
     path: Option<PathBuf>,
     issuer: String,
-    read: OnceLock<TokenKeys>,
+    loaded: OnceLock<TokenKeys>,
 }
 
 impl KeyFile {
-    /// Without a path there are no tokens.
+    /// Without a path, service account tokens are disabled.
     pub(crate) fn new(path: Option<PathBuf>, issuer: String) -> Self {
-        Self { path, issuer, read: OnceLock::new() }
+        Self { path, issuer, loaded: OnceLock::new() }
     }
 
     #[cfg(test)]
-    pub(super) fn of(keys: TokenKeys) -> Self {
-        Self { read: keys.into(), ..Self::default() }
+    pub(super) fn from_keys(keys: TokenKeys) -> Self {
+        Self { loaded: keys.into(), ..Self::default() }
     }
 
-    /// The key; `None` while there is none.
+    /// `None` until the key file can be loaded.
     pub(crate) fn keys(&self) -> Option<&TokenKeys> {
-        if self.read.get().is_none() {
+        if self.loaded.get().is_none() {
             let pem = std::fs::read_to_string(self.path.as_ref()?).ok()?;
             match TokenKeys::new(&pem, &*self.issuer) {
-                // Somebody else may have been faster, with the same.
-                Ok(keys) => drop(self.read.set(keys)),
-                Err(error) => tracing::warn!(%error, "service accounts get no tokens"),
+                // Another thread may have loaded the same key first.
+                Ok(keys) => drop(self.loaded.set(keys)),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to load the signing key; service account tokens are unavailable")
+                }
             }
         }
-        self.read.get()
+        self.loaded.get()
     }
 }

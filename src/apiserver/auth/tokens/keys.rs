@@ -1,6 +1,6 @@
-//! The key that signs tokens, the same on all masters.
+//! The signing key of service account tokens, shared by all masters.
 
-use super::claims::{ISSUER_OF_SECRETS, Said};
+use super::claims::{LEGACY_ISSUER, TokenClaims};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
@@ -10,17 +10,16 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 
-/// A key that cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("the key of service account tokens cannot be used: {0}")]
+#[error("invalid service account signing key: {0}")]
 pub(crate) struct TokenKeysError(String);
 
-/// Signs tokens and knows its own.
+/// Signs and verifies service account tokens.
 pub(crate) struct TokenKeys {
     issuer: String,
     id: String,
     signing: EncodingKey,
-    own: DecodingKey,
+    verifying: DecodingKey,
     /// The two coordinates of the public key.
     public: (String, String),
 }
@@ -32,16 +31,16 @@ impl fmt::Debug for TokenKeys {
 }
 
 impl TokenKeys {
-    /// From a key of the curve P-256 (PKCS#8, PEM), for tokens of this issuer.
+    /// Loads a P-256 key (PKCS#8, PEM) for tokens of this issuer.
     ///
     /// # Errors
-    /// It is no such key.
+    /// The PEM is not such a key.
     pub(crate) fn new(pem: &str, issuer: impl Into<String>) -> Result<Self, TokenKeysError> {
-        let wrong = |error: &dyn fmt::Display| TokenKeysError(error.to_string());
-        let der = pem::parse(pem).map_err(|error| wrong(&error))?;
+        let invalid = |error: &dyn fmt::Display| TokenKeysError(error.to_string());
+        let der = pem::parse(pem).map_err(|error| invalid(&error))?;
         let random = ring::rand::SystemRandom::new();
         let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der.contents(), &random);
-        let pair = pair.map_err(|error| wrong(&error))?;
+        let pair = pair.map_err(|error| invalid(&error))?;
         // An uncompressed point: 4, then both coordinates.
         let point = pair.public_key().as_ref();
         let (x, y) = point.get(1..).unwrap_or_default().split_at(32);
@@ -50,12 +49,12 @@ impl TokenKeys {
             issuer: issuer.into(),
             id: URL_SAFE_NO_PAD.encode(Sha256::digest(point)),
             signing: EncodingKey::from_ec_der(der.contents()),
-            own: DecodingKey::from_ec_der(point),
+            verifying: DecodingKey::from_ec_der(point),
             public,
         })
     }
 
-    /// Who the tokens say they are from; also their audience when none is asked for.
+    /// The `iss` claim, and the default audience.
     pub(crate) fn issuer(&self) -> &str {
         &self.issuer
     }
@@ -65,21 +64,21 @@ impl TokenKeys {
         jsonwebtoken::encode(&header, claims, &self.signing).map_err(|error| error.to_string())
     }
 
-    /// What a token says, if this key has signed it. Times and audience are the caller's to judge.
-    pub(super) fn read(&self, token: &str) -> Result<Said, String> {
-        let mut rules = Validation::new(Algorithm::ES256);
-        rules.required_spec_claims.clear();
-        (rules.validate_exp, rules.validate_aud) = (false, false);
-        let read = jsonwebtoken::decode::<Said>(token, &self.own, &rules);
-        let said = read.map_err(|error| format!("invalid bearer token: {error}"))?.claims;
-        let ours = match &said {
-            Said::Requested(claims) => claims.iss == self.issuer,
-            Said::OfSecret(claims) => claims.iss == ISSUER_OF_SECRETS,
+    /// Verifies a token's signature and issuer. The caller checks times and audience.
+    pub(super) fn verify(&self, token: &str) -> Result<TokenClaims, String> {
+        let mut validation = Validation::new(Algorithm::ES256);
+        validation.required_spec_claims.clear();
+        (validation.validate_exp, validation.validate_aud) = (false, false);
+        let decoded = jsonwebtoken::decode::<TokenClaims>(token, &self.verifying, &validation);
+        let token_claims = decoded.map_err(|error| format!("invalid bearer token: {error}"))?.claims;
+        let issuer_matches = match &token_claims {
+            TokenClaims::Requested(claims) => claims.iss == self.issuer,
+            TokenClaims::OfSecret(claims) => claims.iss == LEGACY_ISSUER,
         };
-        if ours { Ok(said) } else { Err("invalid bearer token: it is of another issuer".to_owned()) }
+        if issuer_matches { Ok(token_claims) } else { Err("invalid bearer token: wrong issuer".to_owned()) }
     }
 
-    /// The public key as others verify tokens by it (RFC 7517).
+    /// The public key as a JSON Web Key Set (RFC 7517).
     pub(crate) fn jwks(&self) -> Value {
         let (x, y) = &self.public;
         json!({ "keys": [{ "use": "sig", "kty": "EC", "kid": self.id, "crv": "P-256", "alg": "ES256", "x": x, "y": y }] })

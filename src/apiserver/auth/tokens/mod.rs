@@ -1,12 +1,12 @@
-//! Tokens of service accounts: signed by the cluster's key, for an audience, for a while, and perhaps for the life of a pod; or
-//! for as long as a Secret holds them.
+//! Service account tokens, signed with the cluster's key. A bound token has an audience and an expiry, and may be tied
+//! to a pod; a legacy token is valid as long as a Secret holds it.
 
 mod authenticator;
 mod claims;
 mod key_file;
 mod keys;
-mod of_pod;
-mod of_secret;
+mod legacy;
+mod projected;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -14,5 +14,5 @@ mod tests;
 pub(super) use authenticator::ServiceAccountTokens;
 pub(super) use key_file::KeyFile;
 pub(crate) use keys::TokenKeys;
-pub use of_pod::PodToken;
-pub(crate) use request::OF_PODS;
+pub use projected::PodTokenParams;
+pub(crate) use request::POD_TOKEN_EXPIRATION_SECS;

@@ -1,6 +1,6 @@
-//! `serviceaccounts/NAME/token`: a new token, as a plan over the state.
+//! The TokenRequest API (`serviceaccounts/NAME/token`): issues bound service account tokens.
 
-use super::claims::{Bound, Claims, Named};
+use super::claims::{Claims, ObjectRef, PrivateClaims};
 use super::keys::TokenKeys;
 use crate::admission::Operation;
 use crate::audit;
@@ -12,33 +12,32 @@ use raftsman_api::value::{At, set, set_default};
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::{Value, json};
 
-const LEAST: i64 = 600;
-const MOST: i64 = 1 << 32;
-const USUAL: i64 = 3600;
+const MIN_EXPIRATION_SECS: i64 = 600;
+const MAX_EXPIRATION_SECS: i64 = 1 << 32;
+const DEFAULT_EXPIRATION_SECS: i64 = 3600;
 
-/// What pods' volumes ask for when nobody said how long: such tokens are good for a year, for clients that read their file only
-/// once, and say from when on that shows.
-pub(crate) const OF_PODS: i64 = 3607;
-const YEAR: i64 = 365 * 24 * 3600;
+/// The expiration that pods' token volumes request by default. Such tokens are extended to a year, for clients that
+/// read their token file only once; `warnafter` holds the requested expiry.
+pub(crate) const POD_TOKEN_EXPIRATION_SECS: i64 = 3607;
+const EXTENDED_EXPIRATION_SECS: i64 = 365 * 24 * 3600;
 
-/// What is asked, and when.
-pub(crate) struct Requested<'a> {
+pub(crate) struct IssueRequest<'a> {
     /// The service account.
     pub(crate) namespace: &'a str,
     pub(crate) name: &'a str,
     /// A `TokenRequest`.
     pub(crate) body: &'a Value,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub(crate) now: i64,
-    /// The token's own.
+    /// The token ID (`jti`).
     pub(crate) id: String,
 }
 
 impl Api {
-    /// Admits a `TokenRequest` for the service account at `target`, and answers it.
+    /// Admits a `TokenRequest` for the service account at `target` and issues the token.
     ///
     /// # Errors
-    /// What admission or [`issue`] refuses; 503 while this master has no key.
+    /// Any error of admission or [`issue`]; 503 while this master has no signing key.
     pub(crate) async fn create_token(
         &self,
         caller: &Caller,
@@ -53,89 +52,93 @@ impl Api {
         set(&mut request, "apiVersion", "authentication.k8s.io/v1");
         set(&mut request, "kind", "TokenRequest");
         set(&mut request, "metadata", json!({ "name": name, "namespace": namespace }));
-        set_default(&mut request, "spec.expirationSeconds", USUAL);
+        set_default(&mut request, "spec.expirationSeconds", DEFAULT_EXPIRATION_SECS);
         let request = self.admit(caller, Operation::Create, target, &request, options).await?;
         let Some(keys) = self.access.tokens() else {
-            return Err(Status::unavailable("this master has no key for service accounts' tokens yet"));
+            return Err(Status::unavailable("this master has no service account signing key yet"));
         };
         let (now, id) = (Timestamp::now().as_second(), uuid::Uuid::new_v4().to_string());
         let credential = format!("JTI={id}");
         // Admission has just made a linearizable read, so this view is current.
-        let response = issue(keys, &self.store.view(), Requested { namespace, name, body: &request, now, id })?;
+        let response = issue(keys, &self.store.view(), IssueRequest { namespace, name, body: &request, now, id })?;
         audit::annotate("authentication.kubernetes.io/issued-credential-id", credential);
         Ok(response)
     }
 }
 
-/// Answers with the `TokenRequest` and its token.
+/// Returns the `TokenRequest` with the token in its status.
 ///
 /// # Errors
-/// The service account or what the token is to be bound to is not there; the time is out of bounds.
-pub(crate) fn issue(keys: &TokenKeys, view: &View, asked: Requested<'_>) -> Result<Value, Status> {
-    let Requested { namespace, name, body, now, id } = asked;
+/// The service account or the bound object does not exist, or the expiration is out of range.
+pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) -> Result<Value, Status> {
+    let IssueRequest { namespace, name, body, now, id } = request;
     let find = |plural: &str, namespace: &str, name: &str| {
         let found = view.get(&Key::new(&Resource::from(plural), namespace, name));
         found.ok_or_else(|| Status::not_found("", plural, name))
     };
     let account = find("serviceaccounts", namespace, name)?;
-    let seconds = body.int("spec.expirationSeconds").unwrap_or(USUAL);
-    let refused = |field: &str, value: Value, detail: &str| {
+    let seconds = body.int("spec.expirationSeconds").unwrap_or(DEFAULT_EXPIRATION_SECS);
+    let invalid = |field: &str, value: Value, detail: &str| {
         Status::invalid("authentication.k8s.io", "TokenRequest", "", vec![Cause::invalid(field, value, detail)])
     };
-    if seconds < LEAST {
+    if seconds < MIN_EXPIRATION_SECS {
         let detail = "may not specify a duration less than 10 minutes";
-        return Err(refused("spec.expirationSeconds", seconds.into(), detail));
+        return Err(invalid("spec.expirationSeconds", seconds.into(), detail));
     }
-    if seconds > MOST {
+    if seconds > MAX_EXPIRATION_SECS {
         let detail = "may not specify a duration larger than 2^32 seconds";
-        return Err(refused("spec.expirationSeconds", seconds.into(), detail));
+        return Err(invalid("spec.expirationSeconds", seconds.into(), detail));
     }
     let audiences: Vec<String> =
         body.list("spec.audiences").iter().filter_map(Value::as_str).map(str::to_owned).collect();
     let audiences = if audiences.is_empty() { vec![keys.issuer().to_owned()] } else { audiences };
 
-    let mut bound = Bound { namespace: namespace.to_owned(), serviceaccount: named(account), ..Bound::default() };
+    let mut bound = PrivateClaims {
+        namespace: namespace.to_owned(),
+        serviceaccount: object_ref(account),
+        ..PrivateClaims::default()
+    };
     let reference = body.at("spec.boundObjectRef");
     if !reference.is_null() {
-        let (kind, to) = (reference.text("kind"), reference.text("name"));
+        let (kind, bound_name) = (reference.text("kind"), reference.text("name"));
         let object = match kind {
-            "Pod" => find("pods", namespace, to)?,
-            "Secret" => find("secrets", namespace, to)?,
-            "Node" => find("nodes", "", to)?,
+            "Pod" => find("pods", namespace, bound_name)?,
+            "Secret" => find("secrets", namespace, bound_name)?,
+            "Node" => find("nodes", "", bound_name)?,
             _ => {
-                let why = format!("cannot bind token for serviceaccount {name:?} to object of type {kind:?}");
-                return Err(Status::bad_request(why));
+                let message = format!("cannot bind token for serviceaccount {name:?} to object of type {kind:?}");
+                return Err(Status::bad_request(message));
             }
         };
         let uid = reference.text("uid");
         if !uid.is_empty() && uid != &*object.meta.uid {
-            let why = format!(
+            let message = format!(
                 "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
             );
-            return Err(Status::conflict("", &kind.to_lowercase(), to, &why));
+            return Err(Status::conflict("", &kind.to_lowercase(), bound_name, &message));
         }
         match kind {
             "Pod" => {
                 let pod: Value = serde_json::from_slice(&object.json).unwrap_or_default();
                 if pod.text("spec.serviceAccountName") != name {
-                    let why = format!(
+                    let message = format!(
                         "cannot bind token for serviceaccount {name:?} to pod running with different serviceaccount name."
                     );
-                    return Err(Status::bad_request(why));
+                    return Err(Status::bad_request(message));
                 }
-                bound.pod = Some(named(object));
-                bound.node = find("nodes", "", pod.text("spec.nodeName")).ok().map(named);
+                bound.pod = Some(object_ref(object));
+                bound.node = find("nodes", "", pod.text("spec.nodeName")).ok().map(object_ref);
             }
-            "Secret" => bound.secret = Some(named(object)),
-            _ => bound.node = Some(named(object)),
+            "Secret" => bound.secret = Some(object_ref(object)),
+            _ => bound.node = Some(object_ref(object)),
         }
     }
-    let of_pod = bound.pod.is_some() && seconds == OF_PODS && audiences == [keys.issuer()];
-    bound.warnafter = of_pod.then_some(now + seconds);
-    let end = now + if of_pod { YEAR } else { seconds };
+    let is_extended = bound.pod.is_some() && seconds == POD_TOKEN_EXPIRATION_SECS && audiences == [keys.issuer()];
+    bound.warnafter = is_extended.then_some(now + seconds);
+    let expires_at = now + if is_extended { EXTENDED_EXPIRATION_SECS } else { seconds };
     let claims = Claims {
         aud: audiences.clone(),
-        exp: end,
+        exp: expires_at,
         iat: now,
         iss: keys.issuer().to_owned(),
         jti: id,
@@ -144,24 +147,24 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, asked: Requested<'_>) -> Resu
         sub: format!("system:serviceaccount:{namespace}:{name}"),
     };
     let token = keys.sign(&claims).map_err(Status::internal)?;
-    let mut answer = body.clone();
-    set(&mut answer, "apiVersion", "authentication.k8s.io/v1");
-    set(&mut answer, "kind", "TokenRequest");
-    set(&mut answer, "metadata.name", name);
-    set(&mut answer, "metadata.namespace", namespace);
-    set(&mut answer, "metadata.uid", &*account.meta.uid);
-    set(&mut answer, "spec.audiences", audiences);
-    set(&mut answer, "spec.expirationSeconds", seconds);
-    // Clients learn when to ask again from the time that they asked for.
-    let shown = time::after(&at(now), seconds).unwrap_or_default();
-    set(&mut answer, "status", json!({ "token": token, "expirationTimestamp": shown }));
-    Ok(answer)
+    let mut response = body.clone();
+    set(&mut response, "apiVersion", "authentication.k8s.io/v1");
+    set(&mut response, "kind", "TokenRequest");
+    set(&mut response, "metadata.name", name);
+    set(&mut response, "metadata.namespace", namespace);
+    set(&mut response, "metadata.uid", &*account.meta.uid);
+    set(&mut response, "spec.audiences", audiences);
+    set(&mut response, "spec.expirationSeconds", seconds);
+    // Report the requested expiry, even for an extended token, so that clients refresh on time.
+    let expiration = time::add_seconds(&format_unix(now), seconds).unwrap_or_default();
+    set(&mut response, "status", json!({ "token": token, "expirationTimestamp": expiration }));
+    Ok(response)
 }
 
-fn at(seconds: i64) -> String {
-    Timestamp::from_second(seconds).map(time::seconds).unwrap_or_default()
+fn format_unix(seconds: i64) -> String {
+    Timestamp::from_second(seconds).map(time::format_seconds).unwrap_or_default()
 }
 
-fn named(object: &std::sync::Arc<Object>) -> Named {
-    Named { name: object.key.name().to_owned(), uid: object.meta.uid.to_string() }
+fn object_ref(object: &std::sync::Arc<Object>) -> ObjectRef {
+    ObjectRef { name: object.key.name().to_owned(), uid: object.meta.uid.to_string() }
 }

@@ -1,21 +1,20 @@
-//! Links that lead to the pod, changed to lead through the proxy.
+//! Rewrites links to a pod so that they go through the API server's proxy.
 
 use bytes::Bytes;
 
-/// Attributes of HTML that hold a link.
+/// HTML attributes that hold a URL.
 const ATTRIBUTES: [&str; 8] = ["href", "src", "action", "background", "cite", "formaction", "longdesc", "data"];
 
-/// Where links lead.
-pub(super) struct Links<'a> {
+pub(super) struct LinkRewriter<'a> {
     /// This proxy's path, up to `proxy`.
     pub prefix: &'a str,
     /// The pod's host and port.
     pub host: &'a str,
 }
 
-impl Links<'_> {
-    /// A link through the proxy; those to elsewhere and those relative to the page stay.
-    pub(super) fn through(&self, link: &str) -> String {
+impl LinkRewriter<'_> {
+    /// Rewrites one URL. Relative URLs and URLs of other hosts are unchanged.
+    pub(super) fn rewrite_url(&self, link: &str) -> String {
         let path = match link.split_once("://") {
             Some((_, rest)) => match rest.strip_prefix(self.host) {
                 Some(path) if path.is_empty() || path.starts_with('/') => path,
@@ -27,22 +26,22 @@ impl Links<'_> {
         if path.starts_with(self.prefix) { path.to_owned() } else { format!("{}{path}", self.prefix) }
     }
 
-    /// A page with its links changed; all else stays as it is, to the byte.
-    pub(super) fn page(&self, page: &Bytes) -> Bytes {
+    /// Rewrites the links of a page and preserves every other byte.
+    pub(super) fn rewrite_html(&self, page: &Bytes) -> Bytes {
         let Ok(text) = std::str::from_utf8(page) else { return page.clone() };
         let mut out = String::with_capacity(text.len() + text.len() / 8);
         let mut rest = text;
         while let Some(tag) = rest.find('<') {
-            let end = tag + end_of(&rest[tag..]);
+            let end = tag + tag_end(&rest[tag..]);
             out.push_str(&rest[..tag]);
-            self.tag(&rest[tag..end], &mut out);
+            self.rewrite_tag(&rest[tag..end], &mut out);
             rest = &rest[end..];
         }
         out.push_str(rest);
         out.into()
     }
 
-    fn tag(&self, tag: &str, out: &mut String) {
+    fn rewrite_tag(&self, tag: &str, out: &mut String) {
         let mut rest = tag;
         while let Some(at) = rest.find('=') {
             let (before, value) = rest.split_at(at + 1);
@@ -58,7 +57,7 @@ impl Links<'_> {
             let link = &value[begin..begin + length];
             out.push_str(&value[..begin]);
             match ATTRIBUTES.iter().any(|known| name.eq_ignore_ascii_case(known)) {
-                true => out.push_str(&self.through(link)),
+                true => out.push_str(&self.rewrite_url(link)),
                 false => out.push_str(link),
             }
             rest = &value[begin + length..];
@@ -67,8 +66,8 @@ impl Links<'_> {
     }
 }
 
-/// Where a tag ends: behind the first `>` that is not within quotes.
-fn end_of(text: &str) -> usize {
+/// Returns the offset after the first `>` outside quotes.
+fn tag_end(text: &str) -> usize {
     let mut quote = None;
     for (at, c) in text.char_indices() {
         match (quote, c) {
@@ -85,11 +84,11 @@ fn end_of(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    const LINKS: Links<'_> = Links { prefix: "/api/v1/namespaces/n/pods/p/proxy", host: "10.244.1.2:80" };
+    const LINKS: LinkRewriter<'_> = LinkRewriter { prefix: "/api/v1/namespaces/n/pods/p/proxy", host: "10.244.1.2:80" };
 
     #[test]
     fn links_to_the_pod_lead_through_the_proxy() {
-        for (link, through) in [
+        for (link, rewritten) in [
             ("/a", "/api/v1/namespaces/n/pods/p/proxy/a"),
             ("http://10.244.1.2:80/a?b", "/api/v1/namespaces/n/pods/p/proxy/a?b"),
             ("/api/v1/namespaces/n/pods/p/proxy/a", "/api/v1/namespaces/n/pods/p/proxy/a"),
@@ -98,7 +97,7 @@ mod tests {
             ("https://example.org/a", "https://example.org/a"),
             ("http://10.244.1.2:8080/a", "http://10.244.1.2:8080/a"),
         ] {
-            assert_eq!(LINKS.through(link), through);
+            assert_eq!(LINKS.rewrite_url(link), rewritten);
         }
     }
 
@@ -110,9 +109,9 @@ mod tests {
         let changed = format!(
             "<!doctype html><A class=x HREF = '{base}/a' title=\"a>/b\">/c = \"/d\"</A><img src=\"{base}/e\"/><p>1 < 2 = \"/f\""
         );
-        assert_eq!(LINKS.page(&Bytes::from(page)), changed);
+        assert_eq!(LINKS.rewrite_html(&Bytes::from(page)), changed);
         for odd in ["", "<", "<a href=", "<a href=\"", "<a href=\"/", "a<b>c</b>=\"", "\u{e9}<\u{e9}=\"\u{e9}\">"] {
-            assert_eq!(LINKS.page(&Bytes::from(odd)), odd);
+            assert_eq!(LINKS.rewrite_html(&Bytes::from(odd)), odd);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What headers are compressed with (draft-mbelshe-httpbis-spdy-00, 2.6.10.1): frequent names and values, each behind its length, and
-//! texts that are parts of others.
+//! The zlib dictionary for header compression (draft-mbelshe-httpbis-spdy-00, 2.6.10.1): length-prefixed common names
+//! and values, followed by common substrings.
 
 /// Names and values.
 const WORDS: &[&str] = &[
@@ -70,7 +70,7 @@ const WORDS: &[&str] = &[
     "origin",
 ];
 
-/// Codes, reasons, dates and media types.
+/// Status codes, reason phrases, dates and media types.
 const TEXTS: &str = concat!(
     "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505203 Non-Authoritativ",
     "e Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 Forbidden404 Not Found500 I",
@@ -80,7 +80,6 @@ const TEXTS: &str = concat!(
     "iso-8859-1,utf-,*,enq=0.",
 );
 
-/// The dictionary.
 pub(super) fn dictionary() -> Vec<u8> {
     let mut out = Vec::new();
     for word in WORDS {

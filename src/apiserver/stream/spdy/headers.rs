@@ -1,4 +1,4 @@
-//! Blocks of headers. All of one direction are one compressed stream.
+//! SPDY header blocks. All blocks in one direction form a single zlib stream.
 
 use super::dictionary::dictionary;
 use miniz_oxide::inflate::TINFLStatus;
@@ -6,55 +6,55 @@ use miniz_oxide::inflate::core::{DecompressorOxide, decompress, inflate_flags::T
 use std::collections::HashMap;
 use std::io;
 
-/// What compression looks back into.
-const WINDOW: usize = 32 * 1024;
-/// Most bytes of one block's headers.
-const LONGEST: usize = 64 * 1024;
+/// The size of zlib's sliding window.
+const WINDOW_SIZE: usize = 32 * 1024;
+/// Maximum decompressed size of one header block.
+const MAX_BLOCK_BYTES: usize = 64 * 1024;
 
-fn broken(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("SPDY headers: {why}"))
+fn invalid(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("SPDY headers: {message}"))
 }
 
-/// Reads blocks.
-pub(super) struct Reader {
+pub(super) struct HeaderDecoder {
     state: Box<DecompressorOxide>,
     window: Vec<u8>,
     at: usize,
-    begun: bool,
+    started: bool,
 }
 
-impl Reader {
+impl HeaderDecoder {
     pub fn new() -> Self {
         let mut window = dictionary();
         let at = window.len();
-        window.resize(WINDOW, 0);
-        Self { state: Box::default(), window, at, begun: false }
+        window.resize(WINDOW_SIZE, 0);
+        Self { state: Box::default(), window, at, started: false }
     }
 
-    /// The headers of a block.
+    /// Decompresses and parses a header block.
     ///
     /// # Errors
-    /// It is none.
+    ///
+    /// The block is truncated, corrupt or too long.
     pub fn read(&mut self, mut block: &[u8]) -> io::Result<HashMap<String, String>> {
-        if !std::mem::replace(&mut self.begun, true) {
-            // Two bytes of zlib, the second of which says that there is a dictionary, and its checksum.
+        if !std::mem::replace(&mut self.started, true) {
+            // Skip the two-byte zlib header and, if its FDICT flag is set, the dictionary's checksum.
             let dictionary = block.get(1).is_some_and(|flags| flags & 0x20 != 0);
-            block = block.get(if dictionary { 6 } else { 2 }..).ok_or_else(|| broken("cut"))?;
+            block = block.get(if dictionary { 6 } else { 2 }..).ok_or_else(|| invalid("truncated"))?;
         }
         let mut plain = Vec::new();
         loop {
             let (status, read, written) =
                 decompress(&mut self.state, block, &mut self.window, self.at, TINFL_FLAG_HAS_MORE_INPUT);
             plain.extend_from_slice(self.window.get(self.at..self.at + written).unwrap_or_default());
-            self.at = (self.at + written) % WINDOW;
+            self.at = (self.at + written) % WINDOW_SIZE;
             block = block.get(read..).unwrap_or_default();
-            if plain.len() > LONGEST {
-                return Err(broken("too long"));
+            if plain.len() > MAX_BLOCK_BYTES {
+                return Err(invalid("too long"));
             }
             match status {
                 TINFLStatus::HasMoreOutput => {}
                 TINFLStatus::NeedsMoreInput | TINFLStatus::Done => return parse(&plain),
-                _ => return Err(broken("damaged")),
+                _ => return Err(invalid("corrupt")),
             }
         }
     }
@@ -62,7 +62,7 @@ impl Reader {
 
 fn parse(mut plain: &[u8]) -> io::Result<HashMap<String, String>> {
     let number = |from: &mut &[u8]| -> io::Result<usize> {
-        let (bytes, rest) = from.split_first_chunk::<4>().ok_or_else(|| broken("cut"))?;
+        let (bytes, rest) = from.split_first_chunk::<4>().ok_or_else(|| invalid("truncated"))?;
         *from = rest;
         usize::try_from(u32::from_be_bytes(*bytes)).map_err(io::Error::other)
     };
@@ -71,7 +71,7 @@ fn parse(mut plain: &[u8]) -> io::Result<HashMap<String, String>> {
     for _ in 0..count {
         let mut text = || -> io::Result<String> {
             let length = number(&mut plain)?;
-            let (text, rest) = plain.split_at_checked(length).ok_or_else(|| broken("cut"))?;
+            let (text, rest) = plain.split_at_checked(length).ok_or_else(|| invalid("truncated"))?;
             plain = rest;
             Ok(String::from_utf8_lossy(text).into_owned())
         };
@@ -81,9 +81,9 @@ fn parse(mut plain: &[u8]) -> io::Result<HashMap<String, String>> {
     Ok(found)
 }
 
-/// A block without headers, which is all that is answered. It is stored as it is: nothing is gained by compressing four bytes. An
-/// empty one follows, up to which readers give out what they have.
-pub(super) fn nothing(first: bool) -> Vec<u8> {
+/// Encodes an empty header block, the only kind that the server sends. It is a stored deflate block, since four bytes
+/// do not compress. An empty stored block follows as a sync flush.
+pub(super) fn empty_block(first: bool) -> Vec<u8> {
     let mut out = if first { vec![0x78, 0x01] } else { Vec::new() };
     out.extend([0, 4, 0, 0xfb, 0xff, 0, 0, 0, 0]);
     out.extend([0, 0, 0, 0xff, 0xff]);

@@ -1,5 +1,6 @@
-//! SPDY/3.1, as far as Kubernetes' clients speak it: streams within one connection. kubectl forwards ports by it, within a WebSocket or
-//! as the connection itself, and older clients run commands by it. No server speaks it otherwise any more, and so no crate does.
+//! A SPDY/3.1 server, limited to what Kubernetes clients use: multiplexed streams on one connection. kubectl uses it
+//! for port forwarding, directly or inside a WebSocket, and older clients use it for exec. The protocol is otherwise
+//! obsolete, so no crate implements a server.
 
 mod dictionary;
 mod frame;
@@ -8,4 +9,4 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-pub(super) use session::{Opened, Output, open};
+pub(super) use session::{SpdyStream, StreamWriter, open};

@@ -1,60 +1,58 @@
-//! The streams of one connection.
+//! A SPDY session: the streams of one connection.
 
 use super::frame::{self, Frame};
-use super::headers::Reader;
+use super::headers::HeaderDecoder;
 use bytes::Bytes;
 use std::collections::HashMap;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
-/// Pieces that a stream holds for who reads it. The protocol has no flow control as its clients speak it: a full stream holds up the
-/// others.
-const HELD: usize = 64;
-/// Most streams at once.
-const STREAMS_MOST: usize = 1000;
+/// Chunks buffered per stream. Kubernetes clients do not use SPDY flow control, so a full stream blocks the others.
+const QUEUE_CAPACITY: usize = 64;
+const MAX_STREAMS: usize = 1000;
 
 /// A stream that the client has opened.
-pub(in super::super) struct Opened {
-    /// What it says of it; names are lower-case.
+pub(in super::super) struct SpdyStream {
+    /// The stream's headers, with lowercase names.
     pub headers: HashMap<String, String>,
-    /// What it sends; ends when it has sent all.
+    /// Data from the client; closes when the client ends the stream.
     pub input: mpsc::Receiver<Bytes>,
-    /// What it gets.
-    pub output: Output,
+    /// Data to the client.
+    pub output: StreamWriter,
 }
 
-impl Opened {
+impl SpdyStream {
     /// A header, or empty.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 }
 
-/// The way to the client within a stream.
+/// The client-bound half of a stream.
 #[derive(Clone)]
-pub(in super::super) struct Output {
+pub(in super::super) struct StreamWriter {
     id: u32,
     frames: mpsc::Sender<Vec<u8>>,
 }
 
-impl Output {
-    /// Sends data; `false`: the client is gone.
+impl StreamWriter {
+    /// Sends data. Returns `false` if the client has disconnected.
     pub async fn send(&self, data: &[u8]) -> bool {
         self.frames.send(frame::data(self.id, data, false)).await.is_ok()
     }
 
-    /// Says that there is no more.
+    /// Ends the stream with a FIN frame.
     pub async fn close(&self) {
         let _ = self.frames.send(frame::data(self.id, &[], true)).await;
     }
 }
 
-/// Speaks SPDY over a connection, and gives the streams that the client opens. It lasts as long as somebody holds the streams or one of
-/// their ends.
-pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -> mpsc::Receiver<Opened> {
+/// Serves SPDY on a connection and yields the streams that the client opens. The session lasts as long as the receiver
+/// or any half of a stream is held.
+pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -> mpsc::Receiver<SpdyStream> {
     let (mut from, mut to) = tokio::io::split(io);
-    let (frames, mut outgoing) = mpsc::channel::<Vec<u8>>(HELD);
-    let (opened, streams) = mpsc::channel(HELD);
+    let (frames, mut outgoing) = mpsc::channel::<Vec<u8>>(QUEUE_CAPACITY);
+    let (opened, streams) = mpsc::channel(QUEUE_CAPACITY);
     tokio::spawn(async move {
         while let Some(frame) = outgoing.recv().await {
             if to.write_all(&frame).await.is_err() || outgoing.is_empty() && to.flush().await.is_err() {
@@ -64,31 +62,32 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
         let _ = to.shutdown().await;
     });
     tokio::spawn(async move {
-        let (mut headers, mut inputs, mut first) = (Reader::new(), HashMap::<u32, mpsc::Sender<Bytes>>::new(), true);
+        let (mut headers, mut inputs, mut first) =
+            (HeaderDecoder::new(), HashMap::<u32, mpsc::Sender<Bytes>>::new(), true);
         while let Ok(read) = frame::read(&mut from).await {
-            let (ended, answer) = match read {
-                Frame::Open { id, block, last } => {
+            let (ended, reply) = match read {
+                Frame::Open { id, block, fin } => {
                     let Ok(headers) = headers.read(&block) else { return };
-                    if inputs.len() >= STREAMS_MOST {
+                    if inputs.len() >= MAX_STREAMS {
                         return;
                     }
-                    let (input, received) = mpsc::channel(HELD);
+                    let (input, received) = mpsc::channel(QUEUE_CAPACITY);
                     inputs.insert(id, input);
-                    let output = Output { id, frames: frames.clone() };
-                    let answer = frame::reply(id, std::mem::take(&mut first));
-                    if frames.send(answer).await.is_err()
-                        || opened.send(Opened { headers, input: received, output }).await.is_err()
+                    let output = StreamWriter { id, frames: frames.clone() };
+                    let reply = frame::reply(id, std::mem::take(&mut first));
+                    if frames.send(reply).await.is_err()
+                        || opened.send(SpdyStream { headers, input: received, output }).await.is_err()
                     {
                         return;
                     }
-                    (last.then_some(id), None)
+                    (fin.then_some(id), None)
                 }
-                Frame::Data { id, data, last } => {
+                Frame::Data { id, data, fin } => {
                     if let Some(input) = inputs.get(&id).filter(|_| !data.is_empty()) {
-                        // Nobody reads it any more: it goes nowhere.
+                        // Data for a dropped stream is discarded.
                         let _ = input.send(data.into()).await;
                     }
-                    (last.then_some(id), None)
+                    (fin.then_some(id), None)
                 }
                 Frame::Reset { id } => (Some(id), None),
                 Frame::Ping { id } => (None, Some(frame::pong(id))),
@@ -98,9 +97,9 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
             if let Some(id) = ended {
                 inputs.remove(&id);
             }
-            if let Some(answer) = answer {
-                // A client that has left may still have input to be read.
-                let _ = frames.send(answer).await;
+            if let Some(reply) = reply {
+                // Ignore failure: a client that has disconnected may still have unread input.
+                let _ = frames.send(reply).await;
             }
         }
     });

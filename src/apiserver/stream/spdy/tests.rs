@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used)]
 use super::dictionary::dictionary;
-use super::headers::Reader;
+use super::headers::HeaderDecoder;
 use super::open;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Two blocks as clients compress them: the second refers to the first.
+/// Two header blocks as clients compress them; the second refers back to the first.
 const BLOCKS: [&str; 2] = [FIRST, SECOND];
 const FIRST: &str =
     "38eae3c6a7c202253a703a2b294a4dcc851625aca9a0808614cb45a024cc64610024398b209198094adc8c0600000000ffff";
@@ -15,7 +15,7 @@ fn bytes(hex: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_dictionary_has_its_checksum() {
+fn dictionary_has_the_expected_adler32() {
     let (mut low, mut high) = (1_u32, 0_u32);
     for byte in dictionary() {
         low = (low + u32::from(byte)) % 65521;
@@ -25,8 +25,8 @@ fn the_dictionary_has_its_checksum() {
 }
 
 #[tokio::test]
-async fn streams_are_opened_answered_and_ended() {
-    let mut reader = Reader::new();
+async fn streams_are_opened_accepted_and_closed() {
+    let mut reader = HeaderDecoder::new();
     for (block, kind) in BLOCKS.iter().zip(["error", "data"]) {
         let headers = reader.read(&bytes(block)).unwrap();
         assert_eq!((headers["streamtype"].as_str(), headers["port"].as_str()), (kind, "80"));

@@ -1,7 +1,7 @@
-//! Pods of a local cluster, from the request to what a watch tells.
+//! Runs pods on a local cluster, timed from the API request to the watch event.
 
-use super::Runner;
-use crate::cluster::{LocalHosts, LocalOptions, PAUSE};
+use super::PodRunner;
+use crate::cluster::{LocalHosts, LocalOptions, PAUSE_IMAGE};
 use anyhow::Context;
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -13,10 +13,9 @@ use std::path::Path;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const JSON: &str = "application/json";
-/// Requests under way.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 
-/// Three masters and three nodes, which go when this is dropped.
+/// Three masters and three nodes, torn down on drop.
 pub(super) struct LocalCluster {
     api: Cluster,
     watch: Lines,
@@ -31,9 +30,9 @@ impl LocalCluster {
         Ok(Self { api, watch, running: BTreeSet::new(), _hosts: hosts })
     }
 
-    async fn until(&mut self, count: usize) -> anyhow::Result<()> {
+    async fn wait_for_running(&mut self, count: usize) -> anyhow::Result<()> {
         while self.running.len() != count {
-            let line = self.watch.next().await.map_err(anyhow::Error::msg)?.context("the watch of pods has ended")?;
+            let line = self.watch.next().await.map_err(anyhow::Error::msg)?.context("the pod watch ended")?;
             let event: Value = serde_json::from_slice(&line)?;
             let (pod, kind) = (&event["object"], event["type"].as_str());
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
@@ -48,17 +47,17 @@ impl LocalCluster {
 }
 
 #[async_trait(?Send)]
-impl Runner for LocalCluster {
+impl PodRunner for LocalCluster {
     async fn start(&mut self, count: u16) -> anyhow::Result<()> {
-        let spec = json!({ "containers": [{ "name": "c", "image": PAUSE }] });
+        let spec = json!({ "containers": [{ "name": "c", "image": PAUSE_IMAGE }] });
         let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "generateName": "bench-" }, "spec": spec });
-        let made = stream::iter(0..count).map(|_| self.api.write(Method::POST, PODS, JSON, &pod));
-        made.buffer_unordered(AT_ONCE).try_for_each(|_| async { Ok(()) }).await?;
-        self.until(count.into()).await
+        let requests = stream::iter(0..count).map(|_| self.api.write(Method::POST, PODS, JSON, &pod));
+        requests.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_for_each(|_| async { Ok(()) }).await?;
+        self.wait_for_running(count.into()).await
     }
 
     async fn remove(&mut self) -> anyhow::Result<()> {
         self.api.write(Method::DELETE, PODS, JSON, &json!({ "apiVersion": "v1", "kind": "DeleteOptions" })).await?;
-        self.until(0).await
+        self.wait_for_running(0).await
     }
 }

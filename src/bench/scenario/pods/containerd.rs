@@ -1,7 +1,7 @@
-//! Pods of containerd, by the calls that a kubelet makes, without kubelet and control plane.
+//! Runs pods on containerd with the CRI calls of a kubelet, but without a kubelet or control plane.
 
-use super::Runner;
-use crate::cluster::{PAUSE, Process};
+use super::PodRunner;
+use crate::cluster::{PAUSE_IMAGE, Process};
 use crate::proto::cri::runtime_service_client::RuntimeServiceClient;
 use crate::proto::cri::{
     ContainerConfig, ContainerMetadata, CreateContainerRequest, Id, ImageSpec, LinuxPodSandboxConfig, Nothing,
@@ -16,38 +16,38 @@ use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
 
 const CGROUP: &str = "raftsman-bench-containerd";
-/// Pods that are made at once: more would only wait for each other, and run into containerd's own time limits.
-const AT_ONCE: usize = 16;
-const PATIENCE: Duration = Duration::from_secs(30);
-/// With a network, processes and a /run of its own, all that it starts ends with it.
-const APART: [&str; 6] = ["--net", "--pid", "--mount-proc", "--fork", "--kill-child", "sh"];
-const BEGIN: &str = r#"mount -t tmpfs run /run && exec "$0" --config "$1""#;
+/// More pods at once would only wait for each other and hit containerd's own timeouts.
+const MAX_CONCURRENT_PODS: usize = 16;
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// containerd gets its own network and PID namespaces and its own /run, so everything it starts ends with it.
+const UNSHARE_ARGS: [&str; 6] = ["--net", "--pid", "--mount-proc", "--fork", "--kill-child", "sh"];
+const START_SCRIPT: &str = r#"mount -t tmpfs run /run && exec "$0" --config "$1""#;
 
-/// It ends when this is dropped.
+/// A containerd process, killed on drop.
 pub(super) struct Containerd {
     client: RuntimeServiceClient<Channel>,
     dir: PathBuf,
     /// Each sandbox with its container.
     pods: Vec<(Id, Id)>,
     _process: Process,
-    _cgroups: Cgroups,
+    _cgroups: CgroupCleanup,
 }
 
-/// What runc makes above its containers' groups, and leaves.
-struct Cgroups;
+/// Removes the parent cgroup that runc creates for its containers and leaves behind.
+struct CgroupCleanup;
 
-impl Drop for Cgroups {
+impl Drop for CgroupCleanup {
     fn drop(&mut self) {
         let root = Path::new("/sys/fs/cgroup");
         let hierarchies = std::fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
         for hierarchy in hierarchies.chain([root.to_owned()]) {
-            // Most have none.
+            // The cgroup does not exist in most hierarchies.
             drop(std::fs::remove_dir(hierarchy.join(CGROUP)));
         }
     }
 }
 
-fn configure(dir: &Path, cni: &Path) -> anyhow::Result<PathBuf> {
+fn write_config(dir: &Path, cni: &Path) -> anyhow::Result<PathBuf> {
     let quoted = |path: &Path| json!(path).to_string();
     let [root, state, socket, networks] = ["root", "state", "socket", "networks"].map(|name| quoted(&dir.join(name)));
     let cni = quoted(cni);
@@ -58,7 +58,7 @@ state = {state}
 disabled_plugins = ["io.containerd.internal.v1.opt"]
 grpc.address = {socket}
 [plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "{PAUSE}"
+sandbox_image = "{PAUSE_IMAGE}"
 restrict_oom_score_adj = true
 cni = {{ bin_dir = {cni}, conf_dir = {networks} }}
 "#
@@ -72,27 +72,29 @@ cni = {{ bin_dir = {cni}, conf_dir = {networks} }}
 }
 
 impl Containerd {
-    pub(super) async fn start(program: &Path, cni: &Path, dir: &Path, image: &Path) -> anyhow::Result<Self> {
-        let own = [program, &configure(dir, cni)?].map(|path| path.display().to_string());
-        let arguments: Vec<String> = APART.into_iter().chain(["-c", BEGIN]).map(str::to_owned).chain(own).collect();
+    pub(super) async fn start(binary: &Path, cni: &Path, dir: &Path, image: &Path) -> anyhow::Result<Self> {
+        let script_args = [binary, &write_config(dir, cni)?].map(|path| path.display().to_string());
+        let arguments: Vec<String> =
+            UNSHARE_ARGS.into_iter().chain(["-c", START_SCRIPT]).map(str::to_owned).chain(script_args).collect();
         let mut process = Process::spawn(Path::new("unshare"), &arguments, &dir.join("log"))?;
         let socket = dir.join("socket");
         let mut client =
             RuntimeServiceClient::new(Endpoint::try_from(format!("unix://{}", socket.display()))?.connect_lazy());
-        let begun = Instant::now();
+        let start = Instant::now();
         while let Err(error) = client.version(Nothing {}).await {
-            process.check()?;
-            ensure!(begun.elapsed() < PATIENCE, "containerd does not answer: {}", error.message());
+            process.check_running()?;
+            ensure!(start.elapsed() < STARTUP_TIMEOUT, "containerd is not responding: {}", error.message());
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        let mut import = tokio::process::Command::new(program.with_file_name("ctr"));
+        let mut import = tokio::process::Command::new(binary.with_file_name("ctr"));
         import.arg("--address").arg(&socket).args(["--namespace", "k8s.io", "images", "import"]).arg(image);
-        let imported = import.output().await.context("cannot run ctr, which belongs beside containerd")?;
+        let imported =
+            import.output().await.context("failed to run ctr, which must be in the same directory as containerd")?;
         ensure!(imported.status.success(), "ctr images import: {}", String::from_utf8_lossy(&imported.stderr).trim());
-        Ok(Self { client, dir: dir.to_owned(), pods: Vec::new(), _process: process, _cgroups: Cgroups })
+        Ok(Self { client, dir: dir.to_owned(), pods: Vec::new(), _process: process, _cgroups: CgroupCleanup })
     }
 
-    async fn run(&self, number: u16) -> Result<(Id, Id), tonic::Status> {
+    async fn run_pod(&self, number: u16) -> Result<(Id, Id), tonic::Status> {
         let (mut client, name) = (self.client.clone(), format!("bench-{number}"));
         let config = Some(PodSandboxConfig {
             metadata: Some(PodSandboxMetadata {
@@ -109,7 +111,7 @@ impl Containerd {
             pod_sandbox_id: sandbox.id.clone(),
             config: Some(ContainerConfig {
                 metadata: Some(ContainerMetadata { name: "c".to_owned() }),
-                image: Some(ImageSpec { image: PAUSE.to_owned() }),
+                image: Some(ImageSpec { image: PAUSE_IMAGE.to_owned() }),
                 log_path: "c.log".to_owned(),
             }),
             sandbox_config: config,
@@ -119,7 +121,7 @@ impl Containerd {
         Ok((sandbox, container))
     }
 
-    async fn end(&self, (sandbox, container): (Id, Id)) -> Result<(), tonic::Status> {
+    async fn remove_pod(&self, (sandbox, container): (Id, Id)) -> Result<(), tonic::Status> {
         let mut client = self.client.clone();
         client.stop_container(StopContainerRequest { container_id: container.id, timeout: 30 }).await?;
         client.stop_pod_sandbox(sandbox.clone()).await?;
@@ -128,15 +130,17 @@ impl Containerd {
 }
 
 #[async_trait(?Send)]
-impl Runner for Containerd {
+impl PodRunner for Containerd {
     async fn start(&mut self, count: u16) -> anyhow::Result<()> {
-        let made = stream::iter(0..count).map(|number| self.run(number)).buffer_unordered(AT_ONCE);
-        self.pods = made.try_collect().await.context("containerd starts a pod")?;
+        let starts = stream::iter(0..count).map(|number| self.run_pod(number)).buffer_unordered(MAX_CONCURRENT_PODS);
+        self.pods = starts.try_collect().await.context("failed to start a pod with containerd")?;
         Ok(())
     }
 
     async fn remove(&mut self) -> anyhow::Result<()> {
-        let ended = stream::iter(std::mem::take(&mut self.pods)).map(|pod| self.end(pod)).buffer_unordered(AT_ONCE);
-        ended.try_collect().await.context("containerd removes a pod")
+        let removals = stream::iter(std::mem::take(&mut self.pods))
+            .map(|pod| self.remove_pod(pod))
+            .buffer_unordered(MAX_CONCURRENT_PODS);
+        removals.try_collect().await.context("failed to remove a pod with containerd")
     }
 }

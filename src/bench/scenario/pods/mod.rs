@@ -1,4 +1,5 @@
-//! Real pods, started and removed: one at a time for how long that takes, then hundreds at once for what it costs.
+//! `bench pods`: starts and removes real pods, one at a time to measure latency, then hundreds at once to measure CPU
+//! cost.
 
 mod cluster;
 mod containerd;
@@ -13,43 +14,42 @@ use serde::Serialize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// For anything that is measured.
-const PATIENCE: Duration = Duration::from_secs(600);
-/// What follows the last pod's start or end belongs to it: Events, status, files.
-const AFTERMATH: Duration = Duration::from_secs(1);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(600);
+/// Work that trails the last pod's start or removal (Events, status, files) counts towards its cost.
+const SETTLE_DELAY: Duration = Duration::from_secs(1);
 
-/// Settings of `bench pods`.
+/// Options of `bench pods`.
 #[derive(Debug, clap::Args)]
 pub struct PodsOptions {
     #[command(flatten)]
     local: LocalOptions,
-    /// Pods that are started at once; a node takes 110
+    /// Number of pods to start at once; each node holds 110
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u16).range(1..=330))]
     pods: u16,
-    /// Pods that are started alone; the middle one counts
+    /// Number of pods to start one at a time; the median is reported
     #[arg(long, default_value_t = 21, value_parser = clap::value_parser!(u16).range(1..))]
     alone: u16,
-    /// Measure this containerd too, asked as a kubelet asks it; it needs ctr and runc
+    /// Also measure this containerd binary, using the CRI calls of a kubelet; requires ctr and runc
     #[arg(long, value_name = "PROGRAM")]
     containerd: Option<PathBuf>,
-    /// Where the CNI plugins ptp, host-local and loopback are, for containerd
+    /// Directory with the CNI plugins ptp, host-local and loopback, for containerd
     #[arg(long, value_name = "DIR", default_value = "/usr/lib/cni")]
     cni: PathBuf,
-    /// Directory for their state; everything made there is removed again
+    /// Directory for temporary state, which is removed afterwards
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     dir: PathBuf,
-    /// Write all figures to this file as JSON
+    /// Write all results to this file as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
 
-/// What runs pods.
+/// A system under test that runs pods.
 #[async_trait(?Send)]
-trait Runner {
-    /// Until so many run.
+trait PodRunner {
+    /// Starts `count` pods and waits until they run.
     async fn start(&mut self, count: u16) -> anyhow::Result<()>;
 
-    /// Until all of them are gone.
+    /// Removes all pods and waits until they are gone.
     async fn remove(&mut self) -> anyhow::Result<()>;
 }
 
@@ -60,7 +60,7 @@ struct Cost {
 }
 
 #[derive(Debug, Serialize)]
-struct Figures {
+struct PodsResult {
     system: &'static str,
     alone_ms: f64,
     start: Cost,
@@ -71,75 +71,80 @@ struct Figures {
 struct PodsReport {
     machine: Machine,
     pods: u16,
-    rows: Vec<Figures>,
+    rows: Vec<PodsResult>,
 }
 
-/// Measures and prints.
+/// Runs the benchmark and prints the report.
 pub(crate) async fn pods(options: &PodsOptions) -> anyhow::Result<()> {
-    let machine = Machine::here();
+    let machine = Machine::current();
     let directory = tempfile::Builder::new().prefix("bench-pods-").tempdir_in(&options.dir)?;
     let ours = cluster::LocalCluster::up(&directory.path().join("raftsman"), &options.local).await?;
     let mut rows = vec![measure("raftsman", ours, options).await?];
     if let Some(program) = &options.containerd {
-        let theirs =
+        let other =
             containerd::Containerd::start(program, &options.cni, directory.path(), &options.local.image()?).await?;
-        rows.push(measure("containerd", theirs, options).await?);
+        rows.push(measure("containerd", other, options).await?);
     }
     let report = PodsReport { machine, pods: options.pods, rows };
     print(&table(&report), &report, options.json.as_deref())
 }
 
-async fn measure(system: &'static str, mut runner: impl Runner, options: &PodsOptions) -> anyhow::Result<Figures> {
-    let mut alone = Vec::new();
+async fn measure(
+    system: &'static str,
+    mut runner: impl PodRunner,
+    options: &PodsOptions,
+) -> anyhow::Result<PodsResult> {
+    let mut latencies = Vec::new();
     for _ in 0..options.alone {
-        alone.push(timed(runner.start(1)).await?);
+        latencies.push(timed(runner.start(1)).await?);
         timed(runner.remove()).await?;
     }
-    let start = cost(options.pods, runner.start(options.pods)).await?;
-    let removal = cost(options.pods, runner.remove()).await?;
-    Ok(Figures { system, alone_ms: median(alone) * 1e3, start, removal })
+    let start = measure_cost(options.pods, runner.start(options.pods)).await?;
+    let removal = measure_cost(options.pods, runner.remove()).await?;
+    Ok(PodsResult { system, alone_ms: median(latencies) * 1e3, start, removal })
 }
 
 async fn timed(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<f64> {
-    let begun = Instant::now();
-    let done = tokio::time::timeout(PATIENCE, work).await;
-    done.with_context(|| format!("pods did not start or end within {} s", PATIENCE.as_secs()))??;
-    Ok(begun.elapsed().as_secs_f64())
+    let start = Instant::now();
+    let done = tokio::time::timeout(OPERATION_TIMEOUT, work).await;
+    done.with_context(|| format!("pods did not start or stop within {} s", OPERATION_TIMEOUT.as_secs()))??;
+    Ok(start.elapsed().as_secs_f64())
 }
 
-/// Of the whole machine but this process: pods are made by many short processes, and by the kernel's own threads.
-async fn cost(pods: u16, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Cost> {
-    let others = || anyhow::Ok(busy()?.saturating_sub(own_usage().cpu));
-    let before = others()?;
+/// Counts the CPU time of the whole machine except this process, because pods are created by many short-lived processes
+/// and by kernel threads.
+async fn measure_cost(pods: u16, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Cost> {
+    let other_cpu_time = || anyhow::Ok(machine_cpu_time()?.saturating_sub(own_usage().cpu));
+    let before = other_cpu_time()?;
     let seconds = timed(work).await?;
-    tokio::time::sleep(AFTERMATH).await;
-    let cpu = others()?.saturating_sub(before);
+    tokio::time::sleep(SETTLE_DELAY).await;
+    let cpu = other_cpu_time()?.saturating_sub(before);
     Ok(Cost { seconds, cpu_ms_per_pod: cpu.as_secs_f64() * 1e3 / f64::from(pods) })
 }
 
-/// How long the machine's processors have worked.
-fn busy() -> anyhow::Result<Duration> {
-    let ticks = busy_ticks(&std::fs::read_to_string("/proc/stat")?).context("/proc/stat is not understood")?;
+/// Busy time, summed over all CPUs.
+fn machine_cpu_time() -> anyhow::Result<Duration> {
+    let ticks = busy_ticks(&std::fs::read_to_string("/proc/stat")?).context("failed to parse /proc/stat")?;
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
 fn busy_ticks(stat: &str) -> Option<u64> {
     let fields = stat.lines().next()?.strip_prefix("cpu ")?.split_ascii_whitespace();
     let fields: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
-    let [user, nice, system, _idle, _waiting, interrupts, soft, ..] = fields[..] else { return None };
+    let [user, nice, system, _idle, _iowait, interrupts, soft, ..] = fields[..] else { return None };
     Some(user + nice + system + interrupts + soft)
 }
 
 fn table(report: &PodsReport) -> String {
     let mut rows =
         vec![["SYSTEM", "ONE POD ms", "ALL RUN s", "CPU ms/POD", "ALL GONE s", "CPU ms/POD"].map(str::to_owned)];
-    rows.extend(report.rows.iter().map(|Figures { system, alone_ms, start, removal }| {
-        let figures = [alone_ms, &start.seconds, &start.cpu_ms_per_pod, &removal.seconds, &removal.cpu_ms_per_pod];
-        let [a, b, c, d, e] = figures.map(|figure| format!("{figure:.1}"));
+    rows.extend(report.rows.iter().map(|PodsResult { system, alone_ms, start, removal }| {
+        let values = [alone_ms, &start.seconds, &start.cpu_ms_per_pod, &removal.seconds, &removal.cpu_ms_per_pod];
+        let [a, b, c, d, e] = values.map(|value| format!("{value:.1}"));
         [(*system).to_owned(), a, b, c, d, e]
     }));
     format!(
-        "{}\n{} pods at once; processor time of the whole machine, for raftsman with three masters and three nodes; {}\n",
+        "{}\n{} pods at once; CPU time of the whole machine, for raftsman with three masters and three nodes; {}\n",
         columns(&rows),
         report.pods,
         report.machine
@@ -151,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_processor_that_idles_or_waits_does_not_work() {
+    fn idle_and_iowait_are_not_busy_time() {
         assert_eq!(busy_ticks("cpu  1 2 4 1000 2000 8 16 4000 0 0\ncpu0 1 1 1 1 1 1 1\n"), Some(31));
         assert_eq!(busy_ticks("cpu  1 2\n"), None);
     }

@@ -1,8 +1,8 @@
-//! How full the store is.
+//! Store usage and its warnings in `raftsman status`.
 
 use serde::{Deserialize, Serialize};
 
-/// From this share of the quota on, `status` warns.
+/// `status` warns from this percentage of the quota.
 const WARN_PERCENT: u64 = 80;
 
 /// The store's usage, as a master reports it.
@@ -13,7 +13,7 @@ pub struct StoreUsage {
     quota_bytes: u64,
     low_disks: Vec<String>,
     out_of_disk: bool,
-    /// New objects are refused.
+    /// Whether new objects are rejected.
     pub full: bool,
 }
 

@@ -1,30 +1,30 @@
-//! Pods that ask for much of where they run, and the volumes that they take with them.
+//! Pods with extreme scheduling constraints, and their volumes and devices.
 
-use super::{Dice, template};
+use super::{Rng, template};
 use crate::testing::Cluster;
 use serde_json::{Value, json};
 
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-/// A label of nodes that is compared as a number.
+/// A node label that is compared numerically.
 pub const SIZE: &str = "size";
 pub const SIZES: [&str; 3] = ["0", "9223372036854775807", "99999999999999999999"];
 
 const DRIVER: &str = "disks.example.com";
 
-/// Pods that spread, keep together and keep apart: two that have their nodes, and two that wait.
-pub fn choosy_pods(dice: &mut Dice, cluster: &mut Cluster) {
+/// Pods with topology spread, affinity and anti-affinity: two bound and two pending.
+pub fn constrained_pods(rng: &mut Rng, cluster: &mut Cluster) {
     let selector = json!({"matchLabels": {"app": "choosy"}});
     let term = json!({"weight": 1, "podAffinityTerm": {"topologyKey": ZONE, "labelSelector": selector}});
     let spread =
         |when: &str| json!({"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": when, "labelSelector": selector});
-    let weight: fn(&mut Dice) -> Value = |dice| dice.any(&[1, 100]).into();
+    let weight: fn(&mut Rng) -> Value = |rng| rng.choose(&[1, 100]).into();
     for (name, node) in [("a", Some("n0")), ("b", Some("n1")), ("c", None), ("d", None)] {
         let mut pod = template("choosy", "i");
         (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
         (pod["metadata"]["name"], pod["metadata"]["namespace"]) = (format!("choosy-{name}").into(), "x".into());
         pod["metadata"]["annotations"] =
-            json!({raftsman_api::simulation::RUNS_FOR: dice.any(&["0s", "2562047h", "9000000000h"])});
-        let larger = json!({"key": SIZE, "operator": dice.any(&["Gt", "Lt"]), "values": [dice.any(&SIZES[..2])]});
+            json!({raftsman_api::simulation::RUN_DURATION_ANNOTATION: rng.choose(&["0s", "2562047h", "9000000000h"])});
+        let larger = json!({"key": SIZE, "operator": rng.choose(&["Gt", "Lt"]), "values": [rng.choose(&SIZES[..2])]});
         let spec = &mut pod["spec"];
         spec["priority"] = 0.into();
         spec["overhead"] = json!({"cpu": "1", "memory": "1"});
@@ -36,16 +36,16 @@ pub fn choosy_pods(dice: &mut Dice, cluster: &mut Cluster) {
             "nodeAffinity": {PREFERRED: [{"weight": 1, "preference": {"matchExpressions": [larger]}}]},
             "podAffinity": {PREFERRED: [term]}, "podAntiAffinity": {PREFERRED: [term]},
         });
-        let mut pod = dice.vary(
+        let mut pod = rng.vary(
             pod,
             &[
-                ("/spec/priority", Dice::count),
-                ("/spec/overhead/cpu", Dice::quantity),
-                ("/spec/overhead/memory", Dice::quantity),
-                ("/spec/initContainers/0/resources/requests/cpu", Dice::quantity),
-                ("/spec/topologySpreadConstraints/0/maxSkew", Dice::count),
-                ("/spec/topologySpreadConstraints/0/minDomains", Dice::count),
-                ("/spec/topologySpreadConstraints/1/maxSkew", Dice::count),
+                ("/spec/priority", Rng::count),
+                ("/spec/overhead/cpu", Rng::quantity),
+                ("/spec/overhead/memory", Rng::quantity),
+                ("/spec/initContainers/0/resources/requests/cpu", Rng::quantity),
+                ("/spec/topologySpreadConstraints/0/maxSkew", Rng::count),
+                ("/spec/topologySpreadConstraints/0/minDomains", Rng::count),
+                ("/spec/topologySpreadConstraints/1/maxSkew", Rng::count),
                 (&format!("/spec/affinity/nodeAffinity/{PREFERRED}/0/weight"), weight),
                 (&format!("/spec/affinity/podAffinity/{PREFERRED}/0/weight"), weight),
                 (&format!("/spec/affinity/podAntiAffinity/{PREFERRED}/0/weight"), weight),
@@ -60,8 +60,8 @@ pub fn choosy_pods(dice: &mut Dice, cluster: &mut Cluster) {
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// A driver with limits and capacities; a pod with a volume of it, one that waits for a volume, and one with a claim of its own.
-pub fn driven_volumes(dice: &mut Dice, cluster: &mut Cluster) {
+/// A CSI driver with limits and capacity, and pods with a bound, an unbound and an ephemeral claim.
+pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
     let storage = "storage.k8s.io/v1";
     cluster.put(json!({
         "apiVersion": storage, "kind": "CSIDriver", "metadata": {"name": DRIVER},
@@ -74,20 +74,21 @@ pub fn driven_volumes(dice: &mut Dice, cluster: &mut Cluster) {
     for node in ["n0", "n1"] {
         let driver = json!({"name": DRIVER, "nodeID": node, "allocatable": {"count": 1}});
         let node = json!({"apiVersion": storage, "kind": "CSINode", "metadata": {"name": node}, "spec": {"drivers": [driver]}});
-        cluster.put(dice.vary(node, &[("/spec/drivers/0/allocatable/count", Dice::count)]));
+        cluster.put(rng.vary(node, &[("/spec/drivers/0/allocatable/count", Rng::count)]));
     }
     let capacity = json!({
         "apiVersion": storage, "kind": "CSIStorageCapacity", "metadata": {"name": "room", "namespace": "x"},
         "storageClassName": "driven", "nodeTopology": {}, "capacity": "1Gi", "maximumVolumeSize": "1Gi",
     });
-    cluster.put(dice.vary(capacity, &[("/capacity", Dice::quantity), ("/maximumVolumeSize", Dice::quantity)]));
-    let asks = json!({
+    cluster.put(rng.vary(capacity, &[("/capacity", Rng::quantity), ("/maximumVolumeSize", Rng::quantity)]));
+    let claim_spec = json!({
         "storageClassName": "driven", "accessModes": ["ReadWriteOncePod"], "resources": {"requests": {"storage": "1Gi"}},
     });
     let mut claim = |name: &str| {
         let metadata = json!({"name": name, "namespace": "x"});
-        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": asks});
-        dice.vary(claim, &[("/spec/resources/requests/storage", Dice::quantity)])
+        let claim =
+            json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim_spec});
+        rng.vary(claim, &[("/spec/resources/requests/storage", Rng::quantity)])
     };
     let (mut bound, waiting) = (claim("bound"), claim("waiting"));
     bound["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
@@ -104,11 +105,11 @@ pub fn driven_volumes(dice: &mut Dice, cluster: &mut Cluster) {
         },
         "status": {"phase": "Bound"},
     });
-    cluster.put(dice.vary(volume, &[("/spec/capacity/storage", Dice::quantity)]));
+    cluster.put(rng.vary(volume, &[("/spec/capacity/storage", Rng::quantity)]));
     let volumes = [
         ("bound", json!({"name": "v", "persistentVolumeClaim": {"claimName": "bound"}})),
         ("waiting", json!({"name": "v", "persistentVolumeClaim": {"claimName": "waiting"}})),
-        ("own", json!({"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": asks}}})),
+        ("own", json!({"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": claim_spec}}})),
     ];
     for (name, volume) in volumes {
         let mut spec = template("stores", "i")["spec"].take();
@@ -120,26 +121,26 @@ pub fn driven_volumes(dice: &mut Dice, cluster: &mut Cluster) {
 }
 
 /// A pool of devices, a claim for any number of them, and its pod.
-pub fn devices(dice: &mut Dice, cluster: &mut Cluster) {
+pub fn devices(rng: &mut Rng, cluster: &mut Cluster) {
     let object = |kind: &str, metadata: Value, spec: Value| json!({"apiVersion": "resource.k8s.io/v1", "kind": kind, "metadata": metadata, "spec": spec});
     cluster.put(object("DeviceClass", json!({"name": "any"}), json!({})));
     let device = json!({"name": "d", "attributes": {"numa": {"int": 0}}, "capacity": {"memory": {"value": "1"}}});
     let pool = json!({"name": "p", "generation": 1, "resourceSliceCount": 1});
     let slice = json!({"driver": "devices.example.com", "nodeName": "n0", "pool": pool, "devices": [device]});
-    cluster.put(dice.vary(
+    cluster.put(rng.vary(
         object("ResourceSlice", json!({"name": "p"}), slice),
         &[
-            ("/spec/pool/generation", Dice::count),
-            ("/spec/pool/resourceSliceCount", Dice::count),
-            ("/spec/devices/0/attributes/numa/int", Dice::count),
-            ("/spec/devices/0/capacity/memory/value", Dice::quantity),
+            ("/spec/pool/generation", Rng::count),
+            ("/spec/pool/resourceSliceCount", Rng::count),
+            ("/spec/devices/0/attributes/numa/int", Rng::count),
+            ("/spec/devices/0/capacity/memory/value", Rng::quantity),
         ],
     ));
     let request =
         json!({"name": "r", "exactly": {"deviceClassName": "any", "allocationMode": "ExactCount", "count": 1}});
     let claim =
         object("ResourceClaim", json!({"name": "d", "namespace": "x"}), json!({"devices": {"requests": [request]}}));
-    cluster.put(dice.vary(claim, &[("/spec/devices/requests/0/exactly/count", Dice::count)]));
+    cluster.put(rng.vary(claim, &[("/spec/devices/requests/0/exactly/count", Rng::count)]));
     let mut spec = template("computes", "i")["spec"].take();
     spec["resourceClaims"] = json!([{"name": "d", "resourceClaimName": "d"}]);
     cluster.put(

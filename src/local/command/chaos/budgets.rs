@@ -1,11 +1,11 @@
-//! Whether a node may be taken away: what its pods' disruption budgets allow. Pure.
+//! Checks whether PodDisruptionBudgets allow a node to be killed. Pure.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use raftsman_api::selector::Selector;
 
-/// Why these pods may not all go at once; `None`: they may.
-pub fn forbid(pods: &[&Pod], budgets: &[PodDisruptionBudget]) -> Option<String> {
+/// Why these pods may not all be disrupted at once; `None` if they may.
+pub fn violation(pods: &[&Pod], budgets: &[PodDisruptionBudget]) -> Option<String> {
     budgets.iter().find_map(|budget| {
         let selector = Selector::from_label_selector(budget.spec.as_ref()?.selector.as_ref()?).ok()?;
         let covered = |pod: &&&Pod| {
@@ -16,9 +16,9 @@ pub fn forbid(pods: &[&Pod], budgets: &[PodDisruptionBudget]) -> Option<String> 
         let count = pods.iter().filter(covered).count();
         let allowed = budget.status.as_ref().and_then(|status| status.disruptions_allowed).unwrap_or(0);
         let name = budget.metadata.name.as_deref().unwrap_or_default();
-        let asked = i32::try_from(count).unwrap_or(i32::MAX);
-        (asked > allowed).then(|| {
-            format!("the disruption budget {name:?} allows {allowed} of its pods to go now, and {count} run there")
+        let requested = i32::try_from(count).unwrap_or(i32::MAX);
+        (requested > allowed).then(|| {
+            format!("disruption budget {name:?} allows {allowed} disruptions, but {count} of its pods run on the node")
         })
     })
 }
@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_stays_whose_pods_are_still_needed() {
+    fn reports_violation_when_budget_is_exceeded() {
         let pod = |namespace: &str, app: &str| -> Pod {
             read(json!({ "metadata": { "namespace": namespace, "labels": { "app": app } } }))
         };
@@ -46,8 +46,8 @@ mod tests {
             }))
         };
         let (one, two, elsewhere, other) = (pod("a", "web"), pod("a", "web"), pod("b", "web"), pod("a", "db"));
-        assert_eq!(forbid(&[&one, &elsewhere, &other], &[budget(1)]), None);
-        assert!(forbid(&[&one, &two], &[budget(1)]).unwrap().contains("\"web\" allows 1"));
-        assert_eq!(forbid(&[&elsewhere, &other], &[budget(0)]), None);
+        assert_eq!(violation(&[&one, &elsewhere, &other], &[budget(1)]), None);
+        assert!(violation(&[&one, &two], &[budget(1)]).unwrap().contains("\"web\" allows 1"));
+        assert_eq!(violation(&[&elsewhere, &other], &[budget(0)]), None);
     }
 }

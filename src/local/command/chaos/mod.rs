@@ -1,8 +1,8 @@
-//! `raftsman chaos run`: breaks things on a running cluster, and sees whether an application goes on answering.
+//! `raftsman chaos run`: injects faults into a running cluster and checks that an application stays available.
 
 mod budgets;
-mod hands;
-mod judge;
+mod evaluate;
+mod injector;
 mod kinds;
 mod probe;
 mod run;
@@ -10,11 +10,11 @@ mod strike;
 mod via;
 mod watch;
 
-use crate::command::Chosen;
+use crate::command::ClusterFlags;
 use clap::{Args, Subcommand};
 use http::Uri;
-use kinds::Kind;
-use raftsman_cli::flags::duration;
+use kinds::FaultKind;
+use raftsman_cli::flags::parse_duration;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,59 +23,59 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 pub struct ChaosOptions {
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ClusterFlags,
     #[command(subcommand)]
     command: ChaosCommand,
 }
 
-/// What is done.
+/// Chaos operations.
 #[derive(Debug, Subcommand)]
 enum ChaosCommand {
-    /// Kill masters, nodes and pods one after the other while an application is asked all the time; fails if it was answered
-    /// less often than asked for, so that it can be a step of any CI
+    /// Kill masters, nodes and pods in turn while probing an application; fails if availability is below the threshold,
+    /// for use in CI
     Run(Box<RunOptions>),
-    /// Do one fault to this machine, which ends by itself (used by `chaos run --via`)
+    /// Inject one self-reverting fault into this machine (used by `chaos run --via`)
     Strike(strike::StrikeOptions),
 }
 
-/// How.
+/// `raftsman chaos run`.
 #[derive(Debug, Args)]
 pub(super) struct RunOptions {
-    /// An address of the application, asked five times a second; again for more
+    /// URL of the application, probed five times per second; may be repeated
     #[arg(long, value_name = "URL", required = true, value_parser = probe::address)]
     probe: Vec<Uri>,
-    /// Manifests of the application, applied first; -: standard input
+    /// Manifests of the application, applied first; - reads standard input
     #[arg(short, long, value_name = "FILE")]
     filename: Vec<String>,
-    /// How long it all takes
-    #[arg(long = "for", value_name = "TIME", default_value = "3m", value_parser = duration)]
+    /// Duration of the run
+    #[arg(long = "for", value_name = "TIME", default_value = "3m", value_parser = parse_duration)]
     length: Duration,
-    /// Only these, in turn [default: all that can be done to this cluster]
+    /// Inject only these faults, in turn [default: all that this cluster supports]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
-    fault: Vec<Kind>,
-    /// How long each fault lasts
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
+    fault: Vec<FaultKind>,
+    /// Duration of each fault
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_duration)]
     lasting: Duration,
-    /// From the end of one to the beginning of the next
-    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = duration)]
+    /// Time between the end of one fault and the start of the next
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = parse_duration)]
     every: Duration,
-    /// What the order is made from [default: another one each time]
+    /// Random seed for the order of faults [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Of a hundred requests so many must be answered, with a status below 400
+    /// Minimum percentage of requests that must get a response with a status below 400
     #[arg(long, value_name = "PERCENT", default_value_t = 99.0, value_parser = percent)]
     answered: f64,
     /// Timeout for each probe
-    #[arg(long = "probe-timeout", alias = "patience", value_name = "TIME", default_value = "5s", value_parser = duration)]
+    #[arg(long = "probe-timeout", alias = "patience", value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     patience: Duration,
     /// Kill nodes and pods even where a disruption budget forbids it
     #[arg(long)]
     ignore_budgets: bool,
-    /// Break the machines of a cluster that is elsewhere, by this way to run a command as root on each: 'ssh root@{address}'
-    /// or 'ssh {name} sudo' [default: only what the API allows]
+    /// Inject faults into the machines of a remote cluster, using this prefix to run commands as root: 'ssh
+    /// root@{address}' or 'ssh {name} sudo' [default: only faults possible through the API]
     #[arg(long, value_name = "COMMAND", value_parser = via::Template::parse)]
     via: Option<via::Template>,
-    /// The page that tells of it
+    /// Path of the HTML report
     #[arg(long, value_name = "FILE", default_value = "raftsman-chaos.html")]
     report: PathBuf,
 }
@@ -84,14 +84,14 @@ fn percent(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|percent| (0.0..=100.0).contains(percent)).ok_or("expected a number from 0 to 100")
 }
 
-/// Does it.
+/// Runs `raftsman chaos`.
 ///
 /// # Errors
-/// It could not begin.
+/// The run could not be started.
 pub async fn run(options: &ChaosOptions) -> anyhow::Result<ExitCode> {
     match &options.command {
-        ChaosCommand::Run(how) => run::run(&options.chosen, how).await,
-        ChaosCommand::Strike(how) => strike::run(how).await.map(|()| ExitCode::SUCCESS),
+        ChaosCommand::Run(args) => run::run(&options.chosen, args).await,
+        ChaosCommand::Strike(args) => strike::run(args).await.map(|()| ExitCode::SUCCESS),
     }
 }
 
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_threshold_that_no_run_could_meet_or_miss_is_refused() {
+    fn rejects_threshold_out_of_range() {
         assert_eq!(percent("99.5"), Ok(99.5));
         for text in ["-1", "101", "NaN", "inf", ""] {
             assert!(percent(text).is_err(), "{text}");

@@ -1,4 +1,4 @@
-//! Asks an application all the time, as its users would.
+//! HTTP probe: sends requests to the application as its users would.
 
 use bytes::Bytes;
 use http::Uri;
@@ -10,65 +10,69 @@ use hyper_util::rt::TokioExecutor;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Of one address.
+/// A probe of one URL.
 #[derive(Clone)]
 pub struct Probe {
     client: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
     uri: Uri,
-    patience: Duration,
+    timeout: Duration,
 }
 
-/// An address as the flag takes it.
+/// Parses the value of `--probe`.
 ///
 /// # Errors
-/// It is none of http or https.
-pub fn address(text: &str) -> Result<Uri, String> {
-    let uri: Uri = text.parse().map_err(|error| format!("{error}: write http://HOST:PORT/PATH"))?;
+/// It is not an http or https URL.
+pub fn parse_url(text: &str) -> Result<Uri, String> {
+    let uri: Uri = text.parse().map_err(|error| format!("{error}: expected http://HOST:PORT/PATH"))?;
     match (uri.scheme_str(), uri.host()) {
         (Some("http" | "https"), Some(_)) => Ok(uri),
-        _ => Err("write http://HOST:PORT/PATH, or https".to_owned()),
+        _ => Err("expected http://HOST:PORT/PATH or https://HOST:PORT/PATH".to_owned()),
     }
 }
 
 impl Probe {
-    /// Trusts the machine's own authorities where the address is https.
+    /// Creates a probe that trusts the system's CAs for https.
     ///
     /// # Errors
-    /// This program lacks what TLS needs.
-    pub fn new(uri: Uri, patience: Duration) -> Result<Self, rustls::Error> {
-        let mut authorities = rustls::RootCertStore::empty();
-        authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    /// The TLS provider does not support the default protocol versions.
+    pub fn new(uri: Uri, timeout: Duration) -> Result<Self, rustls::Error> {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(authorities)
+            .with_root_certificates(roots)
             .with_no_client_auth();
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
-        // A connection for each request: a new user has none.
+        // Open a new connection for each request, as a new user would.
         let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
-        Ok(Self { client, uri, patience })
+        Ok(Self { client, uri, timeout })
     }
 
-    /// Asks once, and reads the answer to its end.
+    /// Sends one request and reads the whole response.
     ///
     /// # Errors
-    /// Why that is no answer: none in time, or one that says that something is wrong.
-    pub async fn ask(&self) -> Result<(), String> {
-        let ask = async {
-            let answer = self.client.get(self.uri.clone()).await.map_err(|error| words(&error))?;
-            let status = answer.status();
-            answer.into_body().collect().await.map_err(|error| format!("the answer broke off: {error}"))?;
+    /// The request failed, timed out, or got a 4xx or 5xx status.
+    pub async fn check(&self) -> Result<(), String> {
+        let request = async {
+            let response = self.client.get(self.uri.clone()).await.map_err(|error| root_cause(&error))?;
+            let status = response.status();
+            response
+                .into_body()
+                .collect()
+                .await
+                .map_err(|error| format!("failed to read the response body: {error}"))?;
             if status.is_client_error() || status.is_server_error() { Err(status.to_string()) } else { Ok(()) }
         };
-        match tokio::time::timeout(self.patience, ask).await {
-            Ok(answer) => answer,
-            Err(_) => Err(format!("no answer within {} s", self.patience.as_secs_f64())),
+        match tokio::time::timeout(self.timeout, request).await {
+            Ok(response) => response,
+            Err(_) => Err(format!("no response within {} s", self.timeout.as_secs_f64())),
         }
     }
 }
 
-/// The innermost reason: what is around it says only that a request failed.
-fn words(error: &dyn std::error::Error) -> String {
+/// The innermost error; the outer ones say only that a request failed.
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut inner = error;
     while let Some(source) = inner.source() {
         inner = source;
@@ -84,33 +88,33 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[test]
-    fn addresses_are_of_the_web() {
-        assert!(address("http://10.89.0.21:30001/").is_ok() && address("https://shop.example").is_ok());
-        for wrong in ["10.89.0.21:30001", "shop", "/x", "ftp://a/", ""] {
-            assert!(address(wrong).is_err(), "{wrong}");
+    fn accepts_only_http_urls() {
+        assert!(parse_url("http://10.89.0.21:30001/").is_ok() && parse_url("https://shop.example").is_ok());
+        for invalid in ["10.89.0.21:30001", "shop", "/x", "ftp://a/", ""] {
+            assert!(parse_url(invalid).is_err(), "{invalid}");
         }
     }
 
     #[tokio::test]
-    async fn what_is_no_good_answer_is_a_failure_with_its_reason() {
+    async fn reports_reason_for_each_failure() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let uri = address(&format!("http://{}/", listener.local_addr().unwrap())).unwrap();
+        let uri = parse_url(&format!("http://{}/", listener.local_addr().unwrap())).unwrap();
         let serve = tokio::spawn(async move {
-            for answer in [
+            for response in [
                 "200 OK\r\ncontent-length: 2\r\n\r\nhi",
                 "503 Busy\r\ncontent-length: 0\r\n\r\n",
                 "200 OK\r\ncontent-length: 9\r\n\r\nhi",
             ] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let _ = stream.read(&mut [0; 1024]).await.unwrap();
-                stream.write_all(format!("HTTP/1.1 {answer}").as_bytes()).await.unwrap();
+                stream.write_all(format!("HTTP/1.1 {response}").as_bytes()).await.unwrap();
             }
         });
         let probe = Probe::new(uri, Duration::from_secs(60)).unwrap();
-        assert_eq!(probe.ask().await, Ok(()));
-        assert!(probe.ask().await.unwrap_err().starts_with("503"));
-        assert!(probe.ask().await.unwrap_err().starts_with("the answer broke off"));
+        assert_eq!(probe.check().await, Ok(()));
+        assert!(probe.check().await.unwrap_err().starts_with("503"));
+        assert!(probe.check().await.unwrap_err().starts_with("failed to read the response body"));
         serve.await.unwrap();
-        assert!(probe.ask().await.unwrap_err().contains("refused"));
+        assert!(probe.check().await.unwrap_err().contains("refused"));
     }
 }

@@ -1,21 +1,21 @@
-//! A run from its beginning to its end.
+//! Drives a chaos run: applies the application, injects the faults and writes the report.
 
 use super::RunOptions;
-use super::hands::{Hands, Hit, Reach};
-use super::judge::judge;
-use super::kinds::{Kind, Mixture};
+use super::evaluate::evaluate;
+use super::injector::{FaultInjector, FaultTarget, HostAccess};
+use super::kinds::{FaultKind, ScheduleConfig};
 use super::probe::Probe;
 use super::via::Via;
-use super::watch::{answers, leaders};
-use crate::command::{Chosen, Meaning, Place, members, preflight, wait};
+use super::watch::{record_leaders, record_probes};
+use crate::command::{ClusterFlags, ClusterLocation, Selection, cluster_dir, preflight, wait};
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
 use raftsman_cli::apply::apply_text;
 use raftsman_cli::connect::Cluster;
 use raftsman_cli::kubeconfig::Target;
-use raftsman_cli::members::{PATH, rows};
-use raftsman_trial::record::{Record, Service, Span};
-use raftsman_trial::report::{Model, page, summary};
+use raftsman_cli::members::{MEMBERS_PATH, parse_members};
+use raftsman_trial::record::{FaultSpan, RecoveryResult, RunRecord};
+use raftsman_trial::report::{ReportModel, page, summary};
 use raftsman_trial::schedule::{Schedule, Step};
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -26,40 +26,41 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// An application that was just applied answers by then.
-const FIRST: Duration = Duration::from_secs(180);
+/// How long a newly applied application may take to respond.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(180);
 
-pub(super) async fn run(chosen: &Chosen, options: &RunOptions) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::Result<ExitCode> {
     check_writable(&options.report)?;
-    let here = match chosen.meaning()? {
-        Meaning::Here(place) => Some(cluster(&place)?),
-        Meaning::Open => Some(cluster(&Place::usual())?),
-        Meaning::Elsewhere(_) => None,
+    let local = match flags.resolve()? {
+        Selection::Local(location) => Some(local_cluster(&location)?),
+        Selection::Unspecified => Some(local_cluster(&ClusterLocation::default_cluster())?),
+        Selection::Remote(_) => None,
     };
-    let target = Target { kubeconfig: chosen.kubeconfig().map(ToOwned::to_owned), ..Target::default() };
-    let api = match &here {
+    let target = Target { kubeconfig: flags.kubeconfig().map(ToOwned::to_owned), ..Target::default() };
+    let api = match &local {
         Some(cluster) => wait::client(cluster).await?,
         None => Cluster::open(&target).await?,
     };
-    let names: BTreeMap<u64, String> = rows(&api.read(PATH).await?).into_iter().map(|row| (row.id, row.name)).collect();
-    let reach = match (&options.via, here) {
-        (Some(template), _) => Reach::Via(Via::open(template, &api).await?),
-        (None, Some(cluster)) => Reach::Here(Box::new(cluster)),
-        (None, None) => Reach::Api,
+    let names: BTreeMap<u64, String> =
+        parse_members(&api.read(MEMBERS_PATH).await?).into_iter().map(|row| (row.id, row.name)).collect();
+    let access = match (&options.via, local) {
+        (Some(template), _) => HostAccess::Via(Via::open(template, &api).await?),
+        (None, Some(cluster)) => HostAccess::Local(Box::new(cluster)),
+        (None, None) => HostAccess::ApiOnly,
     };
-    let schedule = schedule(options, &reach, &names)?;
+    let schedule = build_schedule(options, &access, &names)?;
     for file in &options.filename {
-        apply_text(&api, file, &text(file)?).await?;
+        apply_text(&api, file, &read_manifest(file)?).await?;
     }
     let probes = options.probe.iter().map(|uri| Ok((uri.to_string(), Probe::new(uri.clone(), options.patience)?)));
     let probes: Vec<(String, Probe)> = probes.collect::<Result<_, rustls::Error>>()?;
     for (name, probe) in &probes {
-        first_answer(name, probe).await?;
+        wait_for_first_response(name, probe).await?;
     }
-    let hands = Hands { reach: &reach, api: &api, regardless: options.ignore_budgets };
-    let record = watched(&hands, &names, probes, &schedule).await?;
-    let judged = judge(&record, options.answered);
-    let model = Model::new(&record, &schedule, &judged, again(std::env::args(), schedule.seed));
+    let injector = FaultInjector { access: &access, api: &api, ignore_budgets: options.ignore_budgets };
+    let record = execute(&injector, &names, probes, &schedule).await?;
+    let checks = evaluate(&record, options.answered);
+    let model = ReportModel::new(&record, &schedule, &checks, rerun_command(std::env::args(), schedule.seed));
     let report = &options.report;
     std::fs::write(report, page(&model)).with_context(|| report.display().to_string())?;
     raftsman_cli::outln!("\n{}\nreport: {}", summary(&model), report.display());
@@ -76,12 +77,12 @@ fn check_writable(report: &Path) -> anyhow::Result<()> {
     opened.with_context(|| format!("--report {}: cannot write this file; name another", report.display()))
 }
 
-fn cluster(place: &Place) -> anyhow::Result<LocalCluster> {
-    preflight::root()?;
-    Ok(members::existing(place)?.present())
+fn local_cluster(location: &ClusterLocation) -> anyhow::Result<LocalCluster> {
+    preflight::require_root()?;
+    Ok(cluster_dir::read_existing(location)?.without_pending())
 }
 
-fn text(file: &str) -> anyhow::Result<String> {
+fn read_manifest(file: &str) -> anyhow::Result<String> {
     let mut text = String::new();
     match file {
         "-" => std::io::stdin().read_to_string(&mut text).map(drop),
@@ -91,53 +92,60 @@ fn text(file: &str) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// What is to be done, to whom there is.
-fn schedule(options: &RunOptions, reach: &Reach, masters: &BTreeMap<u64, String>) -> anyhow::Result<Schedule> {
-    // With fewer, the cluster stands still while one is away: no application is tried by that.
-    let several = masters.len() > 2;
-    let reached = |kind: &Kind| kind.by_api() || !matches!(reach, Reach::Api);
-    let fits = |kind: &Kind| reached(kind) && (several || !matches!(kind, Kind::MasterLoss | Kind::LeaderTransfer));
-    let kinds = match options.fault.as_slice() {
-        [] => Kind::ALL.into_iter().filter(fits).collect(),
-        named => named.to_vec(),
+/// Builds the fault schedule for the cluster's hosts.
+fn build_schedule(
+    options: &RunOptions,
+    access: &HostAccess,
+    masters: &BTreeMap<u64, String>,
+) -> anyhow::Result<Schedule> {
+    // With fewer than three masters, losing one stops the cluster, which does not test the application.
+    let tolerates_master_loss = masters.len() > 2;
+    let is_reachable = |kind: &FaultKind| kind.needs_only_api() || !matches!(access, HostAccess::ApiOnly);
+    let is_applicable = |kind: &FaultKind| {
+        is_reachable(kind)
+            && (tolerates_master_loss || !matches!(kind, FaultKind::MasterLoss | FaultKind::LeaderTransfer))
     };
-    if let Some(kind) = kinds.iter().find(|kind| !reached(kind)) {
-        let reachable: Vec<String> = Kind::ALL.into_iter().filter(|kind| kind.by_api()).map(Kind::word).collect();
+    let kinds = match options.fault.as_slice() {
+        [] => FaultKind::ALL.into_iter().filter(is_applicable).collect(),
+        requested => requested.to_vec(),
+    };
+    if let Some(kind) = kinds.iter().find(|kind| !is_reachable(kind)) {
+        let reachable: Vec<String> =
+            FaultKind::ALL.into_iter().filter(|kind| kind.needs_only_api()).map(FaultKind::flag_name).collect();
         bail!(
-            "--fault {}: the cluster is not on this machine, so say how its hosts are reached, as --via 'ssh root@{{address}}'; \
-             without that there are {}",
-            kind.word(),
+            "--fault {}: the cluster is not on this machine; specify how to reach its hosts, as in --via 'ssh root@{{address}}'; without --via, only {} are available",
+            kind.flag_name(),
             reachable.join(" and ")
         );
     }
     if options.lasting.saturating_add(options.every) < Duration::from_secs(1) {
         bail!("--lasting and --every: together they must be at least 1s");
     }
-    let nodes = reach.nodes();
+    let nodes = access.nodes();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let masters = masters.values().cloned().collect();
-    let (length, lasting, every) = (options.length, options.lasting, options.every);
-    let schedule =
-        Mixture { kinds, masters, nodes, length, lasting, every }.schedule(options.seed.unwrap_or(now.as_secs()));
+    let (length, fault_duration, interval) = (options.length, options.lasting, options.every);
+    let schedule = ScheduleConfig { kinds, masters, nodes, length, fault_duration, interval }
+        .schedule(options.seed.unwrap_or(now.as_secs()));
     if schedule.steps.is_empty() {
-        bail!("--for {} s: no fault of {} s fits into that", length.as_secs(), lasting.as_secs());
+        bail!("--for {} s: too short for a fault of {} s", length.as_secs(), fault_duration.as_secs());
     }
     Ok(schedule)
 }
 
-async fn first_answer(name: &str, probe: &Probe) -> anyhow::Result<()> {
-    let begun = Instant::now();
-    while let Err(why) = probe.ask().await {
-        if begun.elapsed() > FIRST {
-            bail!("{name} does not answer before anything is done to the cluster: {why}");
+async fn wait_for_first_response(name: &str, probe: &Probe) -> anyhow::Result<()> {
+    let start = Instant::now();
+    while let Err(reason) = probe.check().await {
+        if start.elapsed() > STARTUP_TIMEOUT {
+            bail!("{name} does not respond even before any fault is injected: {reason}");
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     Ok(())
 }
 
-/// Ends everything early, but never leaves a fault behind.
-fn interrupted() -> std::io::Result<watch::Receiver<bool>> {
+/// Watches for termination signals, which end the run early but only after the current fault is reverted.
+fn watch_signals() -> std::io::Result<watch::Receiver<bool>> {
     let (send, receive) = watch::channel(false);
     // CI systems cancel a job with SIGTERM, and a closed terminal sends SIGHUP.
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
@@ -153,9 +161,9 @@ fn interrupted() -> std::io::Result<watch::Receiver<bool>> {
     Ok(receive)
 }
 
-/// Waits until then; less if it is to end.
-async fn until(begun: Instant, at: Duration, stop: &mut watch::Receiver<bool>) -> bool {
-    let rest = at.saturating_sub(begun.elapsed());
+/// Sleeps until `at` after the start. Returns false if the run was interrupted.
+async fn sleep_until(start: Instant, at: Duration, stop: &mut watch::Receiver<bool>) -> bool {
+    let rest = at.saturating_sub(start.elapsed());
     tokio::select! {
         () = tokio::time::sleep(rest) => {}
         _ = stop.wait_for(|stop| *stop) => {}
@@ -163,103 +171,108 @@ async fn until(begun: Instant, at: Duration, stop: &mut watch::Receiver<bool>) -
     !*stop.borrow()
 }
 
-async fn watched(
-    hands: &Hands<'_>,
+async fn execute(
+    injector: &FaultInjector<'_>,
     names: &BTreeMap<u64, String>,
     probes: Vec<(String, Probe)>,
     schedule: &Schedule,
-) -> anyhow::Result<Record> {
-    let (begun, (over, is_over)) = (Instant::now(), watch::channel(false));
-    let (newest, leader) = watch::channel(None);
-    let asking: Vec<_> =
-        probes.into_iter().map(|(name, probe)| tokio::spawn(answers(probe, name, begun, is_over.clone()))).collect();
-    let mut stop = interrupted().context("install signal handlers")?;
+) -> anyhow::Result<RunRecord> {
+    let (start, (done_tx, done_rx)) = (Instant::now(), watch::channel(false));
+    let (leader_tx, leader) = watch::channel(None);
+    let probe_tasks: Vec<_> = probes
+        .into_iter()
+        .map(|(name, probe)| tokio::spawn(record_probes(probe, name, start, done_rx.clone())))
+        .collect();
+    let mut stop = watch_signals().context("install signal handlers")?;
     let work = async {
         let masters: Vec<String> = names.values().cloned().collect();
-        let mut record = Record { masters: masters.len(), ..Record::default() };
+        let mut record = RunRecord { masters: masters.len(), ..RunRecord::default() };
         for step in &schedule.steps {
-            if !until(begun, Duration::from_millis(step.at_ms), &mut stop).await {
+            if !sleep_until(start, Duration::from_millis(step.at_ms), &mut stop).await {
                 break;
             }
             let leads = leader.borrow().clone();
-            record.spans.push(one(hands, step, leads.as_deref(), &masters, begun, &mut stop).await);
+            record.faults.push(run_step(injector, step, leads.as_deref(), &masters, start, &mut stop).await);
         }
-        let mended = begun.elapsed();
-        record.healed = Some(mended);
-        let whole = hands.whole().await;
-        let after = whole.is_ok().then(|| begun.elapsed().saturating_sub(mended));
-        let last = whole.err().map(|error| format!("{error:#}")).unwrap_or_default();
-        record.service.push(Service { what: "all hosts are at work".to_owned(), after, last });
-        if !until(begun, Duration::from_secs(schedule.seconds), &mut stop).await {
-            record.broken.push("the run was interrupted".to_owned());
+        let reverted_at = start.elapsed();
+        record.healed = Some(reverted_at);
+        let recovered = injector.wait_until_recovered().await;
+        let after = recovered.is_ok().then(|| start.elapsed().saturating_sub(reverted_at));
+        let last_error = recovered.err().map(|error| format!("{error:#}")).unwrap_or_default();
+        record.recovery_checks.push(RecoveryResult { name: "all hosts are ready".to_owned(), after, last_error });
+        if !sleep_until(start, Duration::from_secs(schedule.seconds), &mut stop).await {
+            record.workload_errors.push("the run was interrupted".to_owned());
         }
-        over.send_replace(true);
+        done_tx.send_replace(true);
         record
     };
-    let (mut record, leads) = tokio::join!(work, leaders(hands.api, names, begun, is_over.clone(), &newest));
-    record.leads = leads;
-    for asked in asking {
-        record.requests.extend(asked.await.context("a probe ended badly")?);
+    let (mut record, leads) =
+        tokio::join!(work, record_leaders(injector.api, names, start, done_rx.clone(), &leader_tx));
+    record.leader_samples = leads;
+    for task in probe_tasks {
+        record.requests.extend(task.await.context("a probe task failed")?);
     }
     Ok(record)
 }
 
-/// One fault, from its beginning until it is undone and its hosts are at work.
-async fn one(
-    hands: &Hands<'_>,
+/// Injects one fault, reverts it, and waits until the hosts are ready.
+async fn run_step(
+    injector: &FaultInjector<'_>,
     step: &Step,
     leader: Option<&str>,
     masters: &[String],
-    begun: Instant,
+    start: Instant,
     stop: &mut watch::Receiver<bool>,
-) -> Span {
-    let now = begun.elapsed();
-    let mut span = Span { kind: step.fault.kind(), begun: now, from: now, until: Some(now), ..Span::default() };
-    span.alias = Kind::of(&step.fault, masters).map(Kind::word);
-    span.what = span.name().to_owned();
-    let hit: Hit = match hands.aim(&step.fault, leader, masters).await {
-        Ok(Ok(hit)) => hit,
-        Ok(Err(why)) => {
-            raftsman_cli::outln!("{:6.1} s  {}: left out, {why}", now.as_secs_f64(), span.name());
-            return Span { skipped: Some(why), ..span };
+) -> FaultSpan {
+    let now = start.elapsed();
+    let mut span =
+        FaultSpan { kind: step.fault.kind(), started: now, injected: now, healed: Some(now), ..FaultSpan::default() };
+    span.alias = FaultKind::from_spec(&step.fault, masters).map(FaultKind::flag_name);
+    span.description = span.name().to_owned();
+    let target: FaultTarget = match injector.select_target(&step.fault, leader, masters).await {
+        Ok(Ok(target)) => target,
+        Ok(Err(reason)) => {
+            raftsman_cli::outln!("{:6.1} s  {}: skipped, {reason}", now.as_secs_f64(), span.name());
+            return FaultSpan { skipped: Some(reason), ..span };
         }
-        Err(error) => return Span { error: Some(format!("{error:#}")), ..span },
+        Err(error) => return FaultSpan { error: Some(format!("{error:#}")), ..span },
     };
-    (span.what, span.touch) = (hit.describe(), hit.touch());
-    span.leader = leader.is_some_and(|leader| span.touch.hosts.contains(leader));
-    (span.hit, span.silences) = (span.touch.hosts.clone(), step.fault.silences());
-    let mark = if span.leader { " (the leader)" } else { "" };
-    raftsman_cli::outln!("{:6.1} s  {}: {}{mark}", now.as_secs_f64(), span.name(), span.what);
+    (span.description, span.impact) = (target.describe(), target.impact());
+    span.hit_leader = leader.is_some_and(|leader| span.impact.hosts.contains(leader));
+    (span.targets, span.silences) = (span.impact.hosts.clone(), step.fault.silences());
+    let mark = if span.hit_leader { " (the leader)" } else { "" };
+    raftsman_cli::outln!("{:6.1} s  {}: {}{mark}", now.as_secs_f64(), span.name(), span.description);
     let length = Duration::from_millis(step.for_ms);
-    let (struck, elsewhere) = match hands.strike(&hit, length).await {
-        Ok(elsewhere) => (Ok(()), elsewhere),
+    let (injected, remote) = match injector.inject(&target, length).await {
+        Ok(remote) => (Ok(()), remote),
         Err(error) => (Err(error), None),
     };
-    span.from = begun.elapsed();
-    if struck.is_ok() && hit.lasts() {
-        until(begun, now + length, stop).await;
+    span.injected = start.elapsed();
+    if injected.is_ok() && target.needs_revert() {
+        sleep_until(start, now + length, stop).await;
     }
-    let mended = hands.mend(&hit, elsewhere).await;
-    span.until = Some(begun.elapsed());
-    let whole = hands.whole().await;
-    span.ready = Some(begun.elapsed());
-    span.error = struck.and(mended).and(whole).err().map(|error| format!("{error:#}"));
+    let reverted = injector.revert(&target, remote).await;
+    span.healed = Some(start.elapsed());
+    let recovered = injector.wait_until_recovered().await;
+    span.ready = Some(start.elapsed());
+    span.error = injected.and(reverted).and(recovered).err().map(|error| format!("{error:#}"));
     if let Some(error) = &span.error {
         raftsman_cli::outln!("          {error}");
     }
     span
 }
 
-/// The command that does the same again, as a shell takes it.
-fn again(words: impl Iterator<Item = String>, seed: Option<u64>) -> String {
-    let plain = |word: &str| word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter));
-    let quoted = |word: String| {
-        if plain(&word) && !word.is_empty() { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
+/// The shell-quoted command line that repeats this run.
+fn rerun_command(args: impl Iterator<Item = String>, seed: Option<u64>) -> String {
+    let plain =
+        |arg: &str| arg.chars().all(|character| character.is_ascii_alphanumeric() || "-_./:=,@%+".contains(character));
+    let quoted = |arg: String| {
+        if plain(&arg) && !arg.is_empty() { arg } else { format!("'{}'", arg.replace('\'', r"'\''")) }
     };
-    let mut all: Vec<String> = words.map(quoted).collect();
-    let said = all.iter().any(|word| word == "--seed" || word.starts_with("--seed="));
-    all.extend(seed.filter(|_| !said).map(|seed| format!("--seed {seed}")));
-    all.join(" ")
+    let mut command: Vec<String> = args.map(quoted).collect();
+    let has_seed = command.iter().any(|arg| arg == "--seed" || arg.starts_with("--seed="));
+    command.extend(seed.filter(|_| !has_seed).map(|seed| format!("--seed {seed}")));
+    command.join(" ")
 }
 
 #[cfg(test)]
@@ -280,12 +293,12 @@ mod tests {
     }
 
     #[test]
-    fn the_same_run_can_be_had_again() {
-        let said = |line: &[&str]| again(line.iter().map(|word| (*word).to_owned()), Some(7));
+    fn rerun_command_is_quoted_and_includes_seed() {
+        let rerun = |line: &[&str]| rerun_command(line.iter().map(|arg| (*arg).to_owned()), Some(7));
         assert_eq!(
-            said(&["raftsman", "chaos", "run", "--probe", "http://a/?b=1&c=it's"]),
+            rerun(&["raftsman", "chaos", "run", "--probe", "http://a/?b=1&c=it's"]),
             r"raftsman chaos run --probe 'http://a/?b=1&c=it'\''s' --seed 7"
         );
-        assert_eq!(said(&["raftsman", "--seed=3"]), "raftsman --seed=3");
+        assert_eq!(rerun(&["raftsman", "--seed=3"]), "raftsman --seed=3");
     }
 }

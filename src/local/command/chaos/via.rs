@@ -1,77 +1,90 @@
-//! Hosts on other machines, reached by a command of the user's such as ssh: whoever may run that may break them.
+//! Fault injection on remote hosts, through a user-supplied command such as ssh. Access to that command is the only
+//! authorization.
 
-use super::strike::{BEGINS, Blow};
+use super::strike::{HostFault, START_MARKER};
 use crate::command::wait::{is_ready, items, name};
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use raftsman_cli::connect::Cluster;
-use raftsman_cli::members::{PATH, rows};
+use raftsman_cli::members::{MEMBERS_PATH, parse_members};
 use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-/// For the command to reach its machine, and to come back from it.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Time for the command to reach its machine, and to return from it.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The words of `--via`.
+/// The arguments of `--via`, with placeholders.
 #[derive(Debug, Clone)]
 pub struct Template(Vec<String>);
 
 impl Template {
-    /// As a shell would split it.
+    /// Splits the text as a shell would.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let words = shlex::split(text).ok_or("a quotation mark is not closed")?;
-        let names = words.iter().any(|word| word.contains("{name}") || word.contains("{address}"));
-        if names { Ok(Self(words)) } else { Err("it names no host: write it like 'ssh root@{address}'".to_owned()) }
+        let args = shlex::split(text).ok_or("unclosed quote")?;
+        let has_placeholder = args.iter().any(|arg| arg.contains("{name}") || arg.contains("{address}"));
+        if has_placeholder {
+            Ok(Self(args))
+        } else {
+            Err("must contain {name} or {address}, as in 'ssh root@{address}'".to_owned())
+        }
     }
 
-    /// The whole command line of a fault. ssh hands it to a shell, so nothing may be in it that a shell would read.
-    fn line(&self, name: &str, address: &str, blow: Blow, length: Duration) -> anyhow::Result<Vec<String>> {
-        for word in [name, address] {
-            let plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte));
+    /// The full command line for a fault. ssh passes it to a shell, so the name and address must not contain
+    /// metacharacters.
+    fn command_line(
+        &self,
+        name: &str,
+        address: &str,
+        fault: HostFault,
+        length: Duration,
+    ) -> anyhow::Result<Vec<String>> {
+        for arg in [name, address] {
+            let plain = arg.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte));
             ensure!(
-                plain && !word.is_empty() && !word.starts_with('-'),
-                "host {name:?}: {word:?} is no name or address"
+                plain && !arg.is_empty() && !arg.starts_with('-'),
+                "host {name:?}: {arg:?} is not a valid name or address"
             );
         }
         let mut line: Vec<String> =
-            self.0.iter().map(|word| word.replace("{name}", name).replace("{address}", address)).collect();
-        let blow = blow.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
+            self.0.iter().map(|arg| arg.replace("{name}", name).replace("{address}", address)).collect();
+        let fault = fault.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
         let length = format!("{}ms", length.as_millis());
-        line.extend(["raftsman", "chaos", "strike", &blow, "--host", name, "--for", &length].map(str::to_owned));
+        line.extend(["raftsman", "chaos", "strike", &fault, "--host", name, "--for", &length].map(str::to_owned));
         Ok(line)
     }
 }
 
-/// A cluster's hosts, and the way to them.
+/// The hosts of a remote cluster, and the command that reaches them.
 pub struct Via {
     template: Template,
     addresses: BTreeMap<String, String>,
-    /// Those that were ready at the beginning.
+    /// The nodes that were ready at the start.
     pub nodes: Vec<String>,
 }
 
-/// A fault that goes on elsewhere.
-pub struct Struck {
+/// A fault in progress on a remote host.
+pub struct RemoteFault {
     host: String,
     command: Child,
     length: Duration,
 }
 
 impl Via {
-    /// Finds the hosts, and that each of them can be reached.
+    /// Discovers the hosts and checks that each is reachable.
     pub async fn open(template: &Template, api: &Cluster) -> anyhow::Result<Self> {
         let mut via = Self { template: template.clone(), addresses: BTreeMap::new(), nodes: Vec::new() };
-        for master in rows(&api.read(PATH).await?) {
+        for master in parse_members(&api.read(MEMBERS_PATH).await?) {
             let address = master.address.rsplit_once(':').map_or(master.address.as_str(), |(host, _)| host);
             via.addresses.insert(master.name.clone(), address.trim_matches(['[', ']']).to_owned());
         }
         let nodes = api.read(&format!("/api/v1/nodes?labelSelector=%21{}", raftsman_api::simulation::LABEL)).await?;
         for node in items(&nodes).filter(|node| is_ready(node)) {
             let mut addresses = node["status"]["addresses"].as_array().into_iter().flatten();
-            let address = addresses.find(|one| one["type"] == "InternalIP").and_then(|one| one["address"].as_str());
+            let address =
+                addresses.find(|entry| entry["type"] == "InternalIP").and_then(|entry| entry["address"].as_str());
             if let (Some(name), Some(address)) = (name(node), address) {
                 via.nodes.push(name.to_owned());
                 via.addresses.insert(name.to_owned(), address.to_owned());
@@ -83,55 +96,56 @@ impl Via {
         Ok(via)
     }
 
-    /// Begins a fault, which ends by itself after so long.
-    pub async fn strike(&self, host: &str, blow: Blow, length: Duration) -> anyhow::Result<Struck> {
+    /// Starts a fault that reverts itself after `length`.
+    pub async fn inject(&self, host: &str, fault: HostFault, length: Duration) -> anyhow::Result<RemoteFault> {
         let address = self.addresses.get(host).with_context(|| format!("there is no host {host}"))?;
-        let line = self.template.line(host, address, blow, length)?;
+        let line = self.template.command_line(host, address, fault, length)?;
         let [program, arguments @ ..] = &line[..] else { bail!("--via is empty") };
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // Out of the terminal's reach: after Ctrl-C its end is still to be waited for.
+        // Use a separate process group, so that Ctrl-C does not kill the command and its end can still be awaited.
         let command = command.process_group(0).kill_on_drop(true).spawn();
         let mut command = command.with_context(|| format!("--via: cannot run {program}"))?;
         let mut lines = BufReader::new(command.stdout.as_mut().context("--via: no output")?).lines();
-        let begins = async {
-            // A login may greet first.
+        let wait_for_marker = async {
+            // Skip any login banner.
             while let Ok(Some(line)) = lines.next_line().await {
-                if line.trim() == BEGINS {
+                if line.trim() == START_MARKER {
                     return true;
                 }
             }
             false
         };
-        let begun = tokio::time::timeout(PATIENCE, begins).await.with_context(|| {
-            format!("host {host}: `{}` says nothing; it must not ask for a password", line.join(" "))
+        let started = tokio::time::timeout(COMMAND_TIMEOUT, wait_for_marker).await.with_context(|| {
+            format!("host {host}: `{}` timed out without output; it must not prompt for a password", line.join(" "))
         })?;
-        let struck = Struck { host: host.to_owned(), command, length };
-        if !begun {
-            struck.end().await?;
-            bail!("host {host}: `{}` ended without doing anything", line.join(" "));
+        let remote = RemoteFault { host: host.to_owned(), command, length };
+        if !started {
+            remote.wait().await?;
+            bail!("host {host}: `{}` exited without injecting the fault", line.join(" "));
         }
-        Ok(struck)
+        Ok(remote)
     }
 
-    /// Until a fault has ended and its host has a process again. Its Node would not tell: that stays Ready for some seconds.
-    pub async fn over(&self, struck: Struck, patience: Duration) -> anyhow::Result<()> {
-        let host = struck.host.clone();
-        struck.end().await?;
-        eventually(patience, async || self.check(&host).await).await
+    /// Waits until the fault has ended and the host's process runs again. The Node is no indicator: it stays Ready for
+    /// some seconds.
+    pub async fn wait_for_revert(&self, remote: RemoteFault, timeout: Duration) -> anyhow::Result<()> {
+        let host = remote.host.clone();
+        remote.wait().await?;
+        retry_until_ok(timeout, async || self.check(&host).await).await
     }
 
-    /// Until all masters and nodes are ready.
-    pub async fn whole(&self, api: &Cluster, patience: Duration) -> anyhow::Result<()> {
-        eventually(patience, async || self.ready(api).await).await
+    /// Waits until all masters and nodes are ready.
+    pub async fn wait_until_ready(&self, api: &Cluster, timeout: Duration) -> anyhow::Result<()> {
+        retry_until_ok(timeout, async || self.check_ready(api).await).await
     }
 
     async fn check(&self, host: &str) -> anyhow::Result<()> {
-        self.strike(host, Blow::Check, Duration::ZERO).await?.end().await
+        self.inject(host, HostFault::Check, Duration::ZERO).await?.wait().await
     }
 
-    async fn ready(&self, api: &Cluster) -> anyhow::Result<()> {
-        for master in rows(&api.read(PATH).await?) {
+    async fn check_ready(&self, api: &Cluster) -> anyhow::Result<()> {
+        for master in parse_members(&api.read(MEMBERS_PATH).await?) {
             ensure!(master.ready == Some(true), "master {} is not ready", master.name);
         }
         let nodes = api.read("/api/v1/nodes").await?;
@@ -143,23 +157,26 @@ impl Via {
     }
 }
 
-async fn eventually(patience: Duration, holds: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let begun = Instant::now();
-    while let Err(error) = holds().await {
-        let seconds = patience.as_secs();
-        ensure!(begun.elapsed() < patience, "after {seconds} s: {error:#}; does a service manager start it again?");
+async fn retry_until_ok(timeout: Duration, check: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let start = Instant::now();
+    while let Err(error) = check().await {
+        let seconds = timeout.as_secs();
+        ensure!(
+            start.elapsed() < timeout,
+            "after {seconds} s: {error:#}; check that a service manager restarts the host's process"
+        );
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     Ok(())
 }
 
-impl Struck {
-    async fn end(self) -> anyhow::Result<()> {
+impl RemoteFault {
+    async fn wait(self) -> anyhow::Result<()> {
         let Self { host, command, length } = self;
-        let ended = tokio::time::timeout(length + PATIENCE, command.wait_with_output()).await;
-        let output = ended.with_context(|| format!("host {host} is not heard of again"))??;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "host {host}, by --via: {} ({})", said.trim(), output.status);
+        let result = tokio::time::timeout(length + COMMAND_TIMEOUT, command.wait_with_output()).await;
+        let output = result.with_context(|| format!("host {host}: timed out waiting for the fault to end"))??;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "host {host}, by --via: {} ({})", stderr.trim(), output.status);
         Ok(())
     }
 }
@@ -170,18 +187,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_gets_its_fault_by_the_users_command() {
+    fn builds_command_line_from_template() {
         let template = Template::parse("ssh -o 'User admin' {address} sudo").unwrap();
-        let line = template.line("n1", "fd00::21", Blow::Cut, Duration::from_secs(20)).unwrap();
+        let line = template.command_line("n1", "fd00::21", HostFault::Cut, Duration::from_secs(20)).unwrap();
         assert_eq!(line[..5], ["ssh", "-o", "User admin", "fd00::21", "sudo"]);
         assert_eq!(line[5..].join(" "), "raftsman chaos strike cut --host n1 --for 20000ms");
     }
 
     #[test]
-    fn what_a_shell_or_ssh_would_read_is_no_host() {
+    fn rejects_shell_metacharacters_and_options() {
         let template = Template::parse("ssh {address}").unwrap();
         for (name, address) in [("n1;true", "10.0.0.1"), ("n1", "$(true)"), ("n1", "-V"), ("n1", "")] {
-            assert!(template.line(name, address, Blow::Kill, Duration::ZERO).is_err(), "{name} {address}");
+            assert!(template.command_line(name, address, HostFault::Kill, Duration::ZERO).is_err(), "{name} {address}");
         }
         assert!(Template::parse("ssh m1").is_err() && Template::parse("ssh '{name}").is_err());
     }

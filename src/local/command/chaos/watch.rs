@@ -1,8 +1,8 @@
-//! What is seen while faults come and go: answers, and who leads.
+//! Observers that record probe results and leader changes during a run.
 
 use super::probe::Probe;
 use raftsman_cli::connect::Cluster;
-use raftsman_trial::record::{Lead, Request, Stream};
+use raftsman_trial::record::{LeaderSample, Request, Stream};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,67 +10,78 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
-/// Between two requests to one address.
-const ASK: Duration = Duration::from_millis(200);
-/// Between two questions who leads, each answered within it or not at all.
-const LOOK: Duration = Duration::from_millis(500);
+/// Time between requests to one URL.
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+/// Time between leader polls, and the timeout of each.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Asks at one address until it is over.
-pub async fn answers(probe: Probe, name: String, begun: Instant, over: watch::Receiver<bool>) -> Vec<Request> {
-    let (mut open, mut all) = (JoinSet::new(), Vec::new());
-    let mut tick = tokio::time::interval(ASK);
+/// Probes one URL until the run ends.
+pub async fn record_probes(
+    probe: Probe,
+    name: String,
+    start: Instant,
+    finished: watch::Receiver<bool>,
+) -> Vec<Request> {
+    let (mut in_flight, mut results) = (JoinSet::new(), Vec::new());
+    let mut tick = tokio::time::interval(PROBE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while !*over.borrow() {
+    while !*finished.borrow() {
         tick.tick().await;
         let probe = probe.clone();
-        // Side by side: one that waits in vain does not hide when others are answered again.
-        open.spawn(async move {
-            let at = begun.elapsed();
-            let error = probe.ask().await.err();
-            (at, begun.elapsed().saturating_sub(at), error)
+        // Probe concurrently, so that a hanging request does not hide when the application recovers.
+        in_flight.spawn(async move {
+            let at = start.elapsed();
+            let error = probe.check().await.err();
+            (at, start.elapsed().saturating_sub(at), error)
         });
-        while let Some(Ok(done)) = open.try_join_next() {
-            all.push(done);
+        while let Some(Ok(result)) = in_flight.try_join_next() {
+            results.push(result);
         }
     }
-    while let Some(done) = open.join_next().await {
-        all.extend(done.ok());
+    while let Some(result) = in_flight.join_next().await {
+        results.extend(result.ok());
     }
-    let request =
-        |(at, took, error)| Request { stream: Stream::Probe, through: name.clone(), keeps: None, at, took, error };
-    all.into_iter().map(request).collect()
+    let request = |(at, duration, error)| Request {
+        stream: Stream::Probe,
+        through: name.clone(),
+        keep_alive_client: None,
+        at,
+        duration,
+        error,
+    };
+    results.into_iter().map(request).collect()
 }
 
-/// Asks all masters who leads until it is over; `newest` always has the name. Gives what was news.
-pub async fn leaders(
+/// Polls all masters for the leader until the run ends, and keeps `current_leader` up to date. Returns the changes.
+pub async fn record_leaders(
     api: &Cluster,
     names: &BTreeMap<u64, String>,
-    begun: Instant,
-    over: watch::Receiver<bool>,
-    newest: &watch::Sender<Option<String>>,
-) -> Vec<Lead> {
+    start: Instant,
+    finished: watch::Receiver<bool>,
+    current_leader: &watch::Sender<Option<String>>,
+) -> Vec<LeaderSample> {
     let name = |id: &Value| id.as_u64().and_then(|id| names.get(&id)).cloned();
-    let mut all: Vec<Lead> = Vec::new();
-    while !*over.borrow() {
-        let ask = |at| async move {
-            match tokio::time::timeout(LOOK, api.masters().ask(at, "/raftsman/v1/status")).await {
+    let mut changes: Vec<LeaderSample> = Vec::new();
+    while !*finished.borrow() {
+        let poll = |at| async move {
+            match tokio::time::timeout(LEADER_POLL_INTERVAL, api.masters().get_from(at, "/raftsman/v1/status")).await {
                 Ok(Ok((200, body))) => serde_json::from_slice::<Value>(&body).unwrap_or_default(),
                 _ => Value::Null,
             }
         };
-        let said = futures::future::join_all((0..api.masters().known()).map(ask)).await;
-        for status in said.iter().filter(|status| status.is_object()) {
-            let (says, leader) = (name(&status["member"]).unwrap_or_default(), name(&status["leader"]));
+        let statuses = futures::future::join_all((0..api.masters().count()).map(poll)).await;
+        for status in statuses.iter().filter(|status| status.is_object()) {
+            let (reporter, leader) = (name(&status["member"]).unwrap_or_default(), name(&status["leader"]));
             let term = status["term"].as_u64().unwrap_or_default();
-            if all.iter().all(|known| known.term < term || known.leader.is_none()) && leader.is_some() {
-                newest.send_replace(leader.clone());
+            if changes.iter().all(|previous| previous.term < term || previous.leader.is_none()) && leader.is_some() {
+                current_leader.send_replace(leader.clone());
             }
-            let known = all.iter().rfind(|known| known.says == says);
-            if known.is_none_or(|known| (known.term, &known.leader) != (term, &leader)) {
-                all.push(Lead { at: begun.elapsed(), says, leader, term });
+            let previous = changes.iter().rfind(|previous| previous.reporter == reporter);
+            if previous.is_none_or(|previous| (previous.term, &previous.leader) != (term, &leader)) {
+                changes.push(LeaderSample { at: start.elapsed(), reporter, leader, term });
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
     }
-    all
+    changes
 }

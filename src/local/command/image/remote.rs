@@ -1,97 +1,95 @@
-//! The same on a cluster of other machines: on all its nodes.
+//! `raftsman image` for a remote cluster: runs on all its nodes.
 
-use super::{ImageCommand, LoadOptions, SHORTEST_ID};
+use super::{ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN};
 use anyhow::{anyhow, bail};
-use raftsman_cli::images::{Held, Nodes, Said, table};
+use raftsman_cli::images::{NodeImage, NodeImageClients, NodeResult, table};
 use raftsman_cli::kubeconfig::Target;
-use raftsman_cli::output::Finish;
+use raftsman_cli::output::ErrorReporter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 pub(super) async fn run(target: &Target, command: &ImageCommand) -> anyhow::Result<ExitCode> {
-    let nodes = Nodes::find(target).await?;
-    let mut finish = Finish::default();
+    let nodes = NodeImageClients::find(target).await?;
+    let mut finish = ErrorReporter::default();
     match command {
         ImageCommand::Load(options) => load(nodes, options, &mut finish).await?,
         ImageCommand::Ls => {
             let (images, errors) = nodes.list().await;
             raftsman_cli::out!("{}", table(&images, nodes.count()));
             for (node, error) in errors {
-                finish.error(&anyhow!("node {node}: {error}"));
+                finish.report(&anyhow!("node {node}: {error}"));
             }
         }
         ImageCommand::Tag { image, name } => {
-            let image = meant(&nodes.list().await.0, image)?;
-            tell("tagged", nodes.tag(&image, name).await, &mut finish);
+            let image = resolve(&nodes.list().await.0, image)?;
+            print_results("tagged", nodes.tag(&image, name).await, &mut finish);
         }
         ImageCommand::Rm { images } => {
-            let held = nodes.list().await.0;
+            let existing = nodes.list().await.0;
             for image in images {
-                let said = match meant(&held, image) {
+                let results = match resolve(&existing, image) {
                     Ok(image) => nodes.remove(&image).await,
                     Err(error) => {
-                        finish.error(&error);
+                        finish.report(&error);
                         continue;
                     }
                 };
-                if said.iter().all(|(_, names)| names.as_ref().is_ok_and(Vec::is_empty)) {
-                    finish.error(&anyhow!(
-                        "there is no image {image:?} on any node; `raftsman image ls` shows what there is"
-                    ));
+                if results.iter().all(|(_, names)| names.as_ref().is_ok_and(Vec::is_empty)) {
+                    finish.report(&anyhow!("image {image:?} not found on any node; see `raftsman image ls`"));
                 }
-                tell("removed", said, &mut finish);
+                print_results("removed", results, &mut finish);
             }
         }
     }
-    Ok(finish.code())
+    Ok(finish.exit_code())
 }
 
-async fn load(nodes: Nodes, options: &LoadOptions, finish: &mut Finish) -> anyhow::Result<()> {
+async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut ErrorReporter) -> anyhow::Result<()> {
     let nodes = match &options.node {
         Some(name) => nodes.only(name)?,
         None => nodes,
     };
     let mut loaded = BTreeSet::new();
     for file in &options.files {
-        let said = nodes.load(file).await?;
-        loaded.extend(said.iter().filter_map(|(_, names)| names.as_ref().ok()).flatten().cloned());
-        tell("loaded", said, finish);
+        let results = nodes.load(file).await?;
+        loaded.extend(results.iter().filter_map(|(_, names)| names.as_ref().ok()).flatten().cloned());
+        print_results("loaded", results, finish);
     }
     match (&options.tag, loaded.len(), loaded.first()) {
         (None, ..) | (_, 0, _) => {}
-        (Some(name), 1, Some(image)) => tell("tagged", nodes.tag(image, name).await, finish),
-        (Some(name), several, _) => bail!(
-            "--tag {name}: {several} images were loaded: `raftsman image tag IMAGE {name}` says which is to have the name"
-        ),
+        (Some(name), 1, Some(image)) => print_results("tagged", nodes.tag(image, name).await, finish),
+        (Some(name), count, _) => {
+            bail!("--tag {name}: {count} images were loaded; choose one with `raftsman image tag IMAGE {name}`")
+        }
     }
     Ok(())
 }
 
-/// One line for each name, with the nodes where it was done, and one for each node where it was not.
-fn tell(done: &str, said: Vec<Said>, finish: &mut Finish) {
+/// Prints one line per image name with the nodes that succeeded, and one error per node that failed.
+fn print_results(verb: &str, results: Vec<NodeResult>, finish: &mut ErrorReporter) {
     let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (node, said) in said {
-        match said {
+    for (node, results) in results {
+        match results {
             Ok(all) => all.into_iter().for_each(|name| names.entry(name).or_default().push(node.clone())),
-            Err(error) => finish.error(&anyhow!("node {node}: {error}")),
+            Err(error) => finish.report(&anyhow!("node {node}: {error}")),
         }
     }
     for (name, nodes) in names {
-        raftsman_cli::outln!("{done} {name} on {}", nodes.join(", "));
+        raftsman_cli::outln!("{verb} {name} on {}", nodes.join(", "));
     }
 }
 
-/// The id of an image that is given by the beginning of it; anything else is a name.
-fn meant(images: &[Held], given: &str) -> anyhow::Result<String> {
-    let hex = given.strip_prefix("sha256:").unwrap_or(given);
-    if hex.len() < SHORTEST_ID || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Ok(given.to_owned());
+/// Resolves an ID prefix to the full ID. Anything else is a name and is returned unchanged.
+fn resolve(images: &[NodeImage], reference: &str) -> anyhow::Result<String> {
+    let hex = reference.strip_prefix("sha256:").unwrap_or(reference);
+    if hex.len() < MIN_ID_PREFIX_LEN || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(reference.to_owned());
     }
-    let begins = |image: &&Held| image.id.trim_start_matches("sha256:").starts_with(hex);
-    let ids: BTreeSet<&String> = images.iter().filter(begins).map(|image| &image.id).collect();
+    let has_prefix = |image: &&NodeImage| image.id.trim_start_matches("sha256:").starts_with(hex);
+    let ids: BTreeSet<&String> = images.iter().filter(has_prefix).map(|image| &image.id).collect();
     match (ids.len(), ids.first()) {
         (1, Some(id)) => Ok((*id).clone()),
-        (0, _) => Ok(given.to_owned()),
-        _ => bail!("{given}: several images have ids that begin so: write more of it"),
+        (0, _) => Ok(reference.to_owned()),
+        _ => bail!("{reference}: ambiguous image ID; use a longer prefix"),
     }
 }

@@ -1,26 +1,26 @@
-//! The sets of addresses that policies name, and which pods are in them.
+//! Maintains the address sets that policies reference, and their member pods.
 
-use super::{Group, Index, Name, Set, Space};
-use crate::policies::addresses::{Changed, Member};
+use super::{Index, Name, NamespaceEntry, ScopeEntry, SetEntry};
+use crate::policies::addresses::{Member, SetChange};
 use crate::policies::facts::{PodFacts, label};
-use crate::policies::finder::Finder;
 use crate::policies::selection::{Scope, Selection};
-use crate::policies::told::{Item, items};
+use crate::policies::selector_index::SelectorIndex;
+use crate::policies::update::{Item, chunk_items};
 use std::collections::BTreeSet;
 
-impl Set {
+impl SetEntry {
     pub(super) fn items(&self, name: &Name) -> Vec<Item> {
-        items(name, self.addresses.parts())
+        chunk_items(name, self.addresses.chunk_count())
     }
 }
 
 impl Index {
-    /// Finds the sets that a pod belongs to now.
-    pub(super) fn place(&mut self, namespace: &Name, name: &Name) {
-        let Some(space) = self.spaces.get(namespace) else { return };
-        let Some(known) = space.pods.get(name) else { return };
-        let (facts, before) = (known.facts.clone(), known.sets.clone());
-        let groups = space.scopes.iter().filter_map(|scope| self.scopes.get(scope));
+    /// Recomputes the sets that a pod belongs to.
+    pub(super) fn update_pod_sets(&mut self, namespace: &Name, name: &Name) {
+        let Some(ns) = self.namespaces.get(namespace) else { return };
+        let Some(entry) = ns.pods.get(name) else { return };
+        let (facts, before) = (entry.facts.clone(), entry.sets.clone());
+        let groups = ns.scopes.iter().filter_map(|scope| self.scopes.get(scope));
         let candidates = groups.flat_map(|group| group.sets.candidates(&facts.labels));
         let selects = |set: &&Name| {
             let set = self.sets.get(*set);
@@ -28,105 +28,105 @@ impl Index {
         };
         let now: BTreeSet<Name> = candidates.filter(selects).cloned().collect();
         for set in before.difference(&now) {
-            self.count(set, (namespace, name), &facts, false);
+            self.update_membership(set, (namespace, name), &facts, false);
         }
         for set in now.difference(&before) {
-            self.count(set, (namespace, name), &facts, true);
+            self.update_membership(set, (namespace, name), &facts, true);
         }
-        if let Some(known) = self.spaces.get_mut(namespace).and_then(|space| space.pods.get_mut(name)) {
-            known.sets = now;
+        if let Some(entry) = self.namespaces.get_mut(namespace).and_then(|ns| ns.pods.get_mut(name)) {
+            entry.sets = now;
         }
     }
 
-    /// A set gets a pod's addresses, or loses them.
-    pub(super) fn count(&mut self, name: &Name, pod: (&Name, &Name), facts: &PodFacts, more: bool) {
+    /// Adds a pod's addresses to a set, or removes them.
+    pub(super) fn update_membership(&mut self, name: &Name, pod: (&Name, &Name), facts: &PodFacts, add: bool) {
         let Some(set) = self.sets.get_mut(name) else { return };
         let pod = (pod.0.clone(), pod.1.clone());
-        match more {
+        match add {
             true => set.pods.insert(pod),
             false => set.pods.remove(&pod),
         };
         let mut changed = Vec::new();
         for member in members(&set.selection, facts) {
-            let change = if more { set.addresses.add(member) } else { set.addresses.remove(member) };
-            let parts = set.addresses.parts();
+            let change = if add { set.addresses.add(member) } else { set.addresses.remove(member) };
+            let chunks = set.addresses.chunk_count();
             match change {
-                Changed::Nothing => {}
-                Changed::Part(part) => changed.push(Item::Addresses { set: name.clone(), parts, part }),
-                Changed::All(before) => {
-                    changed.extend(items(name, before));
-                    changed.extend(items(name, parts));
+                SetChange::Nothing => {}
+                SetChange::Chunk(chunk) => changed.push(Item::Addresses { set: name.clone(), chunks, chunk }),
+                SetChange::All(before) => {
+                    changed.extend(chunk_items(name, before));
+                    changed.extend(chunk_items(name, chunks));
                 }
             }
         }
         let users: Vec<Name> = set.users.keys().filter(|_| !changed.is_empty()).cloned().collect();
-        users.iter().for_each(|namespace| self.mark(namespace, &changed));
+        users.iter().for_each(|namespace| self.mark_changed(namespace, &changed));
     }
 
-    /// A policy of this namespace names the set.
-    pub(super) fn use_set(&mut self, namespace: &Name, name: &Name, selection: Selection) {
+    /// Adds a reference to the set from a policy in `namespace`.
+    pub(super) fn acquire_set(&mut self, namespace: &Name, name: &Name, selection: Selection) {
         if !self.sets.contains_key(name) {
-            self.make_set(name, selection);
+            self.create_set(name, selection);
         }
         let Some(set) = self.sets.get_mut(name) else { return };
         let policies = set.users.entry(namespace.clone()).or_default();
         *policies = policies.saturating_add(1);
         if *policies == 1 {
             let items = set.items(name);
-            self.mark(namespace, &items);
+            self.mark_changed(namespace, &items);
         }
     }
 
-    fn make_set(&mut self, name: &Name, selection: Selection) {
+    fn create_set(&mut self, name: &Name, selection: Selection) {
         let scope = selection.scope.name();
         if !self.scopes.contains_key(&scope) {
-            self.make_scope(&scope, &selection.scope);
+            self.create_scope(&scope, &selection.scope);
         }
         let Some(group) = self.scopes.get_mut(&scope) else { return };
         group.sets.add(&selection.pods, name);
-        let spaces = group.spaces.clone();
+        let namespaces = group.namespaces.clone();
         let (addresses, pods, users) = Default::default();
         let selector = selection.pods.clone();
-        self.sets.insert(name.clone(), Set { selection, scope, addresses, pods, users });
-        for namespace in spaces {
-            let Some(space) = self.spaces.get_mut(&namespace) else { continue };
+        self.sets.insert(name.clone(), SetEntry { selection, scope, addresses, pods, users });
+        for namespace in namespaces {
+            let Some(ns) = self.namespaces.get_mut(&namespace) else { continue };
             let mut found = Vec::new();
-            for (pod, known) in &mut space.pods {
-                if selector.matches(|key| label(&known.facts.labels, key)) {
-                    known.sets.insert(name.clone());
-                    found.push((pod.clone(), known.facts.clone()));
+            for (pod, entry) in &mut ns.pods {
+                if selector.matches(|key| label(&entry.facts.labels, key)) {
+                    entry.sets.insert(name.clone());
+                    found.push((pod.clone(), entry.facts.clone()));
                 }
             }
-            found.iter().for_each(|(pod, facts)| self.count(name, (&namespace, pod), facts, true));
+            found.iter().for_each(|(pod, facts)| self.update_membership(name, (&namespace, pod), facts, true));
         }
     }
 
-    fn make_scope(&mut self, name: &Name, scope: &Scope) {
-        let mut group = Group { selector: None, spaces: BTreeSet::new(), sets: Finder::default() };
+    fn create_scope(&mut self, name: &Name, scope: &Scope) {
+        let mut group = ScopeEntry { selector: None, namespaces: BTreeSet::new(), sets: SelectorIndex::default() };
         match scope {
             Scope::One(namespace) => {
-                group.spaces.insert(self.space(namespace));
+                group.namespaces.insert(self.intern_namespace(namespace));
             }
             Scope::Labelled(selector) => {
-                let matches = |space: &Space| {
-                    let labels = space.labels.as_ref();
+                let matches = |ns: &NamespaceEntry| {
+                    let labels = ns.labels.as_ref();
                     labels.is_some_and(|labels| selector.matches(|key| label(labels, key)))
                 };
-                let found = self.spaces.iter().filter(|(_, space)| matches(space));
-                group.spaces.extend(found.map(|(namespace, _)| namespace.clone()));
+                let found = self.namespaces.iter().filter(|(_, ns)| matches(ns));
+                group.namespaces.extend(found.map(|(namespace, _)| namespace.clone()));
                 group.selector = Some(selector.clone());
             }
         }
-        for namespace in &group.spaces {
-            if let Some(space) = self.spaces.get_mut(namespace) {
-                space.scopes.insert(name.clone());
+        for namespace in &group.namespaces {
+            if let Some(ns) = self.namespaces.get_mut(namespace) {
+                ns.scopes.insert(name.clone());
             }
         }
         self.scopes.insert(name.clone(), group);
     }
 
-    /// One policy of this namespace less names the set.
-    pub(super) fn leave_set(&mut self, namespace: &Name, name: &Name) {
+    /// Drops a reference to the set from a policy in `namespace`.
+    pub(super) fn release_set(&mut self, namespace: &Name, name: &Name) {
         let Some(set) = self.sets.get_mut(name) else { return };
         let Some(policies) = set.users.get_mut(namespace) else { return };
         *policies = policies.saturating_sub(1);
@@ -135,32 +135,33 @@ impl Index {
         }
         set.users.remove(namespace);
         let (items, unused) = (set.items(name), set.users.is_empty());
-        self.mark(namespace, &items);
+        self.mark_changed(namespace, &items);
         let Some(set) = unused.then(|| self.sets.remove(name)).flatten() else { return };
         for (namespace, pod) in &set.pods {
-            if let Some(known) = self.spaces.get_mut(namespace).and_then(|space| space.pods.get_mut(pod)) {
-                known.sets.remove(name);
+            if let Some(entry) = self.namespaces.get_mut(namespace).and_then(|ns| ns.pods.get_mut(pod)) {
+                entry.sets.remove(name);
             }
         }
         let Some(group) = self.scopes.get_mut(&set.scope) else { return };
         group.sets.remove(&set.selection.pods, name);
         if group.sets.is_empty() {
-            for namespace in self.scopes.remove(&set.scope).into_iter().flat_map(|group| group.spaces) {
-                if let Some(space) = self.spaces.get_mut(&namespace) {
-                    space.scopes.remove(&set.scope);
+            for namespace in self.scopes.remove(&set.scope).into_iter().flat_map(|group| group.namespaces) {
+                if let Some(ns) = self.namespaces.get_mut(&namespace) {
+                    ns.scopes.remove(&set.scope);
                 }
             }
         }
     }
 }
 
-/// What a set of this selection has of a pod.
+/// Returns the members that a pod contributes to the selection's set.
 fn members(selection: &Selection, pod: &PodFacts) -> Vec<Member> {
     let ips = || pod.addresses.iter().copied();
     match &selection.port {
         None => ips().map(|ip| (ip, None)).collect(),
         Some((protocol, name)) => {
-            let named = pod.ports.iter().filter(|(known, of, _)| known == name && of == protocol);
+            let named =
+                pod.ports.iter().filter(|(port_name, port_protocol, _)| port_name == name && port_protocol == protocol);
             named.flat_map(|(_, protocol, port)| ips().map(|ip| (ip, Some((*protocol, *port))))).collect()
         }
     }

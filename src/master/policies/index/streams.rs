@@ -1,20 +1,20 @@
-//! Who is told what: the nodes' streams, and what has changed for each.
+//! Tracks node streams and the pending updates of each.
 
-use super::{Index, Name, Space, Stream};
-use crate::policies::told::{Item, News};
+use super::{Index, Name, NamespaceEntry, StreamState};
+use crate::policies::update::{Item, PolicyUpdates};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
 impl Index {
-    /// A stream to a node begins: there is news for it.
+    /// Registers a node's stream, with the node's full state pending.
     pub fn join(&mut self, id: u64, node: &str) {
-        let here = self.spaces.iter().filter(|(_, space)| space.nodes.contains_key(node));
-        let changed = here.flat_map(|(namespace, _)| self.all_of(namespace)).collect();
-        self.streams.insert(id, Stream { node: node.to_owned(), changed, told: BTreeSet::new() });
+        let on_node = self.namespaces.iter().filter(|(_, ns)| ns.nodes.contains_key(node));
+        let changed = on_node.flat_map(|(namespace, _)| self.namespace_items(namespace)).collect();
+        self.streams.insert(id, StreamState { node: node.to_owned(), changed, sent: BTreeSet::new() });
         self.nodes.entry(node.to_owned()).or_default().insert(id);
     }
 
-    /// It has ended.
+    /// Unregisters a stream.
     pub fn leave(&mut self, id: u64) {
         let Some(stream) = self.streams.remove(&id) else { return };
         self.woken.remove(&id);
@@ -26,66 +26,66 @@ impl Index {
         }
     }
 
-    /// Nobody is told anything.
+    /// Whether no stream is registered.
     pub fn is_idle(&self) -> bool {
         self.streams.is_empty()
     }
 
     /// The streams for which something has changed since the last call.
-    pub fn woken(&mut self) -> BTreeSet<u64> {
+    pub fn take_woken(&mut self) -> BTreeSet<u64> {
         std::mem::take(&mut self.woken)
     }
 
-    /// What has changed for a stream since the last call.
-    pub fn news(&mut self, id: u64) -> News {
-        let mut news = News::default();
-        let Some(mut stream) = self.streams.remove(&id) else { return news };
+    /// Returns a stream's updates since the last call.
+    pub fn take_updates(&mut self, id: u64) -> PolicyUpdates {
+        let mut updates = PolicyUpdates::default();
+        let Some(mut stream) = self.streams.remove(&id) else { return updates };
         for item in std::mem::take(&mut stream.changed) {
             match self.json(&item, &stream.node) {
                 Some(json) => {
-                    news.puts.push(item.told(json));
-                    stream.told.insert(item);
+                    updates.puts.push(item.to_update(json));
+                    stream.sent.insert(item);
                 }
-                None if stream.told.remove(&item) => news.deletes.push(item.told(Bytes::new())),
+                None if stream.sent.remove(&item) => updates.deletes.push(item.to_update(Bytes::new())),
                 None => {}
             }
         }
-        news.deletes.reverse();
+        updates.deletes.reverse();
         self.streams.insert(id, stream);
-        news
+        updates
     }
 
-    /// What a node is told of this; `None`: nothing.
+    /// Returns the item's JSON, or `None` if it does not exist or the node does not need it.
     fn json(&mut self, item: &Item, node: &str) -> Option<Bytes> {
-        let concerns = |space: &Space| space.nodes.contains_key(node);
+        let has_pods_on_node = |ns: &NamespaceEntry| ns.nodes.contains_key(node);
         match item {
             Item::Policy { namespace, name } => {
-                let space = self.spaces.get(namespace).filter(|space| concerns(space))?;
-                Some(space.policies.get(name)?.json.clone())
+                let ns = self.namespaces.get(namespace).filter(|ns| has_pods_on_node(ns))?;
+                Some(ns.policies.get(name)?.json.clone())
             }
-            Item::Addresses { set, parts, part } => {
-                let found = self.sets.get_mut(set).filter(|set| set.addresses.parts() == *parts)?;
-                found.users.keys().find(|namespace| self.spaces.get(*namespace).is_some_and(concerns))?;
-                found.addresses.told(set, *part)
+            Item::Addresses { set, chunks, chunk } => {
+                let found = self.sets.get_mut(set).filter(|set| set.addresses.chunk_count() == *chunks)?;
+                found.users.keys().find(|namespace| self.namespaces.get(*namespace).is_some_and(has_pods_on_node))?;
+                found.addresses.encode_chunk(set, *chunk)
             }
         }
     }
 
-    /// Everything that nodes with pods of a namespace are told for its sake.
-    pub(super) fn all_of(&self, namespace: &Name) -> Vec<Item> {
-        let policies = self.spaces.get(namespace).into_iter().flat_map(|space| &space.policies);
+    /// Returns all items needed by nodes that run pods of this namespace.
+    pub(super) fn namespace_items(&self, namespace: &Name) -> Vec<Item> {
+        let policies = self.namespaces.get(namespace).into_iter().flat_map(|ns| &ns.policies);
         let mut all = Vec::new();
-        for (name, held) in policies {
+        for (name, entry) in policies {
             all.push(Item::Policy { namespace: namespace.clone(), name: name.clone() });
-            all.extend(held.sets.iter().filter_map(|name| Some(self.sets.get(name)?.items(name))).flatten());
+            all.extend(entry.sets.iter().filter_map(|name| Some(self.sets.get(name)?.items(name))).flatten());
         }
         all
     }
 
-    /// The nodes with pods of this namespace are to look at these.
-    pub(super) fn mark(&mut self, namespace: &str, items: &[Item]) {
-        let Some(space) = self.spaces.get(namespace) else { return };
-        for id in space.nodes.keys().filter_map(|node| self.nodes.get(node)).flatten() {
+    /// Marks items as changed for the nodes that run pods of this namespace.
+    pub(super) fn mark_changed(&mut self, namespace: &str, items: &[Item]) {
+        let Some(ns) = self.namespaces.get(namespace) else { return };
+        for id in ns.nodes.keys().filter_map(|node| self.nodes.get(node)).flatten() {
             if let Some(stream) = self.streams.get_mut(id) {
                 stream.changed.extend(items.iter().cloned());
                 self.woken.insert(*id);
@@ -93,20 +93,20 @@ impl Index {
         }
     }
 
-    /// A node has one more pod of a namespace, or one less.
-    pub(super) fn run(&mut self, namespace: &Name, node: Option<String>, more: bool) {
-        let (Some(node), Some(space)) = (node, self.spaces.get_mut(namespace)) else { return };
-        let pods = space.nodes.entry(node.clone()).or_default();
+    /// Increments or decrements the number of a namespace's pods on a node.
+    pub(super) fn update_pod_count(&mut self, namespace: &Name, node: Option<String>, add: bool) {
+        let (Some(node), Some(ns)) = (node, self.namespaces.get_mut(namespace)) else { return };
+        let pods = ns.nodes.entry(node.clone()).or_default();
         let before = *pods;
-        *pods = if more { before.saturating_add(1) } else { before.saturating_sub(1) };
-        let (first, last) = (before == 0 && more, *pods == 0);
+        *pods = if add { before.saturating_add(1) } else { before.saturating_sub(1) };
+        let (first, last) = (before == 0 && add, *pods == 0);
         if last {
-            space.nodes.remove(&node);
+            ns.nodes.remove(&node);
         }
         if !first && !last {
             return;
         }
-        let all = self.all_of(namespace);
+        let all = self.namespace_items(namespace);
         for id in self.nodes.get(&node).into_iter().flatten().filter(|_| !all.is_empty()) {
             if let Some(stream) = self.streams.get_mut(id) {
                 stream.changed.extend(all.iter().cloned());

@@ -1,10 +1,10 @@
-//! The cloud's own network knows where pods are: the leading master keeps its routes, and nodes send to their usual router.
+//! The `cloud` backend: the cloud network routes pod CIDRs. The leader maintains those routes, and nodes use their
+//! default router.
 
-use super::{Backend, Ground, Way};
-use crate::border::PeerNode;
+use super::{Backend, BackendContext, PeerPath};
+use crate::interface::PeerNode;
 use raftsman_api::config::BackendName;
 
-/// The backend `cloud`.
 pub struct Cloud;
 
 impl Backend for Cloud {
@@ -12,7 +12,7 @@ impl Backend for Cloud {
         BackendName::Cloud
     }
 
-    fn way(&self, _: &Ground<'_>, _: &PeerNode) -> Result<Way, String> {
-        Ok(Way::default())
+    fn path_to(&self, _: &BackendContext<'_>, _: &PeerNode) -> Result<PeerPath, String> {
+        Ok(PeerPath::default())
     }
 }

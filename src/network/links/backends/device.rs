@@ -1,62 +1,58 @@
-//! The interface that a backend needs, as a value.
+//! Description of the interface that a backend needs.
 
 use raftsman_api::config::BackendName;
 use std::net::{IpAddr, SocketAddr};
 
-/// How all of them begin; rules know them by it.
-pub const NAMES: &str = "raft-";
+/// Name prefix of all backend interfaces. The nftables rules match on it.
+pub const DEVICE_PREFIX: &str = "raft-";
 
-/// An interface for packets between nodes.
+/// An inter-node interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
-    /// Its backend.
     pub backend: BackendName,
-    /// The largest packet that it takes.
     pub mtu: u32,
-    /// Its address of IPv4. Without one the kernel would drop what comes in by it and is answered by another way.
+    /// IPv4 address. Without one, the kernel would drop incoming packets whose replies leave through another interface.
     pub address: Option<IpAddr>,
-    /// What it is.
-    pub kind: Kind,
+    pub kind: DeviceKind,
 }
 
-/// What makes an interface what it is. With another one it is made anew.
+/// Type and settings of an interface. If they change, it is recreated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Kind {
-    /// Wraps frames in UDP.
+pub enum DeviceKind {
+    /// Encapsulates frames in UDP.
     Vxlan {
-        /// The network's identifier.
+        /// VXLAN network identifier.
         vni: u32,
-        /// The UDP port, here and there.
+        /// UDP port, the same on all nodes.
         port: u16,
         /// This node's address.
         local: IpAddr,
-        /// Its link layer address.
+        /// The interface's MAC address.
         mac: [u8; 6],
     },
-    /// Seals packets in the kernel.
+    /// Encrypts packets in the kernel.
     Wireguard {
         /// The UDP port.
         port: u16,
     },
-    /// Hands packets to the agent, which seals them.
+    /// Passes packets to the agent, which encrypts them in userspace.
     Tunnel {
-        /// Where it listens.
+        /// The listen address.
         local: SocketAddr,
     },
 }
 
 impl Device {
-    /// Its name.
     pub fn name(&self) -> String {
-        name(self.backend)
+        device_name(self.backend)
     }
 
-    /// What the kernel is to remember of it: by this an interface of other settings is known.
+    /// The interface alias. It records the settings in the kernel, so that a change can be detected.
     pub fn alias(&self) -> String {
         let kind = match &self.kind {
-            Kind::Vxlan { vni, port, local, .. } => format!("vxlan {vni} port {port} at {local}"),
-            Kind::Wireguard { port } => format!("wireguard port {port}"),
-            Kind::Tunnel { local } => format!("tunnel at {local}"),
+            DeviceKind::Vxlan { vni, port, local, .. } => format!("vxlan {vni} port {port} at {local}"),
+            DeviceKind::Wireguard { port } => format!("wireguard port {port}"),
+            DeviceKind::Tunnel { local } => format!("tunnel at {local}"),
         };
         match self.address {
             Some(address) => format!("{kind} for {address}"),
@@ -65,7 +61,6 @@ impl Device {
     }
 }
 
-/// What the interface of a backend is called.
-pub fn name(backend: BackendName) -> String {
-    format!("{NAMES}{backend}")
+pub fn device_name(backend: BackendName) -> String {
+    format!("{DEVICE_PREFIX}{backend}")
 }

@@ -1,10 +1,9 @@
-//! Routes over the link that all nodes are on: each node is the router of its pods.
+//! The `host-gw` backend: all nodes share one link, and each node is the gateway to its pods.
 
-use super::{Backend, Ground, Hop, Way};
-use crate::border::{IpFamily, PeerNode};
+use super::{Backend, BackendContext, PeerPath, PeerRoute};
+use crate::interface::{IpFamily, PeerNode};
 use raftsman_api::config::BackendName;
 
-/// The backend `host-gw`.
 pub struct HostGw;
 
 impl Backend for HostGw {
@@ -12,12 +11,12 @@ impl Backend for HostGw {
         BackendName::HostGw
     }
 
-    fn way(&self, ground: &Ground<'_>, peer: &PeerNode) -> Result<Way, String> {
-        // One for each family that both nodes have.
-        let hops = ground.places.iter().filter_map(|place| {
-            let router = peer.ips.iter().copied().find(|ip| IpFamily::of(*ip) == place.family)?;
-            Some(Hop::new(place, peer.pods(place.family)?, Some(router)))
+    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, String> {
+        // One route per IP family that both nodes have.
+        let hops = context.families.iter().filter_map(|config| {
+            let router = peer.ips.iter().copied().find(|ip| IpFamily::of(*ip) == config.family)?;
+            Some(PeerRoute::new(config, peer.pod_cidr(config.family)?, Some(router)))
         });
-        Ok(Way { hops: hops.collect(), ..Way::default() })
+        Ok(PeerPath { routes: hops.collect(), ..PeerPath::default() })
     }
 }

@@ -1,75 +1,74 @@
-//! How packets get to other nodes' pods. To add a way is to add one file and one line in [`all`].
+//! Network backends: how packets reach other nodes' pods. To add one, add a file and a line in [`all`].
 //!
-//! A backend is a plan: what it needs of this host, and what leads to each other node. `links` makes it so in the kernel.
+//! A backend only plans: it describes the interface that it needs and the path to each peer. `links` applies that to
+//! the kernel.
 
 mod cloud;
 mod device;
+mod encrypted;
 mod host_gw;
+mod path;
 mod plan;
-mod sealed;
 mod vxlan;
-mod way;
 
-pub use device::{Device, Kind, NAMES, name};
+pub use device::{DEVICE_PREFIX, Device, DeviceKind, device_name};
+pub use path::{EncryptedPeer, Neighbour, PeerPath, PeerRoute};
 pub use plan::{Plan, plan};
-pub use way::{Hop, Neighbour, SealedPeer, Way};
 
-use crate::border::{IpFamily, PeerNode};
-use crate::rules::Place;
+use crate::interface::{IpFamily, PeerNode};
+use crate::rules::FamilyConfig;
 use raftsman_api::config::{BackendName, OverlayConfig};
 use std::net::IpAddr;
 
-/// What a backend stands on.
+/// The inputs that a backend plans with.
 #[derive(Debug, Clone, Copy)]
-pub struct Ground<'a> {
-    /// This node, in each of its families.
-    pub places: &'a [Place],
-    /// The largest packet that the link between the nodes takes.
+pub struct BackendContext<'a> {
+    /// This node's configuration in each IP family.
+    pub families: &'a [FamilyConfig],
+    /// MTU of the underlay link.
     pub mtu: u32,
-    /// What all nodes agree on.
+    /// Cluster-wide overlay settings.
     pub overlay: OverlayConfig,
 }
 
-impl Ground<'_> {
-    /// The first address of this node's pods, which no pod gets.
-    fn address(&self) -> Option<IpAddr> {
-        self.places.iter().find(|place| place.family == IpFamily::V4).map(|place| place.pods.network())
+impl BackendContext<'_> {
+    /// The network address of this node's IPv4 pod CIDR, which no pod gets.
+    fn overlay_address(&self) -> Option<IpAddr> {
+        self.families.iter().find(|config| config.family == IpFamily::V4).map(|config| config.pod_cidr.network())
     }
 
-    /// The largest packet with so many bytes around it, and the header of the nodes' own family.
-    fn inside(&self, around: u32) -> u32 {
-        let header = match self.places.first().map(|place| place.family) {
+    /// The MTU left after `overhead` bytes and the outer IP header of the primary family.
+    fn inner_mtu(&self, overhead: u32) -> u32 {
+        let header = match self.families.first().map(|config| config.family) {
             Some(IpFamily::V6) => 40,
             _ => 20,
         };
-        // IPv6 needs as much (RFC 8200).
-        self.mtu.saturating_sub(header + around).max(1280)
+        // The minimum MTU of IPv6 (RFC 8200).
+        self.mtu.saturating_sub(header + overhead).max(1280)
     }
 }
 
-/// A way for packets to other nodes' pods.
+/// A way of carrying pod traffic between nodes.
 pub trait Backend: Sync {
-    /// What files call it.
+    /// The backend's name in configuration files.
     fn name(&self) -> BackendName;
 
-    /// The interface that it needs here, and takes others' packets in by.
-    fn device(&self, _: &Ground<'_>) -> Option<Device> {
+    /// The interface that the backend needs on this node, if any.
+    fn device(&self, _: &BackendContext<'_>) -> Option<Device> {
         None
     }
 
-    /// What leads to the pods of another node.
+    /// Returns the path to another node's pods.
     ///
     /// # Errors
-    /// Why nothing can.
-    fn way(&self, ground: &Ground<'_>, peer: &PeerNode) -> Result<Way, String>;
+    /// The reason why this backend cannot reach the peer.
+    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, String>;
 }
 
-/// All that there are.
 pub fn all() -> [&'static dyn Backend; 5] {
-    [&host_gw::HostGw, &vxlan::Vxlan, &sealed::Wireguard, &sealed::Tunnel, &cloud::Cloud]
+    [&host_gw::HostGw, &vxlan::Vxlan, &encrypted::Wireguard, &encrypted::Tunnel, &cloud::Cloud]
 }
 
-/// The backend of a name, if there is one.
-pub fn named(name: BackendName) -> Option<&'static dyn Backend> {
+pub fn by_name(name: BackendName) -> Option<&'static dyn Backend> {
     all().into_iter().find(|backend| backend.name() == name)
 }

@@ -1,103 +1,118 @@
-//! Who is reached by which backend. While nodes move from one to another, each uses the new one for those that take it in already, and
-//! keeps the old one until nobody sends by it any more.
+//! Chooses a backend for each peer. During a migration, a node uses the new backend for peers that already accept it,
+//! and keeps the old one until no node sends with it.
 
-use super::{Device, Ground, SealedPeer, Way, named};
-use crate::border::PeerNode;
-use raftsman_api::backend::Reach;
+use super::{BackendContext, Device, EncryptedPeer, PeerPath, by_name};
+use crate::interface::PeerNode;
+use raftsman_api::backend::Reachability;
 use raftsman_api::config::BackendName;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The ways to other nodes' pods as they are to be.
+/// Desired inter-node routing state.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Interfaces for packets between nodes; others of ours go.
+    /// Inter-node interfaces. Other backend interfaces are removed.
     pub devices: Vec<Device>,
-    /// What leads to each of the other nodes.
-    pub ways: BTreeMap<String, (BackendName, Way)>,
-    /// Whose packets are opened by each backend that seals: also those to whom another way leads by now, as they may not know yet.
-    pub sealed: BTreeMap<BackendName, Vec<SealedPeer>>,
-    /// The largest packet that gets through by each of the backends.
+    /// The backend and path for each peer, by node name.
+    pub paths: BTreeMap<String, (BackendName, PeerPath)>,
+    /// The peers of each encrypting backend. Includes peers that this node now reaches through another backend, because
+    /// they may not have switched yet.
+    pub encrypted_peers: BTreeMap<BackendName, Vec<EncryptedPeer>>,
+    /// The smallest MTU of all backends.
     pub mtu: u32,
-    /// Backends that others may send by.
+    /// Backends on which this node accepts packets.
     pub accepts: BTreeSet<BackendName>,
-    /// Backends that this node sends by.
+    /// Backends with which this node sends.
     pub sends: BTreeSet<BackendName>,
-    /// Nodes that cannot be reached, each with the reason.
+    /// One message for each unreachable node.
     pub problems: Vec<String>,
 }
 
-/// Plans for a node that is told to use `wanted` and has what `present` says. `wanted` counts if it is among those: this kernel may not
-/// have it.
-pub fn plan(ground: &Ground<'_>, wanted: BackendName, present: &BTreeSet<BackendName>, peers: &[PeerNode]) -> Plan {
+/// Plans for a node with the `active` backends. `desired` is preferred only if it is active: the kernel may not support
+/// it.
+pub fn plan(
+    context: &BackendContext<'_>,
+    desired: BackendName,
+    active: &BTreeSet<BackendName>,
+    peers: &[PeerNode],
+) -> Plan {
     let mut plan = Plan::default();
-    let (first, others) = (present.get(&wanted), present.iter().filter(|name| **name != wanted));
+    let (first, others) = (active.get(&desired), active.iter().filter(|name| **name != desired));
     let mut usable: Vec<BackendName> = first.into_iter().chain(others).copied().collect();
     let is_own = |peer: &&PeerNode| {
-        ground.places.iter().any(|place| peer.ips.contains(&place.node) || peer.pods(place.family) == Some(place.pods))
+        context
+            .families
+            .iter()
+            .any(|config| peer.ips.contains(&config.node_ip) || peer.pod_cidr(config.family) == Some(config.pod_cidr))
     };
     let others: Vec<&PeerNode> = peers.iter().filter(|peer| !is_own(peer)).collect();
-    // Nodes whose program is older than backends know only this one. It needs no interface, and VXLAN seals no more than it does.
-    let is_older = |peer: &&PeerNode| peer.reach == Reach::by_host_gw();
-    if wanted == BackendName::Vxlan && !usable.contains(&BackendName::HostGw) && others.iter().any(is_older) {
+    // Nodes that predate backends support only host-gw. It needs no interface, and is no less secure than VXLAN, which
+    // does not encrypt either.
+    let is_older = |peer: &&PeerNode| peer.reach == Reachability::host_gw_only();
+    if desired == BackendName::Vxlan && !usable.contains(&BackendName::HostGw) && others.iter().any(is_older) {
         usable.push(BackendName::HostGw);
     }
     for peer in &others {
-        match way(ground, &usable, peer) {
-            Ok((name, way)) => {
+        match choose_path(context, &usable, peer) {
+            Ok((name, path)) => {
                 plan.sends.insert(name);
-                plan.ways.insert(peer.name.clone(), (name, way));
+                plan.paths.insert(peer.name.clone(), (name, path));
             }
-            // It has only just come, and will say more.
+            // The peer has just joined and has not published its backends yet.
             Err(_) if peer.reach.accepts.is_empty() => {}
-            Err(why) => plan.problems.push(format!("pods of node {} cannot be reached: {why}", peer.name)),
+            Err(reason) => plan.problems.push(format!("pods of node {} cannot be reached: {reason}", peer.name)),
         }
     }
     let is_used = |name: &BackendName| plan.sends.contains(name) || others.iter().any(|p| p.reach.sends.contains(name));
     plan.accepts = usable.iter().copied().filter(|name| usable.first() == Some(name) || is_used(name)).collect();
-    plan.devices = plan.accepts.iter().filter_map(|name| named(*name)?.device(ground)).collect();
-    for backend in plan.devices.iter().filter_map(|device| named(device.backend)) {
-        let takes = others.iter().filter(|peer| peer.reach.accepts.contains(&backend.name()));
-        let sealed = takes.filter_map(|peer| backend.way(ground, peer).ok()?.sealed).collect();
-        plan.sealed.insert(backend.name(), sealed);
+    plan.devices = plan.accepts.iter().filter_map(|name| by_name(*name)?.device(context)).collect();
+    for backend in plan.devices.iter().filter_map(|device| by_name(device.backend)) {
+        let accepting = others.iter().filter(|peer| peer.reach.accepts.contains(&backend.name()));
+        let encrypted_peers =
+            accepting.filter_map(|peer| backend.path_to(context, peer).ok()?.encrypted_peer).collect();
+        plan.encrypted_peers.insert(backend.name(), encrypted_peers);
     }
-    plan.mtu = plan.devices.iter().map(|device| device.mtu).min().unwrap_or(ground.mtu).min(ground.mtu);
+    plan.mtu = plan.devices.iter().map(|device| device.mtu).min().unwrap_or(context.mtu).min(context.mtu);
     plan
 }
 
-/// The first backend that both nodes have.
-fn way(ground: &Ground<'_>, usable: &[BackendName], peer: &PeerNode) -> Result<(BackendName, Way), String> {
+/// Picks the first usable backend that both nodes have.
+fn choose_path(
+    context: &BackendContext<'_>,
+    usable: &[BackendName],
+    peer: &PeerNode,
+) -> Result<(BackendName, PeerPath), String> {
     let mut reasons = Vec::new();
     for name in usable.iter().filter(|name| peer.reach.accepts.contains(name)) {
-        match named(*name).map(|backend| backend.way(ground, peer)) {
-            Some(Ok(way)) => return Ok((*name, way)),
-            Some(Err(why)) => reasons.push(format!("{name}: {why}")),
+        match by_name(*name).map(|backend| backend.path_to(context, peer)) {
+            Some(Ok(path)) => return Ok((*name, path)),
+            Some(Err(reason)) => reasons.push(format!("{name}: {reason}")),
             None => {}
         }
     }
     if !reasons.is_empty() {
         return Err(reasons.join("; "));
     }
-    let (here, there) = (words(usable), words(&peer.reach.accepts));
+    let (local, remote) = (names_text(usable), names_text(&peer.reach.accepts));
     let problem = peer.reach.problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
-    Err(format!("it takes in {there}{problem}, and this node sends by {here}"))
+    Err(format!("it accepts {remote}{problem}, and this node sends with {local}"))
 }
 
-fn words<'a>(names: impl IntoIterator<Item = &'a BackendName>) -> String {
-    let words: Vec<&str> = names.into_iter().map(BackendName::word).collect();
-    if words.is_empty() { "nothing".to_owned() } else { words.join(", ") }
+fn names_text<'a>(names: impl IntoIterator<Item = &'a BackendName>) -> String {
+    let names_text: Vec<&str> = names.into_iter().map(BackendName::as_str).collect();
+    if names_text.is_empty() { "nothing".to_owned() } else { names_text.join(", ") }
 }
 
 #[cfg(test)]
 pub(super) mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::border::{FamilyNetwork, NodeNetwork, OutsideNames};
-    use crate::rules::Place;
+    use crate::interface::{ExternalDnsConfig, FamilyNetwork, NodeNetwork};
+    use crate::rules::FamilyConfig;
     use BackendName::{Cloud, HostGw, Vxlan};
     use raftsman_api::config::OverlayConfig;
 
-    /// The n-th node, with an address of each family.
-    pub fn places(n: u8) -> Vec<Place> {
+    /// The dual-stack configuration of node `n`.
+    pub fn family_configs(n: u8) -> Vec<FamilyConfig> {
         let families = [
             (format!("10.89.0.{n}"), format!("10.244.{n}.0/24"), "10.244.0.0/16", "10.96.0.0/16"),
             (format!("fd00:89::{n}"), format!("fd00:244:{n}::/64"), "fd00:244::/32", "fd00:96::/112"),
@@ -112,98 +127,102 @@ pub(super) mod tests {
             families: families.to_vec(),
             dns_ip: "10.96.0.10".parse().unwrap(),
             cluster_domain: "cluster.local".to_owned(),
-            outside: OutsideNames::default(),
+            external_dns: ExternalDnsConfig::default(),
         };
-        Place::all(&node).unwrap()
+        FamilyConfig::from_node(&node).unwrap()
     }
 
-    pub fn ground(places: &[Place]) -> Ground<'_> {
-        Ground { places, mtu: 1500, overlay: OverlayConfig::default() }
+    pub fn context(configs: &[FamilyConfig]) -> BackendContext<'_> {
+        BackendContext { families: configs, mtu: 1500, overlay: OverlayConfig::default() }
     }
 
-    /// The n-th node as others see it.
+    /// Node `n` as a peer.
     pub fn peer(n: u8) -> PeerNode {
-        let places = places(n);
+        let configs = family_configs(n);
         PeerNode {
             name: format!("n{n}"),
-            ips: places.iter().map(|place| place.node).collect(),
-            pod_cidrs: places.iter().map(|place| place.pods).collect(),
-            reach: Reach::by_host_gw(),
+            ips: configs.iter().map(|config| config.node_ip).collect(),
+            pod_cidrs: configs.iter().map(|config| config.pod_cidr).collect(),
+            reach: Reachability::host_gw_only(),
         }
     }
 
-    fn that(n: u8, accepts: &[BackendName], sends: &[BackendName]) -> PeerNode {
+    fn peer_with(n: u8, accepts: &[BackendName], sends: &[BackendName]) -> PeerNode {
         let (accepts, sends) = (accepts.iter().copied().collect(), sends.iter().copied().collect());
-        PeerNode { reach: Reach { accepts, sends, ..Reach::default() }, ..peer(n) }
+        PeerNode { reach: Reachability { accepts, sends, ..Reachability::default() }, ..peer(n) }
     }
 
-    fn ways(plan: &Plan) -> Vec<(&str, BackendName)> {
-        plan.ways.iter().map(|(name, (backend, _))| (name.as_str(), *backend)).collect()
+    fn paths(plan: &Plan) -> Vec<(&str, BackendName)> {
+        plan.paths.iter().map(|(name, (backend, _))| (name.as_str(), *backend)).collect()
     }
 
     #[test]
-    fn a_new_node_reaches_those_that_know_no_backends() {
-        let own = places(1);
-        let peers = [that(2, &[Vxlan], &[Vxlan]), peer(3)];
-        let plan = plan(&ground(&own), Vxlan, &BTreeSet::from([Vxlan]), &peers);
-        assert_eq!(ways(&plan), [("n2", Vxlan), ("n3", HostGw)]);
+    fn reaches_legacy_nodes_through_host_gw() {
+        let own = family_configs(1);
+        let peers = [peer_with(2, &[Vxlan], &[Vxlan]), peer(3)];
+        let plan = plan(&context(&own), Vxlan, &BTreeSet::from([Vxlan]), &peers);
+        assert_eq!(paths(&plan), [("n2", Vxlan), ("n3", HostGw)]);
         assert_eq!(plan.problems, Vec::<String>::new());
     }
 
     #[test]
-    fn nodes_are_routers_of_their_pods_by_default() {
-        let own = places(1);
-        let plan = plan(&ground(&own), HostGw, &[HostGw].into(), &[peer(1), peer(2)]);
-        let hops: Vec<String> = plan.ways["n2"].1.hops.iter().map(ToString::to_string).collect();
+    fn host_gw_routes_pod_cidrs_via_their_nodes() {
+        let own = family_configs(1);
+        let plan = plan(&context(&own), HostGw, &[HostGw].into(), &[peer(1), peer(2)]);
+        let hops: Vec<String> = plan.paths["n2"].1.routes.iter().map(ToString::to_string).collect();
         assert_eq!(
             hops,
             ["10.244.2.0/24 by 10.89.0.2 from 10.89.0.1", "fd00:244:2::/64 by fd00:89::2 from fd00:89::1"]
         );
-        assert_eq!((plan.ways.len(), plan.devices.len(), plan.mtu), (1, 0, 1500));
+        assert_eq!((plan.paths.len(), plan.devices.len(), plan.mtu), (1, 0, 1500));
     }
 
     #[test]
-    fn nodes_move_one_after_the_other() {
-        let own = places(1);
-        let step = |present: &[BackendName], peers: &[PeerNode]| {
-            plan(&ground(&own), Vxlan, &present.iter().copied().collect(), peers)
+    fn migrates_peer_by_peer() {
+        let own = family_configs(1);
+        let step = |active: &[BackendName], peers: &[PeerNode]| {
+            plan(&context(&own), Vxlan, &active.iter().copied().collect(), peers)
         };
-        // The others have not heard of it yet.
+        // The peers have not switched yet.
         let first = step(&[HostGw, Vxlan], &[peer(2), peer(3)]);
-        assert_eq!(ways(&first), [("n2", HostGw), ("n3", HostGw)]);
+        assert_eq!(paths(&first), [("n2", HostGw), ("n3", HostGw)]);
         assert_eq!((first.accepts, first.mtu), ([HostGw, Vxlan].into(), 1450));
-        // One takes it in. It still sends by the old one.
-        let second = step(&[HostGw, Vxlan], &[that(2, &[HostGw, Vxlan], &[HostGw]), peer(3)]);
-        assert_eq!(ways(&second), [("n2", Vxlan), ("n3", HostGw)]);
-        // All do, and one has not noticed that this node does.
-        let third = step(&[HostGw, Vxlan], &[that(2, &[Vxlan], &[Vxlan]), that(3, &[HostGw, Vxlan], &[HostGw])]);
-        assert_eq!(ways(&third), [("n2", Vxlan), ("n3", Vxlan)]);
+        // One peer accepts the new backend but still sends with the old one.
+        let second = step(&[HostGw, Vxlan], &[peer_with(2, &[HostGw, Vxlan], &[HostGw]), peer(3)]);
+        assert_eq!(paths(&second), [("n2", Vxlan), ("n3", HostGw)]);
+        // All peers accept it, but one has not noticed that this node does.
+        let third =
+            step(&[HostGw, Vxlan], &[peer_with(2, &[Vxlan], &[Vxlan]), peer_with(3, &[HostGw, Vxlan], &[HostGw])]);
+        assert_eq!(paths(&third), [("n2", Vxlan), ("n3", Vxlan)]);
         assert_eq!(third.accepts, [HostGw, Vxlan].into());
-        let last = step(&[HostGw, Vxlan], &[that(2, &[Vxlan], &[Vxlan]), that(3, &[Vxlan], &[Vxlan])]);
+        let last = step(&[HostGw, Vxlan], &[peer_with(2, &[Vxlan], &[Vxlan]), peer_with(3, &[Vxlan], &[Vxlan])]);
         assert_eq!(last.accepts, [Vxlan].into());
     }
 
     #[test]
-    fn an_interface_goes_when_nobody_sends_by_it() {
-        let own = places(1);
-        let back = |sends: &[BackendName]| {
-            plan(&ground(&own), Cloud, &[Vxlan, Cloud].into(), &[that(2, &[Vxlan, Cloud], sends)])
+    fn removes_interface_once_no_node_sends_with_it() {
+        let own = family_configs(1);
+        let plan_for = |sends: &[BackendName]| {
+            plan(&context(&own), Cloud, &[Vxlan, Cloud].into(), &[peer_with(2, &[Vxlan, Cloud], sends)])
         };
-        let (used, unused) = (back(&[Vxlan]), back(&[Cloud]));
+        let (used, unused) = (plan_for(&[Vxlan]), plan_for(&[Cloud]));
         assert_eq!((used.devices.len(), used.mtu), (1, 1450));
         assert_eq!((unused.devices.len(), unused.mtu), (0, 1500));
-        assert!(unused.ways["n2"].1.hops.is_empty(), "the nodes' usual router knows the way");
+        assert!(unused.paths["n2"].1.routes.is_empty(), "the default router has the routes");
     }
 
     #[test]
-    fn who_cannot_be_reached_is_named_with_the_reason() {
-        let own = places(1);
-        let lacks = PeerNode {
-            reach: Reach { problem: Some("this kernel has no VXLAN".to_owned()), ..Reach::by_host_gw() },
+    fn reports_unreachable_peers_with_reason() {
+        let own = family_configs(1);
+        let unsupported = PeerNode {
+            reach: Reachability {
+                problem: Some("this kernel has no VXLAN".to_owned()),
+                ..Reachability::host_gw_only()
+            },
             ..peer(2)
         };
-        let plan = plan(&ground(&own), Vxlan, &[Vxlan].into(), &[lacks, that(3, &[], &[])]);
-        let why = "pods of node n2 cannot be reached: it takes in host-gw (this kernel has no VXLAN), and this node sends by vxlan";
-        assert_eq!(plan.problems, [why], "one that has only just come is waited for");
+        let plan = plan(&context(&own), Vxlan, &[Vxlan].into(), &[unsupported, peer_with(3, &[], &[])]);
+        let reason = "pods of node n2 cannot be reached: it accepts host-gw (this kernel has no VXLAN), and this node sends with vxlan";
+        assert_eq!(plan.problems, [reason], "a peer that has just joined is not reported");
     }
 }

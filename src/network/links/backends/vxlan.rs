@@ -1,70 +1,74 @@
-//! The kernel's VXLAN: every node is a router in a network of its own, whose frames travel between the nodes in UDP. Nobody learns or
-//! asks anything there: who is where is known.
+//! The `vxlan` backend: each node is the gateway to its pods on an overlay network whose frames travel in UDP. There is
+//! no learning or ARP; all entries are static.
 
-use super::{Backend, Device, Ground, Hop, Kind, Neighbour, Way};
-use crate::border::{IpFamily, PeerNode};
+use super::{Backend, BackendContext, Device, DeviceKind, Neighbour, PeerPath, PeerRoute};
+use crate::interface::{IpFamily, PeerNode};
 use ipnet::IpNet;
 use raftsman_api::config::BackendName;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The backend `vxlan`.
 pub struct Vxlan;
 
-/// Ethernet, VXLAN and UDP around each packet, beside the IP header.
-const AROUND: u32 = 14 + 8 + 8;
+/// Ethernet, VXLAN and UDP headers, excluding the outer IP header.
+const OVERHEAD_BYTES: u32 = 14 + 8 + 8;
 
 impl Backend for Vxlan {
     fn name(&self) -> BackendName {
         BackendName::Vxlan
     }
 
-    fn device(&self, ground: &Ground<'_>) -> Option<Device> {
-        let first = ground.places.first()?;
-        let kind = Kind::Vxlan {
-            vni: ground.overlay.vni,
-            port: ground.overlay.vxlan_port,
-            local: first.node,
-            mac: mac(first.pods),
+    fn device(&self, context: &BackendContext<'_>) -> Option<Device> {
+        let first = context.families.first()?;
+        let kind = DeviceKind::Vxlan {
+            vni: context.overlay.vni,
+            port: context.overlay.vxlan_port,
+            local: first.node_ip,
+            mac: overlay_mac(first.pod_cidr),
         };
-        Some(Device { backend: self.name(), mtu: ground.inside(AROUND), address: ground.address(), kind })
+        Some(Device {
+            backend: self.name(),
+            mtu: context.inner_mtu(OVERHEAD_BYTES),
+            address: context.overlay_address(),
+            kind,
+        })
     }
 
-    fn way(&self, ground: &Ground<'_>, peer: &PeerNode) -> Result<Way, String> {
-        let family = ground.places.first().map_or(IpFamily::V4, |place| place.family);
-        let node = peer.ip(family).ok_or_else(|| format!("it has no {family} address, by which the nodes speak"))?;
-        let first = peer.pod_cidrs.first().ok_or("it has no range for pods")?;
-        let mac = mac(first.trunc());
-        let routers = IpFamily::BOTH.map(|family| peer.pods(family).map(|pods| router(pods, mac)));
-        let mut hops = Vec::new();
-        for place in ground.places {
-            let Some(pods) = peer.pods(place.family) else { continue };
-            let by = Some(router(pods, mac));
-            hops.push(Hop::new(place, pods, by));
-            hops.extend(peer.ip(place.family).map(|node| Hop::back(place, node, by)));
+    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, String> {
+        let family = context.families.first().map_or(IpFamily::V4, |config| config.family);
+        let node = peer.ip(family).ok_or_else(|| format!("it has no address in the primary family, {family}"))?;
+        let first = peer.pod_cidrs.first().ok_or("it has no pod CIDR")?;
+        let mac = overlay_mac(first.trunc());
+        let gateways = IpFamily::BOTH.map(|family| peer.pod_cidr(family).map(|pods| overlay_gateway(pods, mac)));
+        let mut routes = Vec::new();
+        for config in context.families {
+            let Some(pods) = peer.pod_cidr(config.family) else { continue };
+            let via = Some(overlay_gateway(pods, mac));
+            routes.push(PeerRoute::new(config, pods, via));
+            routes.extend(peer.ip(config.family).map(|node| PeerRoute::to_node(config, node, via)));
         }
-        let neighbour = Some(Neighbour { routers, mac, node });
-        Ok(Way { hops, neighbour, ..Way::default() })
+        let neighbour = Some(Neighbour { gateways, mac, node });
+        Ok(PeerPath { routes, neighbour, ..PeerPath::default() })
     }
 }
 
-/// A node's address in there: for IPv4 the first of its range, which no pod gets.
-fn router(pods: IpNet, mac: [u8; 6]) -> IpAddr {
+/// A node's address on the overlay. For IPv4 it is the network address of its pod CIDR, which no pod gets.
+fn overlay_gateway(pods: IpNet, mac: [u8; 6]) -> IpAddr {
     if pods.addr().is_ipv4() {
         return pods.network();
     }
-    // The kernel would refuse another one while a route to the pods leads elsewhere.
+    // Link-local: the kernel would reject any other gateway while a route to the pods points elsewhere.
     let [a, b, c, d, e, f] = mac;
     Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, a, b, c, d, e, f]).into()
 }
 
-/// A node's link layer address in there, made of its first range for pods, which no other node has.
-fn mac(pods: IpNet) -> [u8; 6] {
+/// A node's MAC address on the overlay, derived from its first pod CIDR, which is unique.
+fn overlay_mac(pods: IpNet) -> [u8; 6] {
     let hash = pods
         .to_string()
         .bytes()
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
     let [.., a, b, c, d, e, f] = (hash ^ (hash >> 48)).to_be_bytes();
-    // Of one interface, and given by nobody.
+    // Unicast and locally administered.
     [(a & 0xfc) | 2, b, c, d, e, f]
 }
 
@@ -72,27 +76,27 @@ fn mac(pods: IpNet) -> [u8; 6] {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::links::backends::plan::tests::{ground, peer, places};
+    use crate::links::backends::plan::tests::{context, family_configs, peer};
     use raftsman_api::config::OverlayConfig;
 
     #[test]
-    fn packets_have_room_for_what_is_put_around_them() {
-        let both = places(1);
+    fn mtu_leaves_room_for_encapsulation() {
+        let both = family_configs(1);
         let v6_only = [both[1]];
-        for (places, mtu) in [(&both[..], 1450), (&both[..1], 1450), (&v6_only[..], 1430)] {
-            assert_eq!(Vxlan.device(&ground(places)).unwrap().mtu, mtu);
+        for (configs, mtu) in [(&both[..], 1450), (&both[..1], 1450), (&v6_only[..], 1430)] {
+            assert_eq!(Vxlan.device(&context(configs)).unwrap().mtu, mtu);
         }
     }
 
     #[test]
-    fn a_node_is_a_router_for_its_pods() {
-        let (own, other) = (places(1), places(2));
-        let way = Vxlan.way(&ground(&own), &peer(2)).unwrap();
-        let told = way.neighbour.unwrap();
-        assert_eq!(told.node, "10.89.0.2".parse::<IpAddr>().unwrap());
-        let [v4, v6] = told.routers.map(Option::unwrap);
+    fn node_is_gateway_to_its_pods() {
+        let (own, other) = (family_configs(1), family_configs(2));
+        let path = Vxlan.path_to(&context(&own), &peer(2)).unwrap();
+        let neighbour = path.neighbour.unwrap();
+        assert_eq!(neighbour.node, "10.89.0.2".parse::<IpAddr>().unwrap());
+        let [v4, v6] = neighbour.gateways.map(Option::unwrap);
         assert_eq!((v4.to_string().as_str(), v6.to_string().starts_with("fe80::")), ("10.244.2.0", true), "{v6}");
-        let hops: Vec<String> = way.hops.iter().map(|hop| hop.to_string()).collect();
+        let hops: Vec<String> = path.routes.iter().map(|hop| hop.to_string()).collect();
         assert_eq!(
             hops,
             [
@@ -102,21 +106,21 @@ mod tests {
                 format!("fd00:89::2/128 by {v6} from fd00:89::1 for pods"),
             ]
         );
-        // The other side knows itself by the same address.
-        let mac = match Vxlan.device(&ground(&other)).unwrap().kind {
-            Kind::Vxlan { mac, .. } => mac,
+        // The peer derives the same MAC address for itself.
+        let mac = match Vxlan.device(&context(&other)).unwrap().kind {
+            DeviceKind::Vxlan { mac, .. } => mac,
             _ => [0; 6],
         };
-        assert_eq!(mac, told.mac);
+        assert_eq!(mac, neighbour.mac);
         assert_eq!(mac[0] & 3, 2);
     }
 
     #[test]
-    fn the_kernel_remembers_what_an_interface_was_made_for() {
-        let own = places(1);
-        let alias = |overlay| Vxlan.device(&Ground { overlay, ..ground(&own) }).unwrap().alias();
-        let usual = OverlayConfig::default();
-        assert_eq!(alias(usual), "vxlan 82 port 8472 at 10.89.0.1 for 10.244.1.0");
-        assert_ne!(alias(OverlayConfig { vni: 7, ..usual }), alias(usual));
+    fn alias_records_the_settings() {
+        let own = family_configs(1);
+        let alias = |overlay| Vxlan.device(&BackendContext { overlay, ..context(&own) }).unwrap().alias();
+        let default = OverlayConfig::default();
+        assert_eq!(alias(default), "vxlan 82 port 8472 at 10.89.0.1 for 10.244.1.0");
+        assert_ne!(alias(OverlayConfig { vni: 7, ..default }), alias(default));
     }
 }

@@ -1,6 +1,6 @@
-//! One driver, by its socket.
+//! Client for one CSI driver's Node service.
 
-use super::volume::{CsiVolume, Growth, Texts};
+use super::volume::{CsiVolume, Expansion, StringMap};
 use crate::volumes::VolumeError;
 use raftsman_proto::csi::node_client::NodeClient;
 use raftsman_proto::csi::node_service_capability::{Type, rpc};
@@ -13,101 +13,100 @@ use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
-/// A driver that has not answered by then has failed. The call is made again: all of them may be.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// To say who it is takes it no time.
-const INTRODUCTION: Duration = Duration::from_secs(15);
+/// All CSI calls are idempotent, so one that times out is simply retried.
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// For connecting, and for the quick `NodeGetInfo` and `NodeGetCapabilities` calls.
+const INFO_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What a driver can do on a node.
+/// A driver's node service capabilities.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Abilities {
-    /// `STAGE_UNSTAGE_VOLUME`.
-    pub stages: bool,
-    /// `EXPAND_VOLUME`.
-    pub expands: bool,
-    /// `SINGLE_NODE_MULTI_WRITER`: it tells one writer on a node from several.
-    pub shares: bool,
-    /// `VOLUME_MOUNT_GROUP`: it gives files to the pod's group itself.
-    pub groups: bool,
+pub struct NodeCapabilities {
+    pub stage_unstage: bool,
+    pub expand_volume: bool,
+    /// The driver distinguishes one writer on a node from several.
+    pub single_node_multi_writer: bool,
+    /// The driver applies `fsGroup` itself.
+    pub volume_mount_group: bool,
 }
 
-/// A driver that has registered.
+/// A registered CSI driver.
 #[derive(Debug, Clone)]
 pub struct Driver {
-    /// Its name.
     pub name: String,
-    /// What it calls this node.
+    /// The driver's ID for this node.
     pub node_id: String,
-    /// So many volumes it takes here; 0: it does not say.
-    pub most: i64,
-    /// When it said so.
-    pub asked: Instant,
-    /// Where the node is, in its own terms.
-    pub topology: Texts,
-    /// What it can do.
-    pub can: Abilities,
+    /// The volume limit for this node; 0 if unspecified.
+    pub max_volumes: i64,
+    /// When `max_volumes` was fetched.
+    pub refreshed_at: Instant,
+    /// The node's topology segments.
+    pub topology: StringMap,
+    pub capabilities: NodeCapabilities,
     channel: Channel,
 }
 
-fn told(status: &Status) -> VolumeError {
+fn rpc_error(status: &Status) -> VolumeError {
     VolumeError(format!("rpc error: code = {:?} desc = {}", status.code(), status.message()))
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<Result<T, Status>, VolumeError> {
     match tokio::time::timeout(limit, call).await {
-        Ok(answer) => Ok(answer.map(Response::into_inner)),
-        Err(_) => Err(VolumeError(format!("the driver has not answered within {limit:?}"))),
+        Ok(response) => Ok(response.map(Response::into_inner)),
+        Err(_) => Err(VolumeError(format!("the driver did not respond within {limit:?}"))),
     }
 }
 
-async fn answered<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, VolumeError> {
-    within(PATIENCE, call).await?.map_err(|status| told(&status))
+async fn call_driver<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, VolumeError> {
+    with_timeout(CALL_TIMEOUT, call).await?.map_err(|status| rpc_error(&status))
 }
 
-/// What is to be taken back and is not there has been taken back.
-async fn undone<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<(), VolumeError> {
-    match within(PATIENCE, call).await? {
-        Err(status) if status.code() != Code::NotFound => Err(told(&status)),
+/// For teardown calls, where `NotFound` counts as success.
+async fn call_ignoring_not_found<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<(), VolumeError> {
+    match with_timeout(CALL_TIMEOUT, call).await? {
+        Err(status) if status.code() != Code::NotFound => Err(rpc_error(&status)),
         _ => Ok(()),
     }
 }
 
-/// A channel to a socket. It connects when it is used, and again when the other side was started anew.
+/// Creates a channel that connects lazily, and reconnects after the driver restarts.
 pub(super) fn channel(socket: &Path) -> Result<Channel, VolumeError> {
     let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()));
     let endpoint = endpoint.map_err(|error| VolumeError::io(socket, error))?;
-    Ok(endpoint.connect_timeout(INTRODUCTION).connect_lazy())
+    Ok(endpoint.connect_timeout(INFO_TIMEOUT).connect_lazy())
 }
 
-fn path(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
 impl Driver {
-    /// The driver behind a socket, once it has said what it is to this node.
+    /// Connects to a driver and fetches its node info and capabilities.
     ///
     /// # Errors
-    /// It does not answer, or has no name for the node.
+    ///
+    /// The driver does not respond, or returns no node ID.
     pub async fn connect(name: &str, socket: &Path) -> Result<Self, VolumeError> {
         let channel = channel(socket)?;
         let mut client = NodeClient::new(channel.clone());
-        let info = within(INTRODUCTION, client.node_get_info(NodeGetInfoRequest {})).await?;
-        let info = info.map_err(|status| told(&status))?;
+        let info = with_timeout(INFO_TIMEOUT, client.node_get_info(NodeGetInfoRequest {})).await?;
+        let info = info.map_err(|status| rpc_error(&status))?;
         if info.node_id.is_empty() {
-            return Err(VolumeError(format!("driver {name} has given no id for this node")));
+            return Err(VolumeError(format!("driver {name} returned an empty node ID")));
         }
-        let answer = within(INTRODUCTION, client.node_get_capabilities(NodeGetCapabilitiesRequest {})).await?;
-        let mut can = Abilities::default();
-        for capability in answer.map_err(|status| told(&status))?.capabilities {
+        let response = with_timeout(INFO_TIMEOUT, client.node_get_capabilities(NodeGetCapabilitiesRequest {})).await?;
+        let mut capabilities = NodeCapabilities::default();
+        for capability in response.map_err(|status| rpc_error(&status))?.capabilities {
             let Some(Type::Rpc(rpc)) = capability.r#type else { continue };
             match rpc::Type::try_from(rpc.r#type) {
-                Ok(rpc::Type::StageUnstageVolume) => can.stages = true,
-                Ok(rpc::Type::ExpandVolume) => can.expands = true,
-                Ok(rpc::Type::SingleNodeMultiWriter) => can.shares = true,
-                Ok(rpc::Type::VolumeMountGroup) => can.groups = true,
+                Ok(rpc::Type::StageUnstageVolume) => capabilities.stage_unstage = true,
+                Ok(rpc::Type::ExpandVolume) => capabilities.expand_volume = true,
+                Ok(rpc::Type::SingleNodeMultiWriter) => capabilities.single_node_multi_writer = true,
+                Ok(rpc::Type::VolumeMountGroup) => capabilities.volume_mount_group = true,
                 _ => {}
             }
         }
@@ -115,108 +114,120 @@ impl Driver {
         Ok(Self {
             name: name.to_owned(),
             node_id: info.node_id,
-            most: info.max_volumes_per_node,
-            asked: Instant::now(),
+            max_volumes: info.max_volumes_per_node,
+            refreshed_at: Instant::now(),
             topology: topology.unwrap_or_default(),
-            can,
+            capabilities,
             channel,
         })
     }
 
-    /// How many volumes it takes here now.
+    /// Fetches the current volume limit for this node.
     ///
     /// # Errors
-    /// What the driver said.
-    pub async fn count(&self) -> Result<i64, VolumeError> {
-        let info = within(INTRODUCTION, self.client().node_get_info(NodeGetInfoRequest {})).await?;
-        info.map(|info| info.max_volumes_per_node).map_err(|status| told(&status))
+    ///
+    /// The call failed or timed out.
+    pub async fn fetch_max_volumes(&self) -> Result<i64, VolumeError> {
+        let info = with_timeout(INFO_TIMEOUT, self.client().node_get_info(NodeGetInfoRequest {})).await?;
+        info.map(|info| info.max_volumes_per_node).map_err(|status| rpc_error(&status))
     }
 
-    /// The same driver, which takes so many volumes as of now.
-    pub fn taking(&self, most: i64) -> Self {
-        Self { most, asked: Instant::now(), ..self.clone() }
+    /// Returns a copy with a freshly fetched volume limit.
+    pub fn with_max_volumes(&self, max_volumes: i64) -> Self {
+        Self { max_volumes, refreshed_at: Instant::now(), ..self.clone() }
     }
 
     fn client(&self) -> NodeClient<Channel> {
         NodeClient::new(self.channel.clone())
     }
 
-    /// Prepares a volume for this node.
+    /// Calls `NodeStageVolume`.
     ///
     /// # Errors
-    /// What the driver said.
-    pub async fn stage(&self, volume: &CsiVolume, capability: VolumeCapability, at: &Path) -> Result<(), VolumeError> {
+    ///
+    /// The call failed or timed out.
+    pub async fn stage(
+        &self,
+        volume: &CsiVolume,
+        capability: VolumeCapability,
+        staging_path: &Path,
+    ) -> Result<(), VolumeError> {
         let request = NodeStageVolumeRequest {
             volume_id: volume.handle.clone(),
-            publish_context: volume.attached.clone().into_iter().collect(),
-            staging_target_path: path(at),
+            publish_context: volume.publish_context.clone().into_iter().collect(),
+            staging_target_path: path_string(staging_path),
             volume_capability: Some(capability),
             secrets: volume.stage_secrets.clone().into_iter().collect(),
             volume_context: volume.attributes.clone().into_iter().collect(),
         };
-        answered(self.client().node_stage_volume(request)).await.map(drop)
+        call_driver(self.client().node_stage_volume(request)).await.map(drop)
     }
 
-    /// Puts a volume where a pod is to find it. `context` and `secrets`: what the driver is told with it.
+    /// Calls `NodePublishVolume` with this volume context and these secrets.
     ///
     /// # Errors
-    /// What the driver said.
+    ///
+    /// The call failed or timed out.
     pub async fn publish(
         &self,
         volume: &CsiVolume,
         capability: VolumeCapability,
         (staged, target): (Option<&Path>, &Path),
-        (context, secrets): (Texts, Texts),
+        (context, secrets): (StringMap, StringMap),
     ) -> Result<(), VolumeError> {
         let request = NodePublishVolumeRequest {
             volume_id: volume.handle.clone(),
-            publish_context: volume.attached.clone().into_iter().collect(),
-            staging_target_path: staged.map(path).unwrap_or_default(),
-            target_path: path(target),
+            publish_context: volume.publish_context.clone().into_iter().collect(),
+            staging_target_path: staged.map(path_string).unwrap_or_default(),
+            target_path: path_string(target),
             volume_capability: Some(capability),
             readonly: volume.read_only,
             secrets: secrets.into_iter().collect(),
             volume_context: context.into_iter().collect(),
         };
-        answered(self.client().node_publish_volume(request)).await.map(drop)
+        call_driver(self.client().node_publish_volume(request)).await.map(drop)
     }
 
-    /// Takes a volume back from a pod.
+    /// Calls `NodeUnpublishVolume`.
     ///
     /// # Errors
-    /// What the driver said.
+    ///
+    /// The call failed or timed out.
     pub async fn unpublish(&self, handle: &str, target: &Path) -> Result<(), VolumeError> {
-        let request = NodeUnpublishVolumeRequest { volume_id: handle.to_owned(), target_path: path(target) };
-        undone(self.client().node_unpublish_volume(request)).await
+        let request = NodeUnpublishVolumeRequest { volume_id: handle.to_owned(), target_path: path_string(target) };
+        call_ignoring_not_found(self.client().node_unpublish_volume(request)).await
     }
 
-    /// Takes a volume back from the node.
+    /// Calls `NodeUnstageVolume`.
     ///
     /// # Errors
-    /// What the driver said.
+    ///
+    /// The call failed or timed out.
     pub async fn unstage(&self, handle: &str, staged: &Path) -> Result<(), VolumeError> {
-        let request = NodeUnstageVolumeRequest { volume_id: handle.to_owned(), staging_target_path: path(staged) };
-        undone(self.client().node_unstage_volume(request)).await
+        let request =
+            NodeUnstageVolumeRequest { volume_id: handle.to_owned(), staging_target_path: path_string(staged) };
+        call_ignoring_not_found(self.client().node_unstage_volume(request)).await
     }
 
-    /// Has a volume's file system fill what there is.
+    /// Calls `NodeExpandVolume`.
     ///
     /// # Errors
-    /// What the driver said.
+    ///
+    /// The call failed or timed out.
     pub async fn expand(
         &self,
         volume: &CsiVolume,
-        growth: &Growth,
+        expansion: &Expansion,
         (staged, target): (Option<&Path>, &Path),
     ) -> Result<(), VolumeError> {
         let request = NodeExpandVolumeRequest {
             volume_id: volume.handle.clone(),
-            volume_path: path(target),
-            capacity_range: Some(CapacityRange { required_bytes: growth.bytes, limit_bytes: 0 }),
-            staging_target_path: staged.map(path).unwrap_or_default(),
-            volume_capability: Some(volume.capability(self.can, None)),
+            volume_path: path_string(target),
+            capacity_range: Some(CapacityRange { required_bytes: expansion.bytes, limit_bytes: 0 }),
+            staging_target_path: staged.map(path_string).unwrap_or_default(),
+            volume_capability: Some(volume.capability(self.capabilities, None)),
             secrets: volume.expand_secrets.clone().into_iter().collect(),
         };
-        answered(self.client().node_expand_volume(request)).await.map(drop)
+        call_driver(self.client().node_expand_volume(request)).await.map(drop)
     }
 }

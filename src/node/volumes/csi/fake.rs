@@ -1,4 +1,5 @@
-//! A driver that makes directories where it is to mount, and tells of each call. It registers as others do, on a socket of its own.
+//! A fake CSI driver that creates directories instead of mounting and records each call. It registers on its own socket
+//! like a real one.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::volumes::KubeletDir;
@@ -18,11 +19,11 @@ use tonic::{Request, Response, Status};
 
 pub const NAME: &str = "fake.csi.example.org";
 
-/// What the driver was asked, and what it is to refuse.
+/// The calls received, and the call that should fail.
 #[derive(Default)]
 pub struct Log {
     pub calls: Mutex<Vec<String>>,
-    pub refuses: Mutex<Option<&'static str>>,
+    pub failing_call: Mutex<Option<&'static str>>,
 }
 
 #[derive(Clone)]
@@ -35,7 +36,7 @@ impl FakeDriver {
     /// Serves and registers until its task ends.
     pub fn start(kubelet: &KubeletDir) -> (Self, tokio::task::JoinHandle<()>) {
         let driver = Self { kubelet: kubelet.clone(), log: Arc::default() };
-        let socket = kubelet.here(Path::new("/var/lib/kubelet/plugins_registry/fake-reg.sock"));
+        let socket = kubelet.remap(Path::new("/var/lib/kubelet/plugins_registry/fake-reg.sock"));
         fs::create_dir_all(socket.parent().unwrap()).unwrap();
         let _ = fs::remove_file(&socket);
         let incoming = UnixListenerStream::new(UnixListener::bind(&socket).unwrap());
@@ -43,14 +44,14 @@ impl FakeDriver {
             .add_service(NodeServer::new(driver.clone()))
             .add_service(RegistrationServer::new(driver.clone()));
         let task = tokio::spawn(async move {
-            // It goes with its socket.
-            struct Gone(PathBuf);
-            impl Drop for Gone {
+            // Removes the socket when the task ends.
+            struct SocketGuard(PathBuf);
+            impl Drop for SocketGuard {
                 fn drop(&mut self) {
                     let _ = fs::remove_file(&self.0);
                 }
             }
-            let _gone = Gone(socket);
+            let _guard = SocketGuard(socket);
             server.serve_with_incoming(incoming).await.unwrap();
         });
         (driver, task)
@@ -60,16 +61,16 @@ impl FakeDriver {
         std::mem::take(&mut *self.log.calls.lock())
     }
 
-    fn called(&self, call: &'static str, what: &str) -> Result<(), Status> {
-        if *self.log.refuses.lock() == Some(call) {
+    fn record_call(&self, call: &'static str, details: &str) -> Result<(), Status> {
+        if *self.log.failing_call.lock() == Some(call) {
             return Err(Status::unavailable("not now"));
         }
-        self.log.calls.lock().push(format!("{call} {what}"));
+        self.log.calls.lock().push(format!("{call} {details}"));
         Ok(())
     }
 }
 
-fn kind(capability: &Option<VolumeCapability>) -> &'static str {
+fn access_type(capability: &Option<VolumeCapability>) -> &'static str {
     match capability.as_ref().and_then(|capability| capability.access_type.as_ref()) {
         Some(AccessType::Block(_)) => "block",
         Some(AccessType::Mount(_)) => "mount",
@@ -93,7 +94,7 @@ impl Registration for FakeDriver {
         &self,
         request: Request<RegistrationStatus>,
     ) -> Result<Response<RegistrationStatusResponse>, Status> {
-        self.called("registered", &request.into_inner().plugin_registered.to_string())?;
+        self.record_call("registered", &request.into_inner().plugin_registered.to_string())?;
         Ok(Response::new(RegistrationStatusResponse {}))
     }
 }
@@ -105,8 +106,8 @@ impl Node for FakeDriver {
         request: Request<csi::NodeStageVolumeRequest>,
     ) -> Result<Response<csi::NodeStageVolumeResponse>, Status> {
         let request = request.into_inner();
-        self.called("stage", &format!("{} {}", request.volume_id, kind(&request.volume_capability)))?;
-        assert!(self.kubelet.here(Path::new(&request.staging_target_path)).is_dir());
+        self.record_call("stage", &format!("{} {}", request.volume_id, access_type(&request.volume_capability)))?;
+        assert!(self.kubelet.remap(Path::new(&request.staging_target_path)).is_dir());
         Ok(Response::new(csi::NodeStageVolumeResponse {}))
     }
 
@@ -114,7 +115,7 @@ impl Node for FakeDriver {
         &self,
         request: Request<csi::NodeUnstageVolumeRequest>,
     ) -> Result<Response<csi::NodeUnstageVolumeResponse>, Status> {
-        self.called("unstage", &request.into_inner().volume_id)?;
+        self.record_call("unstage", &request.into_inner().volume_id)?;
         Ok(Response::new(csi::NodeUnstageVolumeResponse {}))
     }
 
@@ -123,10 +124,10 @@ impl Node for FakeDriver {
         request: Request<csi::NodePublishVolumeRequest>,
     ) -> Result<Response<csi::NodePublishVolumeResponse>, Status> {
         let request = request.into_inner();
-        let mut told: Vec<&String> = request.volume_context.values().chain(request.secrets.values()).collect();
-        told.sort();
-        self.called("publish", &format!("{} {told:?}", request.volume_id))?;
-        fs::create_dir_all(self.kubelet.here(Path::new(&request.target_path)))?;
+        let mut values: Vec<&String> = request.volume_context.values().chain(request.secrets.values()).collect();
+        values.sort();
+        self.record_call("publish", &format!("{} {values:?}", request.volume_id))?;
+        fs::create_dir_all(self.kubelet.remap(Path::new(&request.target_path)))?;
         Ok(Response::new(csi::NodePublishVolumeResponse {}))
     }
 
@@ -135,7 +136,7 @@ impl Node for FakeDriver {
         request: Request<csi::NodeUnpublishVolumeRequest>,
     ) -> Result<Response<csi::NodeUnpublishVolumeResponse>, Status> {
         let request = request.into_inner();
-        self.called("unpublish", &request.volume_id)?;
+        self.record_call("unpublish", &request.volume_id)?;
         Ok(Response::new(csi::NodeUnpublishVolumeResponse {}))
     }
 
@@ -152,7 +153,7 @@ impl Node for FakeDriver {
     ) -> Result<Response<csi::NodeExpandVolumeResponse>, Status> {
         let request = request.into_inner();
         let capacity_bytes = request.capacity_range.map_or(0, |range| range.required_bytes);
-        self.called("expand", &format!("{} {capacity_bytes}", request.volume_id))?;
+        self.record_call("expand", &format!("{} {capacity_bytes}", request.volume_id))?;
         Ok(Response::new(csi::NodeExpandVolumeResponse { capacity_bytes }))
     }
 
@@ -160,8 +161,9 @@ impl Node for FakeDriver {
         &self,
         _: Request<csi::NodeGetCapabilitiesRequest>,
     ) -> Result<Response<csi::NodeGetCapabilitiesResponse>, Status> {
-        let can = [rpc::Type::StageUnstageVolume, rpc::Type::ExpandVolume];
-        let capabilities = can.map(|can| NodeServiceCapability { r#type: Some(Type::Rpc(Rpc { r#type: can as i32 })) });
+        let supported = [rpc::Type::StageUnstageVolume, rpc::Type::ExpandVolume];
+        let capabilities = supported
+            .map(|supported| NodeServiceCapability { r#type: Some(Type::Rpc(Rpc { r#type: supported as i32 })) });
         Ok(Response::new(csi::NodeGetCapabilitiesResponse { capabilities: capabilities.to_vec() }))
     }
 

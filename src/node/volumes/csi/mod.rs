@@ -1,22 +1,22 @@
-//! Volumes of drivers that speak the Container Storage Interface.
+//! Container Storage Interface (CSI) volumes.
 //!
-//! A driver's registrar makes it known on a socket ([`registration`]); a volume is staged once a node and published for each of
-//! its pods ([`mounting`]). What was asked of a driver is written down first ([`record`]), so that whoever comes after, this agent or
-//! the next one, takes it back.
+//! A driver's registrar announces it on a socket ([`registration`]). A volume is staged once per node and published for
+//! each pod ([`mounting`]). Each operation is persisted before it is requested ([`record`]), so that this agent or the
+//! next can undo it.
 
-mod attending;
-mod counting;
 mod driver;
 mod drivers;
+mod maintenance;
 mod mounting;
 mod record;
 mod registration;
 mod volume;
+mod volume_limits;
 
-pub use attending::attend;
-pub use drivers::Drivers;
+pub use drivers::CsiDrivers;
+pub use maintenance::maintain_volumes;
 pub use volume::CsiVolume;
-pub(super) use volume::awaited;
+pub(super) use volume::pending_attachment;
 
 #[cfg(test)]
 mod csi_tests;

@@ -1,161 +1,164 @@
-//! Has drivers stage and publish volumes, and take them back. Asked again, nothing is done twice: drivers see to that.
+//! Stages, publishes and tears down CSI volumes. Retries are safe because the drivers' calls are idempotent.
 
 use super::driver::Driver;
-use super::drivers::Drivers;
+use super::drivers::CsiDrivers;
 use super::record::Record;
-use super::volume::{CsiVolume, hex};
-use crate::tokens::Issued;
-use crate::volumes::kubelet::USUAL;
-use crate::volumes::waiting::wait;
-use crate::volumes::{Content, Context, Volume, VolumeError};
+use super::volume::{CsiVolume, sha256_hex};
+use crate::tokens::IssuedCredentials;
+use crate::volumes::blocking::block_on;
+use crate::volumes::kubelet::DEFAULT_KUBELET_DIR;
+use crate::volumes::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::Pod;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The places of a volume, as drivers know them.
+/// A volume's paths as the driver sees them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Places {
-    /// For the pod.
+pub(super) struct CsiPaths {
+    /// The pod's publish target.
     pub target: PathBuf,
-    /// For the node, if the driver stages volumes.
+    /// The node's staging path, if the driver stages volumes.
     pub staged: Option<PathBuf>,
 }
 
-impl Places {
-    /// The kubelet's.
-    pub fn of(volume: &CsiVolume, driver: &Driver, uid: &str) -> Self {
-        let (root, name) = (Path::new(USUAL), &volume.name);
-        let stages = driver.can.stages && !volume.ephemeral;
+impl CsiPaths {
+    /// Uses the kubelet's layout.
+    pub fn new(volume: &CsiVolume, driver: &Driver, uid: &str) -> Self {
+        let (root, name) = (Path::new(DEFAULT_KUBELET_DIR), &volume.name);
+        let stages = driver.capabilities.stage_unstage && !volume.ephemeral;
         if volume.block {
             let devices = root.join("plugins/kubernetes.io/csi/volumeDevices");
             let staged = stages.then(|| devices.join("staging").join(name));
             return Self { target: devices.join("publish").join(name).join(uid), staged };
         }
         let plugin = root.join("plugins/kubernetes.io/csi").join(&volume.driver);
-        let staged = stages.then(|| plugin.join(hex(&[&volume.handle])).join("globalmount"));
+        let staged = stages.then(|| plugin.join(sha256_hex(&[&volume.handle])).join("globalmount"));
         Self { target: root.join("pods").join(uid).join("volumes/kubernetes.io~csi").join(name).join("mount"), staged }
     }
 }
 
-fn make(dir: &Path) -> Result<(), VolumeError> {
+fn create_dir(dir: &Path) -> Result<(), VolumeError> {
     fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))
 }
 
-/// What a driver may leave where a volume was.
-fn clear(place: &Path) -> Result<(), VolumeError> {
-    let gone = match fs::symlink_metadata(place) {
-        Ok(found) if found.is_dir() => fs::remove_dir(place),
-        Ok(_) => fs::remove_file(place),
+/// Removes the empty directory or file that a driver may leave behind.
+fn remove_mount_point(path: &Path) -> Result<(), VolumeError> {
+    let removed = match fs::symlink_metadata(path) {
+        Ok(found) if found.is_dir() => fs::remove_dir(path),
+        Ok(_) => fs::remove_file(path),
         Err(error) => Err(error),
     };
-    if let Err(error) = gone
+    if let Err(error) = removed
         && error.kind() != ErrorKind::NotFound
     {
-        return Err(VolumeError::io(place, error));
+        return Err(VolumeError::io(path, error));
     }
-    // The directory around it was made for it, unless something else is there.
-    let _ = place.parent().map(fs::remove_dir);
+    // The parent was created for this volume; removing it fails harmlessly if it holds anything else.
+    let _ = path.parent().map(fs::remove_dir);
     Ok(())
 }
 
 impl Volume for CsiVolume {
-    fn set_up(&self, context: &Context, _content: &Content) -> Result<PathBuf, VolumeError> {
-        wait(context.host.drivers.publish(self, &context.pod, context.fs_group, &context.tokens))
+    fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
+        block_on(context.host.drivers.publish(self, &context.pod, context.fs_group, &context.tokens))
     }
 
-    fn is_shared(&self, context: &Context) -> bool {
-        context.host.drivers.get(&self.driver).is_some_and(|driver| self.is_grouped(driver.can))
+    fn is_shared(&self, context: &VolumeContext) -> bool {
+        context.host.drivers.get(&self.driver).is_some_and(|driver| self.needs_fs_group(driver.capabilities))
     }
 }
 
-impl Drivers {
-    /// Gives a pod a volume, and its place on this machine.
+impl CsiDrivers {
+    /// Stages and publishes a volume for a pod, and returns its host path.
     ///
     /// # Errors
-    /// The driver is not here, or what it said.
+    ///
+    /// The driver is not registered, or a call failed.
     pub async fn publish(
         &self,
         volume: &CsiVolume,
         pod: &Pod,
         group: Option<u32>,
-        tokens: &Issued,
+        tokens: &IssuedCredentials,
     ) -> Result<PathBuf, VolumeError> {
         let driver = self.find(&volume.driver).await?;
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
         let context = volume.context(pod, tokens)?;
-        let places = Places::of(volume, &driver, uid);
-        let _alone = self.alone(&volume.driver, &volume.handle).await;
+        let paths = CsiPaths::new(volume, &driver, uid);
+        let _guard = self.lock_volume(&volume.driver, &volume.handle).await;
         let record = Record {
             driver_name: volume.driver.clone(),
             volume_handle: volume.handle.clone(),
             volume: volume.name.clone(),
             volume_lifecycle_mode: if volume.ephemeral { "Ephemeral" } else { "Persistent" }.to_owned(),
-            target_path: places.target.clone(),
-            staging_path: places.staged.clone(),
+            target_path: paths.target.clone(),
+            staging_path: paths.staged.clone(),
         };
-        self.records.keep(uid, &record)?;
-        self.tell();
-        let capability = volume.capability(driver.can, group);
-        if let Some(staged) = &places.staged {
-            make(&self.kubelet.here(staged))?;
+        self.records.save(uid, &record)?;
+        self.notify();
+        let capability = volume.capability(driver.capabilities, group);
+        if let Some(staged) = &paths.staged {
+            create_dir(&self.kubelet.remap(staged))?;
             driver.stage(volume, capability.clone(), staged).await?;
         }
-        let target = self.kubelet.here(&places.target);
-        target.parent().map_or(Ok(()), make)?;
-        driver.publish(volume, capability, (places.staged.as_deref(), &places.target), context).await?;
+        let target = self.kubelet.remap(&paths.target);
+        target.parent().map_or(Ok(()), create_dir)?;
+        driver.publish(volume, capability, (paths.staged.as_deref(), &paths.target), context).await?;
         Ok(target)
     }
 
-    /// Takes back all that a pod had. What fails is tried again by whoever asks again.
+    /// Tears down all CSI volumes of a pod. Calling it again retries those that failed.
     ///
     /// # Errors
-    /// The first volume whose driver does not give it back.
-    pub async fn give_back(&self, uid: &str) -> Result<(), VolumeError> {
-        let mut failed = Ok(());
-        for record in self.records.of_pod(uid) {
-            if let Err(error) = self.take(uid, &record).await {
-                let told = format!("UnmountVolume.TearDown failed for volume {:?} : {error}", record.volume);
-                failed = failed.and(Err(VolumeError(told)));
+    ///
+    /// Names the first volume that failed.
+    pub async fn tear_down_pod(&self, uid: &str) -> Result<(), VolumeError> {
+        let mut result = Ok(());
+        for record in self.records.for_pod(uid) {
+            if let Err(error) = self.tear_down_volume(uid, &record).await {
+                let message = format!("UnmountVolume.TearDown failed for volume {:?} : {error}", record.volume);
+                result = result.and(Err(VolumeError(message)));
             }
         }
-        failed
+        result
     }
 
-    async fn take(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
+    async fn tear_down_volume(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
         let driver = self.find(&record.driver_name).await?;
-        let _alone = self.alone(&record.driver_name, &record.volume_handle).await;
+        let _guard = self.lock_volume(&record.driver_name, &record.volume_handle).await;
         driver.unpublish(&record.volume_handle, &record.target_path).await?;
-        clear(&self.kubelet.here(&record.target_path))?;
+        remove_mount_point(&self.kubelet.remap(&record.target_path))?;
         if let Some(staged) = &record.staging_path {
-            let same = |(of, other): &(String, Record)| of != uid && other.staging_path.as_ref() == Some(staged);
-            if !self.records.all().iter().any(same) {
+            let shares_staging =
+                |(owner, other): &(String, Record)| owner != uid && other.staging_path.as_ref() == Some(staged);
+            if !self.records.all().iter().any(shares_staging) {
                 driver.unstage(&record.volume_handle, staged).await?;
-                clear(&self.kubelet.here(staged))?;
+                remove_mount_point(&self.kubelet.remap(staged))?;
             }
         }
-        self.records.forget(uid, &record.volume)?;
-        self.tell();
+        self.records.remove(uid, &record.volume)?;
+        self.notify();
         Ok(())
     }
 
-    /// Takes back what pods have left that this node does not have any more.
-    pub fn tidy(self: &Arc<Self>, has: impl Fn(&str) -> bool) {
-        for uid in self.records.uids().into_iter().filter(|uid| !has(uid)) {
-            if !self.tidied.lock().insert(uid.clone()) {
+    /// Tears down, in the background, the volumes of pods that this node no longer has.
+    pub fn clean_up_orphans(self: &Arc<Self>, is_known: impl Fn(&str) -> bool) {
+        for uid in self.records.uids().into_iter().filter(|uid| !is_known(uid)) {
+            if !self.cleanups.lock().insert(uid.clone()) {
                 continue;
             }
             let drivers = Arc::clone(self);
             tokio::spawn(async move {
-                tracing::info!(uid, "taking back volumes that a pod has left");
+                tracing::info!(uid, "tearing down CSI volumes of a deleted pod");
                 let mut failures = 0_u32;
-                while let Err(error) = drivers.give_back(&uid).await {
+                while let Err(error) = drivers.tear_down_pod(&uid).await {
                     failures = failures.saturating_add(1);
-                    tracing::warn!(uid, %error, "a volume that a pod has left is not given back yet");
+                    tracing::warn!(uid, %error, "failed to tear down a CSI volume of a deleted pod; will retry");
                     tokio::time::sleep(crate::plan::retry_delay(failures)).await;
                 }
-                drivers.tidied.lock().remove(&uid);
+                drivers.cleanups.lock().remove(&uid);
             });
         }
     }

@@ -1,31 +1,31 @@
-//! What drivers were asked for, written down before they are: a file beside each volume of a pod, as the kubelet has it.
+//! Records of published CSI volumes, written before the driver is called: a `vol_data.json` beside each volume of a
+//! pod, as in the kubelet.
 
 use crate::volumes::VolumeError;
-use crate::volumes::kubelet::{KubeletDir, USUAL};
+use crate::volumes::kubelet::{DEFAULT_KUBELET_DIR, KubeletDir};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "vol_data.json";
-const PLUGIN: &str = "kubernetes.io~csi";
+const RECORD_FILE: &str = "vol_data.json";
+const PLUGIN_DIR: &str = "kubernetes.io~csi";
 
 /// One volume of one pod.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Record {
-    /// The driver.
     pub driver_name: String,
-    /// What it calls the volume.
+    /// The driver's ID for the volume.
     pub volume_handle: String,
-    /// The PersistentVolume's name, or the pod's own.
+    /// The name of the PersistentVolume, or of the inline volume.
     #[serde(rename = "specVolID")]
     pub volume: String,
     /// `Persistent` or `Ephemeral`.
     pub volume_lifecycle_mode: String,
-    /// Where the pod has it, as the driver knows the place.
+    /// The publish target, as the driver sees it.
     pub target_path: PathBuf,
-    /// Where the node has it, if the driver stages volumes.
+    /// The staging path, if the driver stages volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staging_path: Option<PathBuf>,
 }
@@ -39,68 +39,70 @@ impl Records {
         Self(kubelet)
     }
 
-    fn pods(&self) -> PathBuf {
-        self.0.here(Path::new(USUAL)).join("pods")
+    fn pods_dir(&self) -> PathBuf {
+        self.0.remap(Path::new(DEFAULT_KUBELET_DIR)).join("pods")
     }
 
-    fn home(&self, uid: &str, volume: &str) -> PathBuf {
-        self.pods().join(uid).join("volumes").join(PLUGIN).join(volume)
+    fn record_dir(&self, uid: &str, volume: &str) -> PathBuf {
+        self.pods_dir().join(uid).join("volumes").join(PLUGIN_DIR).join(volume)
     }
 
-    /// Writes one down, on the disk when this returns.
-    pub fn keep(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
-        let home = self.home(uid, &record.volume);
-        let failed = |error: std::io::Error| VolumeError::io(&home, error);
-        let json = serde_json::to_vec(record).map_err(|error| VolumeError::io(&home, error))?;
-        if fs::read(home.join(FILE)).is_ok_and(|held| held == json) {
+    /// Writes a record and syncs it to disk.
+    pub fn save(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
+        let dir = self.record_dir(uid, &record.volume);
+        let failed = |error: std::io::Error| VolumeError::io(&dir, error);
+        let json = serde_json::to_vec(record).map_err(|error| VolumeError::io(&dir, error))?;
+        if fs::read(dir.join(RECORD_FILE)).is_ok_and(|existing| existing == json) {
             return Ok(());
         }
-        fs::create_dir_all(&home).map_err(failed)?;
-        let new = home.join(".vol_data.new");
-        let mut file = fs::File::create(&new).map_err(failed)?;
+        fs::create_dir_all(&dir).map_err(failed)?;
+        let temp_path = dir.join(".vol_data.new");
+        let mut file = fs::File::create(&temp_path).map_err(failed)?;
         file.write_all(&json).and_then(|()| file.sync_all()).map_err(failed)?;
-        fs::rename(&new, home.join(FILE)).map_err(failed)
+        fs::rename(&temp_path, dir.join(RECORD_FILE)).map_err(failed)
     }
 
-    /// Forgets one, and the pod's directory after its last one.
-    pub fn forget(&self, uid: &str, volume: &str) -> Result<(), VolumeError> {
-        let home = self.home(uid, volume);
-        match fs::remove_file(home.join(FILE)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(VolumeError::io(&home, error)),
+    /// Removes a record, and the pod's directory after its last record.
+    pub fn remove(&self, uid: &str, volume: &str) -> Result<(), VolumeError> {
+        let dir = self.record_dir(uid, volume);
+        match fs::remove_file(dir.join(RECORD_FILE)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(VolumeError::io(&dir, error)),
             _ => {}
         }
-        // What others left there stays.
-        let below = home.ancestors().take_while(|above| *above != self.pods());
-        below.take_while(|above| fs::remove_dir(above).is_ok()).for_each(drop);
+        // Remove only empty directories.
+        let ancestors = dir.ancestors().take_while(|ancestor| *ancestor != self.pods_dir());
+        ancestors.take_while(|ancestor| fs::remove_dir(ancestor).is_ok()).for_each(drop);
         Ok(())
     }
 
-    /// Those of a pod. One that cannot be read is logged and left alone.
-    pub fn of_pod(&self, uid: &str) -> Vec<Record> {
-        let dir = self.pods().join(uid).join("volumes").join(PLUGIN);
+    /// Returns a pod's records. Unreadable ones are logged and skipped.
+    pub fn for_pod(&self, uid: &str) -> Vec<Record> {
+        let dir = self.pods_dir().join(uid).join("volumes").join(PLUGIN_DIR);
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
         let read = |path: PathBuf| {
             let json = fs::read(&path).ok()?;
             let read = serde_json::from_slice(&json);
-            read.inspect_err(|error| tracing::warn!(path = %path.display(), %error, "a volume's record is unreadable"))
-                .ok()
+            read.inspect_err(
+                |error| tracing::warn!(path = %path.display(), %error, "failed to parse CSI volume record"),
+            )
+            .ok()
         };
-        let mut all: Vec<Record> = entries.filter_map(|entry| read(entry.path().join(FILE))).collect();
+        let mut all: Vec<Record> = entries.filter_map(|entry| read(entry.path().join(RECORD_FILE))).collect();
         all.sort_by(|a, b| a.volume.cmp(&b.volume));
         all
     }
 
-    /// Pods that have any.
+    /// Returns the UIDs of the pods that have records.
     pub fn uids(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.pods()).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.pods_dir()).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        names.filter(|uid| !self.of_pod(uid).is_empty()).collect()
+        names.filter(|uid| !self.for_pod(uid).is_empty()).collect()
     }
 
-    /// All of them, with their pod.
+    /// Returns all records, each with its pod's UID.
     pub fn all(&self) -> Vec<(String, Record)> {
-        let of =
-            |uid: String| self.of_pod(&uid).into_iter().map(move |record| (uid.clone(), record)).collect::<Vec<_>>();
-        self.uids().into_iter().flat_map(of).collect()
+        let with_uid =
+            |uid: String| self.for_pod(&uid).into_iter().map(move |record| (uid.clone(), record)).collect::<Vec<_>>();
+        self.uids().into_iter().flat_map(with_uid).collect()
     }
 }

@@ -1,9 +1,10 @@
-//! Drivers make themselves known on sockets in the kubelet's directory `plugins_registry`; node-driver-registrar does that for them.
+//! Plugin registration: drivers register through sockets in the kubelet's `plugins_registry` directory, usually by way
+//! of node-driver-registrar.
 
 use super::driver::{Driver, channel};
-use super::drivers::Drivers;
-use crate::contain::caught;
+use super::drivers::CsiDrivers;
 use crate::devices::PLUGIN_TYPE;
+use crate::panic_guard::catch_panic;
 use crate::plan::retry_delay;
 use crate::volumes::VolumeError;
 use raftsman_proto::registration::registration_client::RegistrationClient;
@@ -18,30 +19,26 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-const DIRECTORY: &str = "plugins_registry";
-/// To say who it is takes nobody longer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REGISTRY_DIR: &str = "plugins_registry";
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A socket: another one at the same path is another registration.
+/// Path, inode and ctime: a new socket at the same path is a new registration.
 type Socket = (PathBuf, u64, i64);
 
-/// Who has registered.
 enum Plugin {
-    Volumes(Driver),
-    /// Its name.
+    Csi(Driver),
+    /// The name of a device driver.
     Devices(String),
 }
 
-/// What has become of a socket.
-enum Held {
-    /// It is being asked.
-    Asked,
-    /// A driver of this name is behind it.
+enum SocketState {
+    Registering,
+    /// A CSI driver with this name.
     Driver(String),
-    /// A driver of devices is.
+    /// A device driver.
     Devices,
-    /// It did not answer, so many times: it is asked again then.
-    Silent(u32, Instant),
+    /// The number of failures, and when to retry.
+    Failed(u32, Instant),
 }
 
 fn sockets(dir: &Path) -> Vec<Socket> {
@@ -53,117 +50,121 @@ fn sockets(dir: &Path) -> Vec<Socket> {
     entries.filter_map(socket).collect()
 }
 
-impl Drivers {
-    /// Takes up drivers as they register and forgets those whose socket is gone. `tell` hears of each.
+impl CsiDrivers {
+    /// Adds drivers as they register and removes those whose socket is gone. Calls `on_change` with the driver's name.
     ///
     /// # Errors
-    /// The directory cannot be made or watched.
-    pub async fn follow(self: &Arc<Self>, tell: impl Fn(&str)) -> Result<(), VolumeError> {
-        let dir = self.kubelet.root().join(DIRECTORY);
-        // Drivers expect all of them to be there.
-        for there in [dir.clone(), self.kubelet.root().join("plugins"), self.kubelet.root().join("pods")] {
-            fs::create_dir_all(&there).map_err(|error| VolumeError::io(&there, error))?;
+    ///
+    /// The directory cannot be created or watched.
+    pub async fn watch_registrations(self: &Arc<Self>, on_change: impl Fn(&str)) -> Result<(), VolumeError> {
+        let dir = self.kubelet.root().join(REGISTRY_DIR);
+        // Drivers expect all of these to exist.
+        for present in [dir.clone(), self.kubelet.root().join("plugins"), self.kubelet.root().join("pods")] {
+            fs::create_dir_all(&present).map_err(|error| VolumeError::io(&present, error))?;
         }
         let watch = DirectoryWatch::new(&dir).map_err(|error| VolumeError::io(&dir, error))?;
-        let (mut held, mut asked) = (BTreeMap::<Socket, Held>::new(), JoinSet::new());
+        let (mut states, mut registrations) = (BTreeMap::<Socket, SocketState>::new(), JoinSet::new());
         loop {
-            let (there, now) = (sockets(&dir), Instant::now());
-            let gone: Vec<Socket> = held.keys().filter(|socket| !there.contains(socket)).cloned().collect();
+            let (present, now) = (sockets(&dir), Instant::now());
+            let gone: Vec<Socket> = states.keys().filter(|socket| !present.contains(socket)).cloned().collect();
             for socket in gone {
-                self.devices.plugins.forget(&socket.0);
-                let driver = match held.remove(&socket) {
-                    Some(Held::Driver(name)) => name,
+                self.devices.plugins.deregister(&socket.0);
+                let driver = match states.remove(&socket) {
+                    Some(SocketState::Driver(name)) => name,
                     _ => continue,
                 };
-                if !held.values().any(|other| matches!(other, Held::Driver(name) if *name == driver)) {
-                    tracing::info!(driver, "a driver of volumes has gone");
+                if !states.values().any(|other| matches!(other, SocketState::Driver(name) if *name == driver)) {
+                    tracing::info!(driver, "CSI driver deregistered");
                     self.remove(&driver);
-                    tell(&driver);
+                    on_change(&driver);
                 }
             }
-            for socket in there {
-                let failures = match held.get(&socket) {
+            for socket in present {
+                let failures = match states.get(&socket) {
                     None => 0,
-                    Some(Held::Silent(failures, again)) if *again <= now => *failures,
+                    Some(SocketState::Failed(failures, retry_at)) if *retry_at <= now => *failures,
                     Some(_) => continue,
                 };
-                held.insert(socket.clone(), Held::Asked);
+                states.insert(socket.clone(), SocketState::Registering);
                 let drivers = Arc::clone(self);
-                asked.spawn(async move {
-                    let answer = caught(drivers.ask(&socket.0, failures == 0)).await;
-                    let answer = answer.unwrap_or_else(|panic| {
-                        Err(VolumeError(panic.log("", "registering a driver of volumes").to_string()))
-                    });
-                    (socket, failures, answer)
+                registrations.spawn(async move {
+                    let result = catch_panic(drivers.register(&socket.0, failures == 0)).await;
+                    let result = result
+                        .unwrap_or_else(|panic| Err(VolumeError(panic.log("", "registering a plugin").to_string())));
+                    (socket, failures, result)
                 });
             }
-            if asked.is_empty() {
-                self.looked.send_replace(true);
+            if registrations.is_empty() {
+                self.scanned.send_replace(true);
             }
-            let again = held.values().filter_map(|held| match held {
-                Held::Silent(_, again) => Some(*again),
+            let retry_at = states.values().filter_map(|states| match states {
+                SocketState::Failed(_, retry_at) => Some(*retry_at),
                 _ => None,
             });
-            let again = again.min();
+            let retry_at = retry_at.min();
             tokio::select! {
                 changed = watch.changed() => changed.map_err(|error| VolumeError::io(&dir, error))?,
-                () = sleep_until(again.unwrap_or(now)), if again.is_some() => {}
-                Some(Ok((socket, failures, answer))) = asked.join_next() => {
-                    if !held.contains_key(&socket) {
+                () = sleep_until(retry_at.unwrap_or(now)), if retry_at.is_some() => {}
+                Some(Ok((socket, failures, result))) = registrations.join_next() => {
+                    if !states.contains_key(&socket) {
                         continue;
                     }
-                    let state = match answer {
+                    let state = match result {
                         Ok(Plugin::Devices(name)) => {
-                            tell(&name);
-                            Held::Devices
+                            on_change(&name);
+                            SocketState::Devices
                         }
-                        Ok(Plugin::Volumes(driver)) => {
+                        Ok(Plugin::Csi(driver)) => {
                             let name = driver.name.clone();
-                            tracing::info!(driver = name, node = driver.node_id, "a driver of volumes has registered");
+                            tracing::info!(driver = name, node = driver.node_id, "CSI driver registered");
                             self.add(driver);
-                            tell(&name);
-                            Held::Driver(name)
+                            on_change(&name);
+                            SocketState::Driver(name)
                         }
                         Err(error) => {
-                            // A socket that somebody left behind stays for long.
-                            tracing::debug!(socket = %socket.0.display(), %error, "no driver of volumes registers there");
+                            // Debug level, because a stale socket may remain for a long time.
+                            tracing::debug!(socket = %socket.0.display(), %error, "plugin registration failed");
                             let failures = failures.saturating_add(1);
-                            Held::Silent(failures, Instant::now() + retry_delay(failures))
+                            SocketState::Failed(failures, Instant::now() + retry_delay(failures))
                         }
                     };
-                    held.insert(socket, state);
+                    states.insert(socket, state);
                 }
             }
         }
     }
 
-    /// Who is behind a socket, told that it is known now; `first`: it was not asked before.
-    async fn ask(&self, socket: &Path, first: bool) -> Result<Plugin, VolumeError> {
+    /// Performs the registration handshake on a socket. Failures are logged as warnings only on the first attempt.
+    async fn register(&self, socket: &Path, is_first_attempt: bool) -> Result<Plugin, VolumeError> {
         let mut registrar = RegistrationClient::new(channel(socket)?);
-        let slow = |_| VolumeError(format!("it has not answered within {PATIENCE:?}"));
-        let refused = |status: tonic::Status| VolumeError(status.message().to_owned());
-        let info = timeout(PATIENCE, registrar.get_info(InfoRequest {})).await.map_err(slow)?;
-        let info = info.map_err(refused)?.into_inner();
-        let known = info.supported_versions.iter().any(|version| version.trim_start_matches('v').starts_with("1."));
+        let timed_out = |_| VolumeError(format!("the plugin did not respond within {REGISTRATION_TIMEOUT:?}"));
+        let rpc_error = |status: tonic::Status| VolumeError(status.message().to_owned());
+        let info = timeout(REGISTRATION_TIMEOUT, registrar.get_info(InfoRequest {})).await.map_err(timed_out)?;
+        let info = info.map_err(rpc_error)?.into_inner();
+        let is_supported =
+            info.supported_versions.iter().any(|version| version.trim_start_matches('v').starts_with("1."));
         let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { PathBuf::from(&info.endpoint) };
         let driver = if info.r#type == PLUGIN_TYPE {
-            let registered = self.devices.plugins.register(socket, &info, channel(&self.kubelet.here(&endpoint))?);
+            let registered = self.devices.plugins.register(socket, &info, channel(&self.kubelet.remap(&endpoint))?);
             registered.map(|()| Plugin::Devices(info.name.clone())).map_err(|error| VolumeError(error.0))
         } else if info.r#type != "CSIPlugin" {
             Err(VolumeError(format!("plugins of type {:?} are not supported by this node", info.r#type)))
-        } else if !known {
+        } else if !is_supported {
             let versions = &info.supported_versions;
-            Err(VolumeError(format!("driver {:?} speaks CSI {versions:?}: this node speaks version 1", info.name)))
+            Err(VolumeError(format!(
+                "driver {:?} supports CSI versions {versions:?}, but this node requires version 1",
+                info.name
+            )))
         } else {
-            Driver::connect(&info.name, &self.kubelet.here(&endpoint)).await.map(Plugin::Volumes)
+            Driver::connect(&info.name, &self.kubelet.remap(&endpoint)).await.map(Plugin::Csi)
         };
         let error = driver.as_ref().err().map(ToString::to_string).unwrap_or_default();
-        if !error.is_empty() && first {
-            tracing::warn!(plugin = info.name, error, "a plugin cannot be registered");
+        if !error.is_empty() && is_first_attempt {
+            tracing::warn!(plugin = info.name, error, "failed to register plugin");
         }
         let status = RegistrationStatus { plugin_registered: error.is_empty(), error };
-        // Whether it hears that or not, the driver is there.
-        let _ = timeout(PATIENCE, registrar.notify_registration_status(status)).await;
+        // The registration stands even if this notification fails.
+        let _ = timeout(REGISTRATION_TIMEOUT, registrar.notify_registration_status(status)).await;
         driver
     }
 }

@@ -1,9 +1,9 @@
-//! A volume of a driver, as API objects have it: all that the driver is told, before anybody asks it. Pure.
+//! Pure resolution of API objects into the parameters of the CSI calls for a volume.
 
-use super::driver::Abilities;
-use crate::tokens::{Ask, Issued};
+use super::driver::NodeCapabilities;
+use crate::object_cache::ObjectCache;
+use crate::tokens::{IssuedCredentials, TokenRequest};
 use crate::volumes::VolumeError;
-use crate::world::World;
 use k8s_openapi::api::core::v1::{CSIVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::CSIDriverSpec;
 use raftsman_api::quantity::Quantity;
@@ -14,66 +14,57 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// Texts by name.
-pub type Texts = BTreeMap<String, String>;
+pub type StringMap = BTreeMap<String, String>;
 
-/// How long a driver's token is good for where nobody says it.
-const TOKEN_SECONDS: i64 = 3600;
+/// The default lifetime of the tokens that a driver requests.
+const DEFAULT_TOKEN_EXPIRATION_SECONDS: i64 = 3600;
 
-/// A volume of a driver.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CsiVolume {
-    /// The driver.
     pub driver: String,
-    /// What it calls the volume.
+    /// The driver's ID for the volume.
     pub handle: String,
-    /// The PersistentVolume's name, or the one that the pod has for a volume of its own.
+    /// The name of the PersistentVolume, or of the inline volume in the pod.
     pub name: String,
-    /// It is its pod's own, and goes with it.
+    /// An inline volume, which shares the pod's lifetime.
     pub ephemeral: bool,
-    /// A device, not a file system.
+    /// A raw block device rather than a file system.
     pub block: bool,
-    /// The pod only reads it.
     pub read_only: bool,
-    /// `accessModes`.
-    pub modes: Vec<String>,
+    pub access_modes: Vec<String>,
     /// `fsType`.
     pub fs_type: String,
-    /// `mountOptions`.
-    pub options: Vec<String>,
+    pub mount_options: Vec<String>,
     /// `volumeAttributes`.
-    pub attributes: Texts,
-    /// What the driver said when it attached it.
-    pub attached: Texts,
-    /// For staging.
-    pub stage_secrets: Texts,
-    /// For publishing.
-    pub publish_secrets: Texts,
-    /// For making it larger.
-    pub expand_secrets: Texts,
-    /// What the driver asks of its cluster.
-    pub rules: CSIDriverSpec,
-    /// How large it is to be, and its claim does not say yet that it is.
-    pub growth: Option<Growth>,
+    pub attributes: StringMap,
+    /// The VolumeAttachment's `attachmentMetadata`.
+    pub publish_context: StringMap,
+    pub stage_secrets: StringMap,
+    pub publish_secrets: StringMap,
+    pub expand_secrets: StringMap,
+    /// The spec of the CSIDriver object, or the default if there is none.
+    pub driver_spec: CSIDriverSpec,
+    /// Set while the claim waits for node expansion.
+    pub expansion: Option<Expansion>,
 }
 
-/// A volume that its driver has made larger, and whose file system the node has to.
+/// A pending node expansion: the volume has grown, but its file system has not.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Growth {
-    /// The PersistentVolume's uid.
+pub struct Expansion {
+    /// The PersistentVolume's UID.
     pub uid: String,
-    /// Its size, as it is written.
+    /// The new capacity, as written in the PersistentVolume.
     pub capacity: String,
-    /// The same in bytes.
+    /// The new capacity in bytes.
     pub bytes: i64,
 }
 
-fn texts(all: Option<&Texts>) -> Texts {
+fn map_or_default(all: Option<&StringMap>) -> StringMap {
     all.cloned().unwrap_or_default()
 }
 
-fn secret(world: &World, namespace: &str, name: &str) -> Result<Texts, VolumeError> {
-    let found = world.secret(namespace, name);
+fn secret(cache: &ObjectCache, namespace: &str, name: &str) -> Result<StringMap, VolumeError> {
+    let found = cache.secret(namespace, name);
     let found = found.ok_or_else(|| VolumeError(format!("secret \"{namespace}/{name}\" of the volume not found")))?;
     let text = |(key, value): (&String, &k8s_openapi::ByteString)| {
         (key.clone(), String::from_utf8_lossy(&value.0).into_owned())
@@ -81,12 +72,12 @@ fn secret(world: &World, namespace: &str, name: &str) -> Result<Texts, VolumeErr
     Ok(found.data.iter().flatten().map(text).collect())
 }
 
-fn rules(world: &World, driver: &str) -> CSIDriverSpec {
-    world.driver(driver).map(|driver| driver.spec.clone()).unwrap_or_default()
+fn driver_spec(cache: &ObjectCache, driver: &str) -> CSIDriverSpec {
+    cache.driver(driver).map(|driver| driver.spec.clone()).unwrap_or_default()
 }
 
-/// Its driver waits for the node: the volume is larger, and its file system not yet.
-fn growth(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<Growth> {
+/// Returns the expansion for which the claim is waiting on the node, if any.
+fn pending_expansion(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<Expansion> {
     let status = claim.status.as_ref()?;
     let pending = |condition: &k8s_openapi::api::core::v1::PersistentVolumeClaimCondition| {
         condition.type_ == "FileSystemResizePending" && condition.status == "True"
@@ -99,40 +90,41 @@ fn growth(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<Gr
     }
     let capacity = volume.spec.as_ref()?.capacity.as_ref()?.get("storage")?.0.clone();
     let bytes = capacity.parse::<Quantity>().ok()?.value();
-    Some(Growth { uid: volume.metadata.uid.clone()?, capacity, bytes })
+    Some(Expansion { uid: volume.metadata.uid.clone()?, capacity, bytes })
 }
 
 impl CsiVolume {
-    /// The volume that a claim is bound to.
+    /// Resolves the PersistentVolume bound to a claim.
     ///
     /// # Errors
-    /// It is not attached, or a Secret is missing.
+    ///
+    /// The volume is not attached, or a Secret is missing.
     pub fn persistent(
         volume: &PersistentVolume,
         claim: &PersistentVolumeClaim,
         read_only: bool,
-        world: &World,
+        cache: &ObjectCache,
     ) -> Result<Self, VolumeError> {
         let spec = volume.spec.clone().unwrap_or_default();
         let source = spec.csi.unwrap_or_default();
         let name = volume.metadata.name.clone().unwrap_or_default();
-        let rules = rules(world, &source.driver);
-        let attached = match world.attachment(&name).and_then(|attachment| attachment.status.as_ref()) {
-            Some(status) if status.attached => texts(status.attachment_metadata.as_ref()),
-            _ if rules.attach_required == Some(false) => Texts::new(),
+        let driver_spec = driver_spec(cache, &source.driver);
+        let publish_context = match cache.attachment(&name).and_then(|attachment| attachment.status.as_ref()) {
+            Some(status) if status.attached => map_or_default(status.attachment_metadata.as_ref()),
+            _ if driver_spec.attach_required == Some(false) => StringMap::new(),
             Some(status) => {
-                let why = status.attach_error.as_ref().and_then(|error| error.message.clone());
-                let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-                return Err(VolumeError(format!("volume {name:?} is not attached to this node yet{why}")));
+                let reason = status.attach_error.as_ref().and_then(|error| error.message.clone());
+                let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+                return Err(VolumeError(format!("volume {name:?} is not attached to this node yet{reason}")));
             }
             None => return Err(VolumeError(format!("volume {name:?} is not attached to this node yet"))),
         };
         let secrets = |reference: &Option<k8s_openapi::api::core::v1::SecretReference>| match reference {
-            Some(secret_of) => {
-                let text = |part: &Option<String>| part.clone().unwrap_or_default();
-                secret(world, &text(&secret_of.namespace), &text(&secret_of.name))
+            Some(secret_ref) => {
+                let text = |field: &Option<String>| field.clone().unwrap_or_default();
+                secret(cache, &text(&secret_ref.namespace), &text(&secret_ref.name))
             }
-            None => Ok(Texts::new()),
+            None => Ok(StringMap::new()),
         };
         Ok(Self {
             handle: source.volume_handle,
@@ -140,157 +132,165 @@ impl CsiVolume {
             ephemeral: false,
             block: spec.volume_mode.as_deref() == Some("Block"),
             read_only,
-            modes: spec.access_modes.unwrap_or_default(),
+            access_modes: spec.access_modes.unwrap_or_default(),
             fs_type: source.fs_type.unwrap_or_default(),
-            options: spec.mount_options.unwrap_or_default(),
-            attributes: texts(source.volume_attributes.as_ref()),
-            attached,
+            mount_options: spec.mount_options.unwrap_or_default(),
+            attributes: map_or_default(source.volume_attributes.as_ref()),
+            publish_context,
             stage_secrets: secrets(&source.node_stage_secret_ref)?,
             publish_secrets: secrets(&source.node_publish_secret_ref)?,
             expand_secrets: secrets(&source.node_expand_secret_ref)?,
-            rules,
-            growth: growth(volume, claim),
+            driver_spec,
+            expansion: pending_expansion(volume, claim),
             driver: source.driver,
         })
     }
 
-    /// A volume of the pod's own, which goes with it.
+    /// Resolves an inline ephemeral volume.
     ///
     /// # Errors
-    /// The driver has no such volumes, or a Secret is missing.
-    pub fn own(source: &CSIVolumeSource, name: &str, pod: &Pod, world: &World) -> Result<Self, VolumeError> {
-        let rules = rules(world, &source.driver);
-        let modes = rules.volume_lifecycle_modes.as_deref().unwrap_or_default();
+    ///
+    /// The driver does not support ephemeral volumes, or a Secret is missing.
+    pub fn inline(source: &CSIVolumeSource, name: &str, pod: &Pod, cache: &ObjectCache) -> Result<Self, VolumeError> {
+        let driver_spec = driver_spec(cache, &source.driver);
+        let modes = driver_spec.volume_lifecycle_modes.as_deref().unwrap_or_default();
         if !modes.iter().any(|mode| mode == "Ephemeral") {
             let driver = &source.driver;
             return Err(VolumeError(format!(
-                "volume mode \"Ephemeral\" not supported by driver {driver} (only supports {modes:?}): its CSIDriver object says so"
+                "volume mode \"Ephemeral\" not supported by driver {driver} (only supports {modes:?}): see its CSIDriver object"
             )));
         }
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let publish_secrets = match &source.node_publish_secret_ref {
-            Some(reference) => secret(world, namespace, &reference.name)?,
-            None => Texts::new(),
+            Some(reference) => secret(cache, namespace, &reference.name)?,
+            None => StringMap::new(),
         };
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
         Ok(Self {
             driver: source.driver.clone(),
-            handle: format!("csi-{}", hex(&[uid, name])),
+            handle: format!("csi-{}", sha256_hex(&[uid, name])),
             name: name.to_owned(),
             ephemeral: true,
             read_only: source.read_only.unwrap_or(false),
-            modes: vec!["ReadWriteOnce".to_owned()],
+            access_modes: vec!["ReadWriteOnce".to_owned()],
             fs_type: source.fs_type.clone().unwrap_or_default(),
-            attributes: texts(source.volume_attributes.as_ref()),
+            attributes: map_or_default(source.volume_attributes.as_ref()),
             publish_secrets,
-            rules,
+            driver_spec,
             ..Self::default()
         })
     }
 
-    /// What the node's status calls it.
+    /// The volume's name in the Node status.
     pub fn unique_name(driver: &str, handle: &str) -> String {
         format!("kubernetes.io/csi/{driver}^{handle}")
     }
 
-    fn mode(&self, can: Abilities) -> Mode {
-        match self.modes.first().map(String::as_str) {
+    fn access_mode(&self, capabilities: NodeCapabilities) -> Mode {
+        match self.access_modes.first().map(String::as_str) {
             Some("ReadOnlyMany") => Mode::MultiNodeReaderOnly,
             Some("ReadWriteMany") => Mode::MultiNodeMultiWriter,
-            Some("ReadWriteOncePod") if can.shares => Mode::SingleNodeSingleWriter,
-            _ if can.shares => Mode::SingleNodeMultiWriter,
+            Some("ReadWriteOncePod") if capabilities.single_node_multi_writer => Mode::SingleNodeSingleWriter,
+            _ if capabilities.single_node_multi_writer => Mode::SingleNodeMultiWriter,
             _ => Mode::SingleNodeWriter,
         }
     }
 
-    /// How the driver is to give it; `group`: the pod's, where the driver itself gives files to groups.
-    pub fn capability(&self, can: Abilities, group: Option<u32>) -> VolumeCapability {
+    /// Builds the `VolumeCapability`. `group` is the pod's `fsGroup`, passed on only if the driver applies it itself.
+    pub fn capability(&self, capabilities: NodeCapabilities, group: Option<u32>) -> VolumeCapability {
         let access = if self.block {
             AccessType::Block(BlockVolume {})
         } else {
-            let group = group.filter(|_| can.groups).map(|group| group.to_string()).unwrap_or_default();
+            let group =
+                group.filter(|_| capabilities.volume_mount_group).map(|group| group.to_string()).unwrap_or_default();
             AccessType::Mount(MountVolume {
                 fs_type: self.fs_type.clone(),
-                mount_flags: self.options.clone(),
+                mount_flags: self.mount_options.clone(),
                 volume_mount_group: group,
             })
         };
-        VolumeCapability { access_type: Some(access), access_mode: Some(AccessMode { mode: self.mode(can) as i32 }) }
+        VolumeCapability {
+            access_type: Some(access),
+            access_mode: Some(AccessMode { mode: self.access_mode(capabilities) as i32 }),
+        }
     }
 
-    /// The node is to give its files to the pod's group (`fsGroupPolicy`).
-    pub fn is_grouped(&self, can: Abilities) -> bool {
-        let writes_alone = || self.modes.iter().any(|mode| mode == "ReadWriteOnce" || mode == "ReadWriteOncePod");
-        let policy = match self.rules.fs_group_policy.as_deref() {
+    /// Whether the node must apply the pod's `fsGroup` (`fsGroupPolicy`).
+    pub fn needs_fs_group(&self, capabilities: NodeCapabilities) -> bool {
+        let is_single_writer =
+            || self.access_modes.iter().any(|mode| mode == "ReadWriteOnce" || mode == "ReadWriteOncePod");
+        let policy = match self.driver_spec.fs_group_policy.as_deref() {
             Some("File") => true,
             Some("None") => false,
-            _ => !self.fs_type.is_empty() && writes_alone(),
+            _ => !self.fs_type.is_empty() && is_single_writer(),
         };
-        policy && !self.block && !self.read_only && !can.groups
+        policy && !self.block && !self.read_only && !capabilities.volume_mount_group
     }
 
-    /// Tokens of the pod's service account that the driver wants.
-    pub fn asks(rules: &CSIDriverSpec) -> Vec<Ask> {
-        let requests = rules.token_requests.iter().flatten();
-        let ask = |request: &k8s_openapi::api::storage::v1::TokenRequest| Ask {
+    /// Returns the service account tokens that the driver requests.
+    pub fn token_requests(driver_spec: &CSIDriverSpec) -> Vec<TokenRequest> {
+        let requests = driver_spec.token_requests.iter().flatten();
+        let token_request = |request: &k8s_openapi::api::storage::v1::TokenRequest| TokenRequest {
             audience: request.audience.clone(),
-            seconds: request.expiration_seconds.unwrap_or(TOKEN_SECONDS),
+            expiration_seconds: request.expiration_seconds.unwrap_or(DEFAULT_TOKEN_EXPIRATION_SECONDS),
         };
-        requests.map(ask).collect()
+        requests.map(token_request).collect()
     }
 
-    /// What the driver is told with the volume for this pod, and what in secret.
+    /// Builds the volume context and secrets for publishing to this pod.
     ///
     /// # Errors
+    ///
     /// A token is missing.
-    pub fn context(&self, pod: &Pod, tokens: &Issued) -> Result<(Texts, Texts), VolumeError> {
+    pub fn context(&self, pod: &Pod, tokens: &IssuedCredentials) -> Result<(StringMap, StringMap), VolumeError> {
         let (mut context, mut secrets) = (self.attributes.clone(), self.publish_secrets.clone());
-        let mut say = |name: &str, value: Option<&str>| {
+        let mut set = |name: &str, value: Option<&str>| {
             context.insert(format!("csi.storage.k8s.io/{name}"), value.unwrap_or_default().to_owned());
         };
-        if self.rules.pod_info_on_mount == Some(true) {
+        if self.driver_spec.pod_info_on_mount == Some(true) {
             let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.as_deref());
-            say("pod.name", pod.metadata.name.as_deref());
-            say("pod.namespace", pod.metadata.namespace.as_deref());
-            say("pod.uid", pod.metadata.uid.as_deref());
-            say("serviceAccount.name", account);
-            say("ephemeral", Some(if self.ephemeral { "true" } else { "false" }));
+            set("pod.name", pod.metadata.name.as_deref());
+            set("pod.namespace", pod.metadata.namespace.as_deref());
+            set("pod.uid", pod.metadata.uid.as_deref());
+            set("serviceAccount.name", account);
+            set("ephemeral", Some(if self.ephemeral { "true" } else { "false" }));
         }
-        let mut given = serde_json::Map::new();
-        for ask in Self::asks(&self.rules) {
-            let token = match tokens.tokens.get(&ask) {
+        let mut issued = serde_json::Map::new();
+        for token_request in Self::token_requests(&self.driver_spec) {
+            let token = match tokens.tokens.get(&token_request) {
                 Some(Ok(token)) => token,
                 Some(Err(error)) => return Err(VolumeError(format!("failed to fetch token for the driver: {error}"))),
                 None => {
-                    return Err(VolumeError("failed to fetch token for the driver: it was not asked for".to_owned()));
+                    return Err(VolumeError("failed to fetch token for the driver: it was not requested".to_owned()));
                 }
             };
-            let end = raftsman_api::time::seconds(token.end);
-            given.insert(ask.audience, json!({ "token": token.text, "expirationTimestamp": end }));
+            let expires_at = raftsman_api::time::format_seconds(token.expires_at);
+            issued.insert(token_request.audience, json!({ "token": token.text, "expirationTimestamp": expires_at }));
         }
-        if !given.is_empty() {
-            let hidden = self.rules.service_account_token_in_secrets == Some(true);
-            let all = if hidden { &mut secrets } else { &mut context };
-            let text = serde_json::Value::Object(given).to_string();
+        if !issued.is_empty() {
+            let in_secrets = self.driver_spec.service_account_token_in_secrets == Some(true);
+            let all = if in_secrets { &mut secrets } else { &mut context };
+            let text = serde_json::Value::Object(issued).to_string();
             all.insert("csi.storage.k8s.io/serviceAccount.tokens".to_owned(), text);
         }
         Ok((context, secrets))
     }
 }
 
-/// The SHA-256 of these texts, one after the other.
-pub(super) fn hex(texts: &[&str]) -> String {
+/// Returns the hex SHA-256 of the concatenated strings.
+pub(super) fn sha256_hex(values: &[&str]) -> String {
     let mut hash = Sha256::new();
-    texts.iter().for_each(|text| hash.update(text));
+    values.iter().for_each(|text| hash.update(text));
     hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The volume behind a claim is to be attached to this node, and its driver is at it.
-pub fn awaited(volume: &PersistentVolume, world: &World) -> Option<String> {
+/// Returns a message if the volume is still being attached to this node, without error so far.
+pub fn pending_attachment(volume: &PersistentVolume, cache: &ObjectCache) -> Option<String> {
     let source = volume.spec.as_ref()?.csi.as_ref()?;
     let name = volume.metadata.name.as_deref()?;
-    let needed = rules(world, &source.driver).attach_required != Some(false);
-    let status = world.attachment(name).and_then(|attachment| attachment.status.as_ref());
-    let busy = status.is_none_or(|status| !status.attached && status.attach_error.is_none());
-    (needed && busy).then(|| format!("volume {name:?} is being attached to this node by driver {}", source.driver))
+    let needed = driver_spec(cache, &source.driver).attach_required != Some(false);
+    let status = cache.attachment(name).and_then(|attachment| attachment.status.as_ref());
+    let in_progress = status.is_none_or(|status| !status.attached && status.attach_error.is_none());
+    (needed && in_progress)
+        .then(|| format!("volume {name:?} is being attached to this node by driver {}", source.driver))
 }

@@ -1,28 +1,26 @@
-//! What a registry wants to be shown, from its `WWW-Authenticate` headers.
+//! Parses the `WWW-Authenticate` challenges of a registry.
 
 use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
 
-/// A way to say who one is.
+/// An authentication scheme that the registry accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Challenge {
-    /// Name and password.
+    /// Username and password.
     Basic,
-    /// A token that somebody else gives.
+    /// A token from a token service.
     Bearer {
-        /// Where.
+        /// URL of the token service.
         realm: String,
-        /// For whom, if the registry says.
         service: Option<String>,
-        /// For what, if the registry says.
         scope: Option<String>,
     },
 }
 
-/// The ways that a registry offers and that are known here: tokens first.
+/// The supported challenges in the headers, bearer first.
 pub(super) fn challenges(headers: &HeaderMap) -> Vec<Challenge> {
     let texts = headers.get_all(WWW_AUTHENTICATE).iter().filter_map(|value| value.to_str().ok());
     let offered = texts.filter_map(|text| http_auth::parse_challenges(text).ok()).flatten();
-    let mut known: Vec<Challenge> = offered
+    let mut supported: Vec<Challenge> = offered
         .filter_map(|challenge| {
             let param = |name: &str| {
                 let found = challenge.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
@@ -37,8 +35,8 @@ pub(super) fn challenges(headers: &HeaderMap) -> Vec<Challenge> {
             }
         })
         .collect();
-    known.sort_by_key(|challenge| *challenge == Challenge::Basic);
-    known
+    supported.sort_by_key(|challenge| *challenge == Challenge::Basic);
+    supported
 }
 
 #[cfg(test)]
@@ -47,7 +45,7 @@ mod tests {
     use reqwest::header::HeaderValue;
 
     #[test]
-    fn tokens_come_before_passwords() {
+    fn bearer_is_preferred_over_basic() {
         let mut headers = HeaderMap::new();
         headers.append(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Registry\""));
         headers.append(

@@ -1,93 +1,92 @@
-//! Which credentials are for which images, as Kubernetes matches them.
+//! Matches credentials to images, like the kubelet's Docker keyring.
 
 use super::login::{DockerConfig, Login};
 use glob::Pattern;
 use serde::{Deserialize, Serialize};
 
-/// The secret that credentials are from.
+/// Identifies the pull secret that a credential came from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Holder {
+pub(crate) struct SecretRef {
     /// Namespace and name.
     pub name: String,
-    /// Its uid.
     pub uid: String,
 }
 
-/// Credentials that may do.
+/// A login to try for an image, and its origin.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Candidate {
+pub(crate) struct Credential {
     pub login: Login,
-    /// The pod's secret that has them. `None`: they are the machine's, and for all its pods.
-    pub holder: Option<Holder>,
-    /// Where they are from, for people.
-    pub from: String,
+    /// `None` for the host's credentials, which apply to all its pods.
+    pub secret: Option<SecretRef>,
+    /// Describes the origin in error messages.
+    pub source: String,
 }
 
-/// Credentials by what they are for.
+/// Credentials by registry pattern.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Keyring(Vec<(String, Candidate)>);
+pub(crate) struct Keyring(Vec<(String, Credential)>);
 
-/// Docker's own registry goes by this name in configurations.
-const HUB: &str = "index.docker.io";
+/// Docker Hub's name in Docker config files.
+const DOCKER_HUB_KEY: &str = "index.docker.io";
 
 impl Keyring {
-    /// Takes in one entry: `place` is a registry, perhaps with a path, perhaps as an address.
-    pub(crate) fn add(&mut self, place: &str, candidate: Candidate) {
-        self.0.push((key(place), candidate));
+    /// Adds an entry. `location` is a registry host, optionally with a scheme and a path.
+    pub(crate) fn add(&mut self, location: &str, credential: Credential) {
+        self.0.push((normalize_key(location), credential));
     }
 
-    /// Takes in a docker configuration, and gives what it has besides credentials.
+    /// Adds the credentials of a Docker config and returns its remaining settings.
     pub(crate) fn add_config(
         &mut self,
         json: &[u8],
-        holder: Option<&Holder>,
-        from: &str,
+        secret: Option<&SecretRef>,
+        source: &str,
     ) -> Result<DockerConfig, String> {
         let mut config = DockerConfig::parse(json)?;
-        for (place, login) in config.logins() {
-            self.add(&place, Candidate { login, holder: holder.cloned(), from: from.to_owned() });
+        for (location, login) in config.logins() {
+            self.add(&location, Credential { login, secret: secret.cloned(), source: source.to_owned() });
         }
         Ok(config)
     }
 
-    /// What may do for an image (`host/repository`): what is for a longer path comes first.
-    pub(crate) fn lookup(&self, image: &str) -> Vec<Candidate> {
-        let mut found: Vec<&(String, Candidate)> = self.0.iter().filter(|(key, _)| matches(key, image)).collect();
+    /// The credentials that match an image (`host/repository`), most specific path first.
+    pub(crate) fn lookup(&self, image: &str) -> Vec<Credential> {
+        let mut found: Vec<&(String, Credential)> = self.0.iter().filter(|(key, _)| matches(key, image)).collect();
         found.sort_by(|(a, _), (b, _)| b.cmp(a));
         if found.is_empty() && image.starts_with("docker.io/") {
-            found = self.0.iter().filter(|(key, _)| key == HUB).collect();
+            found = self.0.iter().filter(|(key, _)| key == DOCKER_HUB_KEY).collect();
         }
-        found.into_iter().map(|(_, candidate)| candidate.clone()).collect()
+        found.into_iter().map(|(_, credential)| credential.clone()).collect()
     }
 }
 
-/// An entry's name without what says only how to speak to the registry.
-fn key(place: &str) -> String {
-    let bare = place.strip_prefix("https://").or_else(|| place.strip_prefix("http://")).unwrap_or(place);
+/// Strips the scheme and API version prefix from an entry's name.
+fn normalize_key(location: &str) -> String {
+    let bare = location.strip_prefix("https://").or_else(|| location.strip_prefix("http://")).unwrap_or(location);
     let (host, path) = bare.split_at(bare.find('/').unwrap_or(bare.len()));
     let path = if path.starts_with("/v1/") || path.starts_with("/v2/") { &path[3..] } else { path };
     if path == "/" { host.to_owned() } else { format!("{host}{path}") }
 }
 
 /// Host, port and path.
-fn parts(place: &str) -> (&str, &str, &str) {
-    let (host, path) = place.split_at(place.find('/').unwrap_or(place.len()));
+fn split_location(location: &str) -> (&str, &str, &str) {
+    let (host, path) = location.split_at(location.find('/').unwrap_or(location.len()));
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => (name, port, path),
         _ => (host, "", path),
     }
 }
 
-/// Whether what is for `key`, whose host may have wildcards, is for this image.
+/// Whether `key`, whose host may contain wildcards, matches the image.
 pub(crate) fn matches(key: &str, image: &str) -> bool {
-    let ((host, port, path), (wanted_host, wanted_port, wanted_path)) = (parts(key), parts(image));
-    let fits = |(pattern, name): (&str, &str)| {
+    let ((host, port, path), (image_host, image_port, image_path)) = (split_location(key), split_location(image));
+    let label_matches = |(pattern, name): (&str, &str)| {
         pattern == name || Pattern::new(pattern).is_ok_and(|pattern| pattern.matches(name))
     };
-    port == wanted_port
-        && wanted_path.starts_with(path)
-        && host.split('.').count() == wanted_host.split('.').count()
-        && host.split('.').zip(wanted_host.split('.')).all(fits)
+    port == image_port
+        && image_path.starts_with(path)
+        && host.split('.').count() == image_host.split('.').count()
+        && host.split('.').zip(image_host.split('.')).all(label_matches)
 }
 
 #[cfg(test)]
@@ -95,22 +94,22 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    fn keyring(places: &[&str]) -> Keyring {
+    fn keyring(locations: &[&str]) -> Keyring {
         let mut keyring = Keyring::default();
-        for place in places {
-            let login = Login { username: (*place).to_owned(), ..Login::default() };
-            keyring.add(place, Candidate { login, holder: None, from: String::new() });
+        for location in locations {
+            let login = Login { username: (*location).to_owned(), ..Login::default() };
+            keyring.add(location, Credential { login, secret: None, source: String::new() });
         }
         keyring
     }
 
-    fn found(places: &[&str], image: &str) -> Vec<String> {
-        keyring(places).lookup(image).into_iter().map(|candidate| candidate.login.username).collect()
+    fn found(locations: &[&str], image: &str) -> Vec<String> {
+        keyring(locations).lookup(image).into_iter().map(|credential| credential.login.username).collect()
     }
 
     #[test]
-    fn an_entry_is_for_the_images_that_kubernetes_says() {
-        for (place, image, fits) in [
+    fn matches_images_like_kubernetes() {
+        for (location, image, expected) in [
             ("registry.example.com", "registry.example.com/a/b", true),
             ("https://registry.example.com", "registry.example.com/a/b", true),
             ("https://registry.example.com/v2/", "registry.example.com/a/b", true),
@@ -131,15 +130,18 @@ mod tests {
             ("https://index.docker.io/v1/", "docker.io/library/nginx", true),
             ("index.docker.io", "quay.io/nginx", false),
         ] {
-            assert_eq!(found(&[place], image).len(), usize::from(fits), "{place} {image}");
+            assert_eq!(found(&[location], image).len(), usize::from(expected), "{location} {image}");
         }
     }
 
     #[test]
-    fn the_closest_entry_comes_first_and_all_that_fit_are_given() {
-        let places = ["quay.io", "quay.io/team/app", "gcr.io", "*.io/team", "https://quay.io"];
-        assert_eq!(found(&places, "quay.io/team/app"), ["quay.io/team/app", "quay.io", "https://quay.io", "*.io/team"]);
-        // The registry's other name counts only where nothing else fits.
+    fn returns_all_matches_most_specific_first() {
+        let locations = ["quay.io", "quay.io/team/app", "gcr.io", "*.io/team", "https://quay.io"];
+        assert_eq!(
+            found(&locations, "quay.io/team/app"),
+            ["quay.io/team/app", "quay.io", "https://quay.io", "*.io/team"]
+        );
+        // Docker Hub's alias applies only if nothing else matches.
         let hub = ["index.docker.io", "docker.io/team"];
         assert_eq!(found(&hub, "docker.io/team/app"), ["docker.io/team"]);
         assert_eq!(found(&hub, "docker.io/library/nginx"), ["index.docker.io"]);

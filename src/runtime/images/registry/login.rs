@@ -1,4 +1,4 @@
-//! What proves to a registry who asks, as docker configurations have it.
+//! Registry logins and the Docker config format.
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
@@ -7,20 +7,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// With padding or without: both are written.
+/// Accepts input with or without padding; both occur in practice.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// Credentials.
 #[derive(Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Login {
     pub username: String,
     pub password: String,
-    /// Exchanged for a token wherever the registry says.
+    /// Exchanged for an access token at the registry's token service.
     pub identity_token: String,
-    /// Shown as it is.
+    /// Sent directly as a bearer token.
     pub registry_token: String,
 }
 
@@ -31,56 +30,54 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// There is nothing in it.
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The value of `Authorization` for HTTP's own authentication.
-    pub(crate) fn basic(&self) -> String {
+    /// The `Authorization` value for HTTP basic authentication.
+    pub(crate) fn basic_auth_header(&self) -> String {
         format!("Basic {}", BASE64.encode(format!("{}:{}", self.username, self.password)))
     }
 
-    /// By this it is known again, and it is not found out from it.
+    /// Identifies the login without storing it.
     pub(crate) fn hash(&self) -> String {
         crate::hex::sha256(&serde_json::to_vec(self).unwrap_or_default())
     }
 }
 
-/// A docker configuration.
+/// A Docker `config.json`.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct DockerConfig {
-    auths: Option<BTreeMap<String, Option<Entry>>>,
-    /// The helper that knows all credentials.
+    auths: Option<BTreeMap<String, Option<AuthEntry>>>,
+    /// The default credential helper.
     pub creds_store: Option<String>,
-    /// Helpers by host.
+    /// Credential helpers by host.
     pub cred_helpers: Option<BTreeMap<String, String>>,
 }
 
-/// One registry's credentials.
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Entry {
+struct AuthEntry {
     username: Option<String>,
     password: Option<String>,
-    /// Both of them, packed.
+    /// Base64 of `username:password`.
     auth: Option<String>,
     identitytoken: Option<String>,
     registrytoken: Option<String>,
 }
 
-impl Entry {
-    fn login(self) -> Login {
+impl AuthEntry {
+    fn into_login(self) -> Login {
         let mut login = Login {
             username: self.username.unwrap_or_default(),
             password: self.password.unwrap_or_default(),
             identity_token: self.identitytoken.unwrap_or_default(),
             registry_token: self.registrytoken.unwrap_or_default(),
         };
-        let packed = self.auth.and_then(|auth| BASE64.decode(auth.trim()).ok());
+        let decoded = self.auth.and_then(|auth| BASE64.decode(auth.trim()).ok());
         if let Some((username, password)) =
-            packed.as_deref().and_then(|packed| std::str::from_utf8(packed).ok()?.split_once(':'))
+            decoded.as_deref().and_then(|decoded| std::str::from_utf8(decoded).ok()?.split_once(':'))
         {
             login.username = username.to_owned();
             login.password = password.trim_end_matches('\0').to_owned();
@@ -90,15 +87,14 @@ impl Entry {
 }
 
 impl DockerConfig {
-    /// Reads one.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
-        serde_json::from_slice(json).map_err(|error| format!("is no docker configuration: {error}"))
+        serde_json::from_slice(json).map_err(|error| format!("is not a valid Docker config: {error}"))
     }
 
-    /// Credentials by the name of their registry. An entry without any stands for what a helper knows.
+    /// Takes the logins, by registry name. Skips empty entries, which are placeholders for a credential helper.
     pub(crate) fn logins(&mut self) -> impl Iterator<Item = (String, Login)> + use<> {
         let entries = self.auths.take().unwrap_or_default().into_iter();
-        let logins = entries.map(|(place, entry)| (place, entry.unwrap_or_default().login()));
+        let logins = entries.map(|(location, entry)| (location, entry.unwrap_or_default().into_login()));
         logins.filter(|(_, login)| !login.is_empty())
     }
 }
@@ -109,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_are_read_as_docker_writes_them() {
+    fn parses_docker_config() {
         let json = br#"{"auths": {
             "a": {"username": "me", "password": "pass:word"},
             "b": {"auth": "bWU6cGFzczp3b3Jk"},
@@ -122,13 +118,13 @@ mod tests {
         }, "credsStore": "desktop", "HttpHeaders": {"x": "y"}}"#;
         let mut config = DockerConfig::parse(json).unwrap();
         let logins: BTreeMap<String, Login> = config.logins().collect();
-        let shown: Vec<String> = logins
+        let formatted: Vec<String> = logins
             .iter()
-            .map(|(at, one)| format!("{at} {}:{} {}", one.username, one.password, one.identity_token))
+            .map(|(name, login)| format!("{name} {}:{} {}", login.username, login.password, login.identity_token))
             .collect();
-        assert_eq!(shown, ["a me:pass:word ", "b me:pass:word ", "c me:x ", "d me:x ", "e me: t"]);
+        assert_eq!(formatted, ["a me:pass:word ", "b me:pass:word ", "c me:x ", "d me:x ", "e me: t"]);
         assert_eq!(config.creds_store.as_deref(), Some("desktop"));
-        assert_eq!(logins["a"].basic(), "Basic bWU6cGFzczp3b3Jk");
+        assert_eq!(logins["a"].basic_auth_header(), "Basic bWU6cGFzczp3b3Jk");
         assert!(!format!("{:?}", logins["a"]).contains("pass"));
         assert!(DockerConfig::parse(b"{").is_err());
     }

@@ -1,19 +1,19 @@
-//! Registries (OCI distribution-spec): where an image may come from, who may have it, and how it is asked for.
+//! Registry client (OCI distribution-spec): endpoints, credentials and requests.
 
-mod answer;
 mod challenge;
 mod client;
+mod credentials;
+mod endpoint;
 mod keyring;
 mod login;
-mod offers;
-mod programs;
-mod route;
+mod plugins;
+mod response;
 mod session;
 
-pub(crate) use answer::Failure;
-pub(crate) use client::{advice, client};
-pub(crate) use keyring::{Candidate, Holder};
-pub(crate) use offers::{Offers, of_secrets};
-pub(crate) use programs::Answers;
-pub(crate) use route::endpoints;
-pub(crate) use session::{Body, Session};
+pub(crate) use client::{build_client, error_hint};
+pub(crate) use credentials::{CredentialSources, keyring_from_secrets};
+pub(crate) use endpoint::endpoints;
+pub(crate) use keyring::{Credential, SecretRef};
+pub(crate) use plugins::ProviderCache;
+pub(crate) use response::RegistryError;
+pub(crate) use session::{BlobBody, Session};

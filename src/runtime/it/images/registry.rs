@@ -1,123 +1,124 @@
-//! A registry in this process: it has one image, `library/bb:1`, and the manners that a test gives it.
+//! An in-process fake registry with one image, `library/bb:1`, and configurable behaviour.
 
 use crate::kit::{Image, busybox, hex};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Barrier, Mutex};
 
-/// Who is let in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Door {
-    /// Everybody.
+pub enum AuthMode {
+    /// No authentication.
     Open,
-    /// `me:secret`, by HTTP's own authentication.
+    /// Basic authentication as `me:secret`.
     Password,
-    /// Whoever has a token, which `me:secret` and the identity token `me` get here too.
+    /// Bearer token, issued for `me:secret` or the identity token `me`.
     Token,
-    /// Whoever has a token, which everybody gets.
+    /// Bearer token, issued to anyone.
     Anonymous,
 }
 
-/// What it does.
-pub struct Manners {
-    pub door: Door,
-    /// A connection ends after so many bytes of a blob.
-    pub cut: Option<usize>,
-    /// No layer is sent before so many are asked for.
-    pub together: Option<Barrier>,
+pub struct RegistryOptions {
+    pub auth: AuthMode,
+    /// Close the connection after this many bytes of a blob.
+    pub cut_after: Option<usize>,
+    /// Each layer request waits at this barrier.
+    pub layer_barrier: Option<Barrier>,
     /// Content is redirected to this host, which redirects once more to itself.
     pub redirect: Option<SocketAddr>,
     pub host: &'static str,
     pub tls: Option<Arc<rustls::ServerConfig>>,
 }
 
-impl Default for Manners {
+impl Default for RegistryOptions {
     fn default() -> Self {
-        Self { door: Door::Open, cut: None, together: None, redirect: None, host: "127.0.0.1", tls: None }
+        Self {
+            auth: AuthMode::Open,
+            cut_after: None,
+            layer_barrier: None,
+            redirect: None,
+            host: "127.0.0.1",
+            tls: None,
+        }
     }
 }
 
-struct Content {
+struct Server {
     image: Image,
-    manners: Manners,
+    options: RegistryOptions,
     address: SocketAddr,
-    /// Method, path, where in the content it is to begin, and `Authorization`.
-    asked: Mutex<Vec<String>>,
+    /// Request log: method, path, range start and `Authorization`.
+    requests: Mutex<Vec<String>>,
 }
 
-/// A registry that listens.
 pub struct Registry {
     pub address: SocketAddr,
-    content: Arc<Content>,
+    server: Arc<Server>,
 }
 
 impl Registry {
     pub fn start() -> Self {
-        Self::with(busybox())
+        Self::with_image(busybox())
     }
 
-    pub fn with(image: Image) -> Self {
-        Self::serving(image, Manners::default())
+    pub fn with_image(image: Image) -> Self {
+        Self::serving(image, RegistryOptions::default())
     }
 
-    pub fn serving(image: Image, manners: Manners) -> Self {
-        let listener = TcpListener::bind((manners.host, 0)).unwrap();
+    pub fn serving(image: Image, options: RegistryOptions) -> Self {
+        let listener = TcpListener::bind((options.host, 0)).unwrap();
         let address = listener.local_addr().unwrap();
-        let content = Arc::new(Content { image, manners, address, asked: Mutex::default() });
-        let shared = Arc::clone(&content);
+        let server = Arc::new(Server { image, options, address, requests: Mutex::default() });
+        let shared = Arc::clone(&server);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let content = Arc::clone(&shared);
-                std::thread::spawn(move || match content.manners.tls.clone() {
-                    None => content.serve(stream),
+                let server = Arc::clone(&shared);
+                std::thread::spawn(move || match server.options.tls.clone() {
+                    None => server.serve(stream),
                     Some(tls) => {
                         let session = rustls::ServerConnection::new(tls).unwrap();
-                        content.serve(rustls::StreamOwned::new(session, stream));
+                        server.serve(rustls::StreamOwned::new(session, stream));
                     }
                 });
             }
         });
-        Self { address, content }
+        Self { address, server }
     }
 
-    /// The image's name.
+    /// The image reference.
     pub fn image(&self) -> String {
         format!("{}/library/bb:1", self.address)
     }
 
-    /// Requests that have this in them.
-    pub fn asked(&self, part: &str) -> usize {
-        self.content.asked.lock().unwrap().iter().filter(|asked| asked.contains(part)).count()
+    /// The number of logged requests that contain `needle`.
+    pub fn request(&self, needle: &str) -> usize {
+        self.server.requests.lock().unwrap().iter().filter(|request| request.contains(needle)).count()
     }
 
-    /// How often it was asked what the tag stands for.
-    pub fn tags(&self) -> usize {
-        self.asked("/manifests/1 ")
+    pub fn tag_requests(&self) -> usize {
+        self.request("/manifests/1 ")
     }
 
-    /// How often it was asked for content.
-    pub fn blobs(&self) -> usize {
-        self.asked("/blobs/")
+    pub fn blob_requests(&self) -> usize {
+        self.request("/blobs/")
     }
 }
 
-/// One request.
 #[derive(Default)]
 struct Request {
     method: String,
     path: String,
     authorization: String,
-    from: usize,
+    range_start: usize,
     body: String,
 }
 
-fn read(stream: &mut impl BufRead) -> Option<Request> {
+fn read_request(stream: &mut impl BufRead) -> Option<Request> {
     let mut line = String::new();
     if stream.read_line(&mut line).unwrap_or(0) == 0 {
         return None;
     }
-    let mut words = line.split(' ').map(str::to_owned);
-    let mut request = Request { method: words.next()?, path: words.next()?, ..Request::default() };
+    let mut fields = line.split(' ').map(str::to_owned);
+    let mut request = Request { method: fields.next()?, path: fields.next()?, ..Request::default() };
     let mut length = 0;
     loop {
         let mut line = String::new();
@@ -129,7 +130,7 @@ fn read(stream: &mut impl BufRead) -> Option<Request> {
         match name.to_lowercase().as_str() {
             "authorization" => value.clone_into(&mut request.authorization),
             "content-length" => length = value.parse().ok()?,
-            "range" => request.from = value.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok()?,
+            "range" => request.range_start = value.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok()?,
             _ => {}
         }
     }
@@ -140,72 +141,76 @@ fn read(stream: &mut impl BufRead) -> Option<Request> {
 }
 
 /// `me:secret`.
-const PASSWORD: &str = "Basic bWU6c2VjcmV0";
+const BASIC_AUTH: &str = "Basic bWU6c2VjcmV0";
 
-impl Content {
+impl Server {
     fn serve(&self, stream: impl Read + Write) {
         let mut stream = BufReader::new(stream);
-        while let Some(request) = read(&mut stream) {
-            let asked = format!("{} {} {} {}", request.method, request.path, request.from, request.authorization);
-            self.asked.lock().unwrap().push(asked);
+        while let Some(request) = read_request(&mut stream) {
+            let entry =
+                format!("{} {} {} {}", request.method, request.path, request.range_start, request.authorization);
+            self.requests.lock().unwrap().push(entry);
             let layer = request.path.contains("/blobs/") && !request.path.contains(&self.image.config_digest);
-            if let Some(others) = self.manners.together.as_ref().filter(|_| layer) {
-                others.wait();
+            if let Some(barrier) = self.options.layer_barrier.as_ref().filter(|_| layer) {
+                barrier.wait();
             }
-            let (status, headers, body) = self.answer(&request);
+            let (status, headers, body) = self.respond(&request);
             let length = body.len();
-            let cut = self.manners.cut.filter(|cut| request.path.contains("/blobs/") && *cut < length);
+            let cut_after =
+                self.options.cut_after.filter(|cut_after| request.path.contains("/blobs/") && *cut_after < length);
             let body = match request.method.as_str() {
                 "HEAD" => &[][..],
-                _ => &body[..cut.unwrap_or(length)],
+                _ => &body[..cut_after.unwrap_or(length)],
             };
             let head = format!("HTTP/1.1 {status}\r\n{headers}Content-Length: {length}\r\n\r\n");
-            if stream.get_mut().write_all(&[head.as_bytes(), body].concat()).is_err() || cut.is_some() {
+            if stream.get_mut().write_all(&[head.as_bytes(), body].concat()).is_err() || cut_after.is_some() {
                 return;
             }
         }
     }
 
-    fn lets_in(&self, request: &Request) -> bool {
-        match self.manners.door {
-            Door::Open => true,
-            Door::Password => request.authorization == PASSWORD,
-            Door::Token => request.authorization == "Bearer good",
-            Door::Anonymous => request.authorization == "Bearer public",
+    fn is_authorized(&self, request: &Request) -> bool {
+        match self.options.auth {
+            AuthMode::Open => true,
+            AuthMode::Password => request.authorization == BASIC_AUTH,
+            AuthMode::Token => request.authorization == "Bearer good",
+            AuthMode::Anonymous => request.authorization == "Bearer public",
         }
     }
 
-    fn answer(&self, request: &Request) -> (&'static str, String, Vec<u8>) {
-        let refusal = |code: &str, message: &str| {
+    fn respond(&self, request: &Request) -> (&'static str, String, Vec<u8>) {
+        let error_body = |code: &str, message: &str| {
             format!(r#"{{"errors":[{{"code":"{code}","message":"{message}"}}]}}"#).into_bytes()
         };
         let redirect = |to: String| ("307 Temporary Redirect", format!("Location: {to}\r\n"), Vec::new());
         if let Some(path) = request.path.strip_prefix("/edge") {
             return redirect(path.to_owned());
         }
-        if request.path.starts_with("/token") && self.manners.door == Door::Anonymous {
+        if request.path.starts_with("/token") && self.options.auth == AuthMode::Anonymous {
             return ("200 OK", String::new(), br#"{"token":"public"}"#.to_vec());
         }
         if request.path.starts_with("/token") {
-            let known = request.authorization == PASSWORD || request.body.contains("refresh_token=me");
+            let authenticated = request.authorization == BASIC_AUTH || request.body.contains("refresh_token=me");
             let scoped = request.path.contains("scope=repository%3Alibrary%2Fbb%3Apull")
                 || request.body.contains("scope=repository%3Alibrary%2Fbb%3Apull");
-            return match known && scoped {
+            return match authenticated && scoped {
                 true => ("200 OK", String::new(), br#"{"access_token":"good"}"#.to_vec()),
-                false => ("401 Unauthorized", String::new(), refusal("UNAUTHORIZED", "incorrect username or password")),
+                false => {
+                    ("401 Unauthorized", String::new(), error_body("UNAUTHORIZED", "incorrect username or password"))
+                }
             };
         }
-        if !self.lets_in(request) {
-            let challenge = match self.manners.door {
-                Door::Token | Door::Anonymous => {
+        if !self.is_authorized(request) {
+            let challenge = match self.options.auth {
+                AuthMode::Token | AuthMode::Anonymous => {
                     format!("Bearer realm=\"http://{}/token\",service=\"test\"", self.address)
                 }
                 _ => "Basic realm=\"test\"".to_owned(),
             };
             let headers = format!("WWW-Authenticate: {challenge}\r\n");
-            return ("401 Unauthorized", headers, refusal("UNAUTHORIZED", "authentication required"));
+            return ("401 Unauthorized", headers, error_body("UNAUTHORIZED", "authentication required"));
         }
-        if let Some(other) = self.manners.redirect {
+        if let Some(other) = self.options.redirect {
             return redirect(format!("http://{other}/edge{}", request.path));
         }
         let path = request.path.split('?').next().unwrap_or_default();
@@ -215,15 +220,15 @@ impl Content {
             None => None,
         };
         let Some(body) = found else {
-            return ("404 Not Found", String::new(), refusal("MANIFEST_UNKNOWN", "manifest unknown"));
+            return ("404 Not Found", String::new(), error_body("MANIFEST_UNKNOWN", "manifest unknown"));
         };
         let kind = "Content-Type: application/vnd.oci.image.manifest.v1+json\r\n";
         let headers = format!("{kind}Docker-Content-Digest: sha256:{}\r\n", hex(body));
-        match request.from {
+        match request.range_start {
             0 => ("200 OK", headers, body.clone()),
-            from => {
-                let range = format!("Content-Range: bytes {from}-{}/{}\r\n", body.len() - 1, body.len());
-                ("206 Partial Content", headers + &range, body[from..].to_vec())
+            range_start => {
+                let range = format!("Content-Range: bytes {range_start}-{}/{}\r\n", body.len() - 1, body.len());
+                ("206 Partial Content", headers + &range, body[range_start..].to_vec())
             }
         }
     }

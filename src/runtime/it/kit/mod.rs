@@ -1,4 +1,4 @@
-//! What the tests share: an image made of busybox, and a machine's worth of directories.
+//! Shared test fixtures: a busybox image and a temporary host.
 #![allow(
     dead_code,
     clippy::unwrap_used,
@@ -9,7 +9,7 @@
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use raftsman_runtime::border::{
+use raftsman_runtime::interface::{
     AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, Exit, Images as _, LogOptions, PodSpec, Pods as _,
 };
 use raftsman_runtime::{ImageStore, ImageStoreConfig, LocalPods, PodsConfig};
@@ -38,14 +38,14 @@ pub fn header(path: &str, kind: tar::EntryType, mode: u32, size: usize) -> tar::
     header
 }
 
-/// An image in the making.
+/// The blobs and manifest of a test image.
 pub struct Image {
     pub blobs: BTreeMap<String, Vec<u8>>,
     pub manifest: Vec<u8>,
     pub config_digest: String,
 }
 
-/// Debian's static busybox (package busybox-static) with its usual names, and a user.
+/// Debian's static busybox (package busybox-static), with applet links and a non-root user.
 pub fn busybox() -> Image {
     image(&busybox_layers())
 }
@@ -75,27 +75,32 @@ pub fn busybox_layers() -> Vec<Vec<u8>> {
 
 pub fn image(layers: &[Vec<u8>]) -> Image {
     let diff_ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", hex(layer))).collect();
-    image_that_says(layers, &diff_ids)
+    image_with_diff_ids(layers, &diff_ids)
 }
 
-/// An image whose configuration says of its layers what it likes.
-pub fn image_that_says(layers: &[Vec<u8>], diff_ids: &[String]) -> Image {
+/// An image with arbitrary diff IDs in its configuration.
+pub fn image_with_diff_ids(layers: &[Vec<u8>], diff_ids: &[String]) -> Image {
     let gzip = |layer: &[u8]| {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
         gzip.write_all(layer).unwrap();
         gzip.finish().unwrap()
     };
-    packed(layers, diff_ids, gzip, "linux")
+    compressed_image(layers, diff_ids, gzip, "linux")
 }
 
-/// An image for a system, with its layers compressed in this way.
-pub fn packed(layers: &[Vec<u8>], diff_ids: &[String], compress: impl Fn(&[u8]) -> Vec<u8>, os: &str) -> Image {
+/// An image for `os` whose layers are compressed with `compress`.
+pub fn compressed_image(
+    layers: &[Vec<u8>],
+    diff_ids: &[String],
+    compress: impl Fn(&[u8]) -> Vec<u8>,
+    os: &str,
+) -> Image {
     let run = json!({ "Env": ["PATH=/bin", "FROM_IMAGE=yes"], "Cmd": ["/bin/sh", "-c", "echo default"] });
-    configured(layers, diff_ids, compress, os, &run)
+    image_with_config(layers, diff_ids, compress, os, &run)
 }
 
-/// The same, with `run` as its configuration's `config` object.
-pub fn configured(
+/// Like [`compressed_image`], with `run` as the configuration's `config` object.
+pub fn image_with_config(
     layers: &[Vec<u8>],
     diff_ids: &[String],
     compress: impl Fn(&[u8]) -> Vec<u8>,
@@ -130,7 +135,7 @@ pub fn configured(
     Image { blobs, manifest, config_digest }
 }
 
-/// The image as an OCI archive.
+/// Writes the image as an OCI archive.
 pub fn archive(image: &Image, name: &str, path: &Path) {
     let mut tar = tar::Builder::new(std::fs::File::create(path).unwrap());
     let index = serde_json::to_vec(&json!({ "schemaVersion": 2, "manifests": [{
@@ -149,21 +154,21 @@ pub fn archive(image: &Image, name: &str, path: &Path) {
     }
 }
 
-/// A machine: an image store with busybox, and a state directory. Leaves nothing.
-pub struct Machine {
+/// An image store with busybox and a state directory. Cleans up on drop.
+pub struct TestHost {
     pub directory: PathBuf,
     pub config: PodsConfig,
     pub images: ImageStore,
     pub image_id: String,
 }
 
-impl Machine {
+impl TestHost {
     pub async fn new() -> Self {
         let directory = tempfile::Builder::new().prefix("raftsman-runtime-").tempdir().unwrap();
         Self::at(&directory.keep()).await
     }
 
-    /// The machine of a directory, which may be in use by another process.
+    /// Opens a test host in `directory`, which another process may be using.
     pub async fn at(directory: &Path) -> Self {
         let directory = directory.to_owned();
         let root = directory.join("images");
@@ -191,13 +196,13 @@ impl Machine {
             image_id: self.image_id.clone(),
             command: vec!["/bin/sh".to_owned(), "-c".to_owned(), script.to_owned()],
             termination_message_path: "/dev/termination-log".to_owned(),
-            security: raftsman_runtime::border::Security { seccomp_default: true, ..Default::default() },
+            security: raftsman_runtime::interface::Security { seccomp_default: true, ..Default::default() },
             ..ContainerSpec::default()
         }
     }
 }
 
-impl Drop for Machine {
+impl Drop for TestHost {
     fn drop(&mut self) {
         let problems = raftsman_runtime::purge(&self.config);
         let _ = std::fs::remove_dir_all(&self.directory);
@@ -222,19 +227,19 @@ pub const NO_IO: AttachIo = AttachIo { stdin: None, stdout: None, stderr: None, 
 
 pub async fn status(pods: &LocalPods, uid: &str, name: &str) -> ContainerStatus {
     let pod = pods.pod(uid).await.unwrap();
-    let mut found: Vec<ContainerStatus> = pod.containers.into_iter().filter(|it| it.name == name).collect();
+    let mut found: Vec<ContainerStatus> =
+        pod.containers.into_iter().filter(|container| container.name == name).collect();
     found.pop().unwrap()
 }
 
-/// Waits for a container's end.
-pub async fn exit(pods: &LocalPods, uid: &str, name: &str) -> Exit {
+pub async fn wait_for_exit(pods: &LocalPods, uid: &str, name: &str) -> Exit {
     let mut events = pods.events();
     let deadline = tokio::time::Instant::now() + Duration::from_secs(120);
     loop {
         if let ContainerPhase::Exited { exit, .. } = status(pods, uid, name).await.phase {
             return exit;
         }
-        assert!(tokio::time::Instant::now() < deadline, "{name} does not end");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for {name} to exit");
         let _ = tokio::time::timeout(Duration::from_secs(1), events.recv()).await;
     }
 }
@@ -242,8 +247,8 @@ pub async fn exit(pods: &LocalPods, uid: &str, name: &str) -> Exit {
 pub async fn log(pods: &LocalPods, uid: &str, name: &str, options: LogOptions) -> String {
     let mut stream = pods.logs(uid, name, options).await.unwrap();
     let mut text = Vec::new();
-    while let Some(piece) = stream.next().await {
-        text.extend_from_slice(&piece.unwrap());
+    while let Some(chunk) = stream.next().await {
+        text.extend_from_slice(&chunk.unwrap());
     }
     String::from_utf8_lossy(&text).into_owned()
 }

@@ -1,12 +1,12 @@
-//! What several of these tests need.
+//! Helpers shared by the pod tests.
 
-use crate::kit::{Machine, NO_IO};
+use crate::kit::{NO_IO, TestHost};
 use bytes::Bytes;
-use raftsman_runtime::border::{AttachIo, ExecRequest, Pods as _};
+use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods as _};
 use std::path::Path;
 use tokio::sync::mpsc;
 
-pub fn request(container: &str, script: &str, tty: bool) -> ExecRequest {
+pub fn exec_request(container: &str, script: &str, tty: bool) -> ExecRequest {
     let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
     ExecRequest { container: container.to_owned(), command, tty, outlives_agent: false }
 }
@@ -19,20 +19,20 @@ pub async fn collect(mut receiver: mpsc::Receiver<Bytes>) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-pub async fn output(pods: &raftsman_runtime::LocalPods, uid: &str, request: ExecRequest) -> (i32, String) {
+pub async fn exec_output(pods: &raftsman_runtime::LocalPods, uid: &str, request: ExecRequest) -> (i32, String) {
     let (sender, receiver) = mpsc::channel(16);
     let io = AttachIo { stdout: Some(sender), ..NO_IO };
     let (code, text) = tokio::join!(pods.exec(uid, request, io), collect(receiver));
     (code.unwrap(), text)
 }
 
-pub fn supervisor_of(machine: &Machine, uid: &str) -> i32 {
+pub fn supervisor_pid(machine: &TestHost, uid: &str) -> i32 {
     let path = machine.config.state_dir.join("pods").join(uid).join("supervisor.json");
     let json: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     i32::try_from(json["supervisor"]["pid"].as_i64().unwrap()).unwrap()
 }
 
-pub fn traces(machine: &Machine) -> Vec<String> {
+pub fn leftovers(machine: &TestHost) -> Vec<String> {
     let name = machine.directory.file_name().unwrap().to_str().unwrap().to_owned();
     let mut found = Vec::new();
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();

@@ -1,22 +1,22 @@
-//! Pods on a real kernel, as root.
+//! Pod tests against the real kernel. Require root.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs, reason = "a test fails by panicking")]
 
 #[path = "../kit/mod.rs"]
 mod kit;
 
-mod bounds;
+mod bench;
 mod common;
-mod life;
+mod isolation;
+mod lifecycle;
+mod netns;
 mod output;
-mod own_network;
-mod profiles;
 mod release;
 mod rootfs;
-mod shared;
+mod seccomp;
+mod shared_pid;
 mod shutdown;
-mod speed;
 mod streams;
 mod survival;
 mod unified;
 mod usage;
-mod users;
+mod userns;

@@ -1,18 +1,18 @@
-//! What containers write, whoever is killed meanwhile.
+//! Container logs stay complete when the supervisor is killed.
 
-use crate::common::supervisor_of;
-use crate::kit::{Machine, exit, log, pod};
+use crate::common::supervisor_pid;
+use crate::kit::{TestHost, log, pod, wait_for_exit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use raftsman_runtime::LocalPods;
-use raftsman_runtime::border::{LogOptions, Pods as _};
+use raftsman_runtime::interface::{LogOptions, Pods as _};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 /// How often the supervisor is killed.
 const KILLS: u32 = 200;
 
-/// Numbers from a seed (xorshift64*).
+/// A seeded xorshift64* generator.
 struct Random(u64);
 
 impl Random {
@@ -24,43 +24,43 @@ impl Random {
     }
 }
 
-/// Lines `PREFIX N REST`: every N once, in order, from 0 to below `count`.
-fn check(text: &str, prefix: &str, count: u64, about: &str) {
+/// Asserts that the lines `PREFIX N REST` have each N in `0..count` exactly once, in order.
+fn assert_sequential(text: &str, prefix: &str, count: u64, context: &str) {
     let mut expected = 0;
     for line in text.lines().filter(|line| line.starts_with(prefix)) {
-        let mut words = line.split(' ');
-        let number: u64 = words.nth(1).unwrap().parse().unwrap();
-        assert_eq!(number, expected, "{about}: {prefix} lines are lost or doubled here: {line:.80}");
+        let mut fields = line.split(' ');
+        let number: u64 = fields.nth(1).unwrap().parse().unwrap();
+        assert_eq!(number, expected, "{context}: {prefix} lines lost or duplicated at: {line:.80}");
         expected += 1;
     }
-    assert_eq!(expected, count, "{about}: {prefix} lines");
+    assert_eq!(expected, count, "{context}: {prefix} lines");
 }
 
-async fn kill_often(machine: &Machine, pods: &LocalPods, random: &mut Random) {
+async fn kill_supervisor_repeatedly(machine: &TestHost, pods: &LocalPods, random: &mut Random) {
     let mut events = pods.events();
     for _ in 0..KILLS {
-        let old = supervisor_of(machine, "a");
+        let old = supervisor_pid(machine, "a");
         kill(Pid::from_raw(old), Signal::SIGKILL).unwrap();
-        while supervisor_of(machine, "a") == old || !pods.pod("a").await.unwrap().ready {
+        while supervisor_pid(machine, "a") == old || !pods.pod("a").await.unwrap().ready {
             tokio::time::timeout(Duration::from_secs(10), events.recv()).await.unwrap().unwrap();
         }
-        // Not a wait for anything: the moment of the next kill.
+        // Randomize the time of the next kill.
         tokio::time::sleep(Duration::from_micros(random.below(20_000))).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_line_is_there_once_however_often_the_supervisor_is_killed() {
+async fn logs_have_each_line_once_despite_supervisor_kills() {
     let seed = RandomState::new().hash_one(0) | 1;
     println!("seed {seed}");
     let mut random = Random(seed);
-    let machine = Machine::new().await;
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
-    // One is as fast as it can be, and ends while kills go on, perhaps with no supervisor there; its log is rotated.
-    // One is slow and ends its lines late. One has lines that are longer than the log's.
-    let loops = |body: &str, most: &str| {
-        format!("i=0; while [ ! -e /tmp/stop ] && [ $i -lt {most} ]; do {body}; i=$((i+1)); done; exit 7")
+    // `fast` writes at full speed, has its log rotated, and may exit while no supervisor is running. `slow` completes
+    // its lines late. `long` writes lines longer than the log's line limit.
+    let loops = |body: &str, limit: &str| {
+        format!("i=0; while [ ! -e /tmp/stop ] && [ $i -lt {limit} ]; do {body}; i=$((i+1)); done; exit 7")
     };
     let pad = "=".repeat(200);
     let fast = loops(&format!("echo out $i {pad}; [ $((i%9)) != 0 ] || echo err $((i/9)) >&2"), "150000");
@@ -75,12 +75,12 @@ async fn every_line_is_there_once_however_often_the_supervisor_is_killed() {
         let pods = pods.clone();
         async move { log(&pods, "a", "slow", follow).await }
     });
-    kill_often(&machine, &pods, &mut random).await;
+    kill_supervisor_repeatedly(&machine, &pods, &mut random).await;
     for name in ["slow", "long"] {
-        crate::common::output(&pods, "a", crate::common::request(name, "touch /tmp/stop", false)).await;
+        crate::common::exec_output(&pods, "a", crate::common::exec_request(name, "touch /tmp/stop", false)).await;
     }
     for name in ["fast", "slow", "long"] {
-        assert_eq!(exit(&pods, "a", name).await.code, 7, "{name}");
+        assert_eq!(wait_for_exit(&pods, "a", name).await.code, 7, "{name}");
         let text = log(&pods, "a", name, LogOptions::default()).await;
         let lines = |prefix: &str| text.lines().filter(|line| line.starts_with(prefix)).count() as u64;
         let (out, err) = match name {
@@ -89,30 +89,30 @@ async fn every_line_is_there_once_however_often_the_supervisor_is_killed() {
             _ => (lines("out"), 0),
         };
         assert!(out > 50, "{name} wrote {out} lines");
-        check(&text, "out", out, name);
-        check(&text, "err", err, name);
+        assert_sequential(&text, "out", out, name);
+        assert_sequential(&text, "err", err, name);
         assert_eq!(text.lines().count() as u64, out + err, "{name}: whole lines");
         if name == "long" {
             assert!(text.lines().all(|line| line.len() > 51_200 && line.ends_with("===")), "a long line is cut");
         }
     }
     let followed = followed.await.unwrap();
-    assert_eq!(followed, log(&pods, "a", "slow", LogOptions::default()).await, "a follower noticed");
+    assert_eq!(followed, log(&pods, "a", "slow", LogOptions::default()).await, "the followed log differs");
 }
 
-/// Not a test: prints how fast one busy container's output gets into its log.
+/// Benchmark: prints the log throughput of one busy container.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement"]
 async fn throughput() {
-    let machine = Machine::new().await;
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     for (name, line) in [("short", 20), ("long", 500)] {
         let megabytes = 400;
         let script = format!("yes {} | dd bs=64k count={} iflag=fullblock", "y".repeat(line), megabytes * 16);
-        let began = Instant::now();
+        let start = Instant::now();
         pods.start_container("a", &machine.shell(name, &script)).await.unwrap();
-        assert_eq!(exit(&pods, "a", name).await.code, 0);
-        println!("lines of {line} bytes: {:.0} MB/s", f64::from(megabytes) / began.elapsed().as_secs_f64());
+        assert_eq!(wait_for_exit(&pods, "a", name).await.code, 0);
+        println!("lines of {line} bytes: {:.0} MB/s", f64::from(megabytes) / start.elapsed().as_secs_f64());
     }
 }

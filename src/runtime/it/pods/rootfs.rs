@@ -1,8 +1,8 @@
-//! What a container's root file system is made of: nested mounts, the image's volumes and users, devices.
+//! Container root file system tests: nested mounts, image volumes, users and devices.
 
-use crate::kit::{Machine, archive, busybox_layers, configured, exit, header, hex, log, pod, status};
+use crate::kit::{TestHost, archive, busybox_layers, header, hex, image_with_config, log, pod, status, wait_for_exit};
 use raftsman_runtime::LocalPods;
-use raftsman_runtime::border::{
+use raftsman_runtime::interface::{
     ContainerSpec, ContainerUser, Images as _, LogOptions, Mount, MountSource, PodSpec, Pods as _, RuntimeError,
 };
 use serde_json::{Value, json};
@@ -15,8 +15,8 @@ fn bind(source: &Path, target: &str, read_only: bool) -> Mount {
     Mount { source, target: target.into(), read_only, all_read_only: false, propagation: Default::default() }
 }
 
-/// Loads busybox with this configuration and these symbolic links; returns the image's id.
-async fn load(machine: &Machine, run: Value, links: &[(&str, &str)]) -> String {
+/// Loads busybox with this configuration and these symlinks, and returns the image ID.
+async fn load(machine: &TestHost, run: Value, links: &[(&str, &str)]) -> String {
     let mut top = tar::Builder::new(Vec::new());
     for (path, target) in links {
         top.append_link(&mut header(path, tar::EntryType::Symlink, 0o777, 0), path, target).unwrap();
@@ -24,7 +24,7 @@ async fn load(machine: &Machine, run: Value, links: &[(&str, &str)]) -> String {
     let mut layers = busybox_layers();
     layers.push(top.into_inner().unwrap());
     let diff_ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", hex(layer))).collect();
-    let image = configured(&layers, &diff_ids, <[u8]>::to_vec, "linux", &run);
+    let image = image_with_config(&layers, &diff_ids, <[u8]>::to_vec, "linux", &run);
     let path = machine.directory.join("custom.tar");
     archive(&image, "custom:1", &path);
     machine.images.load(&path).await.unwrap();
@@ -33,20 +33,20 @@ async fn load(machine: &Machine, run: Value, links: &[(&str, &str)]) -> String {
 
 async fn output_of(pods: &LocalPods, uid: &str, spec: &ContainerSpec) -> String {
     pods.start_container(uid, spec).await.unwrap();
-    exit(pods, uid, &spec.name).await;
+    wait_for_exit(pods, uid, &spec.name).await;
     log(pods, uid, &spec.name, LogOptions::default()).await
 }
 
-async fn waits_because(pods: &LocalPods, spec: &ContainerSpec) -> String {
+async fn transient_start_error(pods: &LocalPods, spec: &ContainerSpec) -> String {
     match pods.start_container("a", spec).await {
-        Err(RuntimeError::Transient(why)) => why,
+        Err(RuntimeError::Transient(message)) => message,
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_nest_in_any_order_also_in_read_only_ones() {
-    let machine = Machine::new().await;
+async fn volumes_nest_in_any_order_even_if_read_only() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let (config, claim) = (pods.pod_dir("a").join("volumes/config"), machine.directory.join("claim"));
@@ -63,26 +63,26 @@ async fn volumes_nest_in_any_order_also_in_read_only_ones() {
     assert_eq!(output_of(&pods, "a", &spec).await, "config\nclaim\n");
     assert_eq!(fs::read_to_string(claim.join("new")).unwrap(), "kept\n");
 
-    // A claim that is mounted read-only is not written to.
+    // No mount point is created in a read-only claim.
     spec.name = "reader".to_owned();
     spec.mounts = vec![bind(&claim, "/data", true), bind(&config, "/data/inner", true)];
-    let why = waits_because(&pods, &spec).await;
-    assert!(why.contains("\"/data/inner\" does not exist in the read-only volume at \"/data\""), "{why}");
+    let message = transient_start_error(&pods, &spec).await;
+    assert!(message.contains("\"/data/inner\" does not exist in the read-only volume at \"/data\""), "{message}");
     assert!(!claim.join("inner").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_in_a_volume_redirects_no_mount_onto_the_root_or_dev() {
-    let machine = Machine::new().await;
+async fn symlink_in_volume_cannot_redirect_mount_to_root_or_dev() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
-    let [outer, inner, beside] = ["outer", "inner", "beside"].map(|name| machine.directory.join(name));
-    for directory in [&outer.join("real"), &inner, &beside] {
+    let [outer, inner, sibling] = ["outer", "inner", "beside"].map(|name| machine.directory.join(name));
+    for directory in [&outer.join("real"), &inner, &sibling] {
         fs::create_dir_all(directory).unwrap();
     }
     for (link, target) in [("root", "/"), ("devices", "/dev"), ("alias", "real")] {
         symlink(target, outer.join(link)).unwrap();
     }
-    symlink(&beside, inner.join("dev")).unwrap();
+    symlink(&sibling, inner.join("dev")).unwrap();
     let image_id = load(&machine, json!({}), &[("via", "/data")]).await;
     let container = |name: &str, target: &str| ContainerSpec {
         image_id: image_id.clone(),
@@ -96,7 +96,7 @@ async fn a_link_in_a_volume_redirects_no_mount_onto_the_root_or_dev() {
         pods.create_pod(&PodSpec { own_users, ..pod(uid) }).await.unwrap();
         for (name, target) in [("root", "/data/root"), ("devices", "/data/devices"), ("via", "/via/root")] {
             let error = pods.start_container(uid, &container(name, target)).await.unwrap_err().to_string();
-            assert_eq!([&beside, &inner].map(|it| fs::read_dir(it).unwrap().count()), [0, 1], "{uid} {target}");
+            assert_eq!([&sibling, &inner].map(|dir| fs::read_dir(dir).unwrap().count()), [0, 1], "{uid} {target}");
             assert!(error.contains("symbolic link to / or /dev"), "{error}");
         }
         // Other links are followed.
@@ -105,8 +105,8 @@ async fn a_link_in_a_volume_redirects_no_mount_onto_the_root_or_dev() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_images_volumes_are_writable_under_a_read_only_root() {
-    let machine = Machine::new().await;
+async fn image_volumes_are_writable_under_read_only_root() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     let host = machine.directory.join("host");
     fs::create_dir(&host).unwrap();
@@ -129,8 +129,8 @@ async fn an_images_volumes_are_writable_under_a_read_only_root() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_and_mounts_that_cannot_run_wait_with_the_reason() {
-    let machine = Machine::new().await;
+async fn invalid_images_and_mounts_give_transient_errors() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let host = machine.directory.join("host");
@@ -144,15 +144,15 @@ async fn images_and_mounts_that_cannot_run_wait_with_the_reason() {
     ] {
         let mut spec = ContainerSpec { image_id: load(&machine, run, &[link]).await, ..machine.shell("main", "true") };
         spec.mounts = vec![bind(&host, "/data", false)];
-        let why = waits_because(&pods, &spec).await;
-        assert!(why.contains(expected), "{why}");
+        let message = transient_start_error(&pods, &spec).await;
+        assert!(message.contains(expected), "{message}");
     }
     assert_eq!(fs::read_dir(&host).unwrap().count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_privileged_user_opens_the_usual_devices_and_is_reported() {
-    let machine = Machine::new().await;
+async fn privileged_non_root_user_opens_devices_and_is_reported() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut spec = machine.shell("main", "echo x >/dev/null && grep Groups /proc/self/status");

@@ -1,15 +1,15 @@
 //! Exec, attach, and logs.
 
-use crate::common::{collect, output, request};
-use crate::kit::{Machine, NO_IO, exit, log, pod};
+use crate::common::{collect, exec_output, exec_request};
+use crate::kit::{NO_IO, TestHost, log, pod, wait_for_exit};
 use bytes::Bytes;
-use raftsman_runtime::border::{AttachIo, ExecRequest, LogOptions, Pods as _, TerminalSize};
+use raftsman_runtime::interface::{AttachIo, ExecRequest, LogOptions, Pods as _, TerminalSize};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::mpsc;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exec_streams_and_terminals() {
-    let machine = Machine::new().await;
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     pods.start_container("a", &machine.shell("main", "sleep 1000")).await.unwrap();
@@ -20,7 +20,7 @@ async fn exec_streams_and_terminals() {
     let io = AttachIo { stdin: Some(receiver), stdout: Some(stdout), stderr: Some(stderr), resize: None };
     stdin.send(Bytes::from_static(b"typed\n")).await.unwrap();
     drop(stdin);
-    let exec = pods.exec("a", request("main", "cat; echo bad >&2; exit 5", false), io);
+    let exec = pods.exec("a", exec_request("main", "cat; echo bad >&2; exit 5", false), io);
     let (code, out, err) = tokio::join!(exec, collect(out), collect(err));
     assert_eq!((code.unwrap(), out.as_str(), err.as_str()), (5, "typed\n", "bad\n"));
 
@@ -34,22 +34,23 @@ async fn exec_streams_and_terminals() {
         sizes.closed().await;
     };
     let script = "tty; read word; stty size; echo got $word; exit 6";
-    let exec = pods.exec("a", request("main", script, true), io);
+    let exec = pods.exec("a", exec_request("main", script, true), io);
     let (code, out, ()) = tokio::join!(exec, collect(out), typing);
     assert_eq!(code.unwrap(), 6);
     assert!(out.contains("/dev/pts/") && out.contains("45 123") && out.contains("got go"), "{out}");
 
-    let missing = ExecRequest { command: vec!["nope".to_owned()], ..request("main", "", false) };
+    let missing = ExecRequest { command: vec!["nope".to_owned()], ..exec_request("main", "", false) };
     let error = pods.exec("a", missing, NO_IO).await.unwrap_err().to_string();
     assert!(error.contains("nope") && error.contains("$PATH"), "{error}");
 
     // A dropped exec is killed.
     let mark = "sleep 7654";
-    let dropped = tokio::time::timeout(Duration::from_millis(700), pods.exec("a", request("main", mark, false), NO_IO));
+    let dropped =
+        tokio::time::timeout(Duration::from_millis(700), pods.exec("a", exec_request("main", mark, false), NO_IO));
     assert!(dropped.await.is_err());
     let deadline = Instant::now() + Duration::from_secs(5);
     loop {
-        let (_, list) = output(&pods, "a", request("main", "ps", false)).await;
+        let (_, list) = exec_output(&pods, "a", exec_request("main", "ps", false)).await;
         if !list.contains("sh -c sleep 7654") {
             break;
         }
@@ -58,8 +59,8 @@ async fn exec_streams_and_terminals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_users_command_outlives_its_agent_and_can_still_write() {
-    let machine = Machine::new().await;
+async fn exec_outlives_agent_and_can_still_write() {
+    let machine = TestHost::new().await;
     let mut pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     pods.start_container("a", &machine.shell("main", "sleep 1000")).await.unwrap();
@@ -69,7 +70,7 @@ async fn a_users_command_outlives_its_agent_and_can_still_write() {
              head -c 300000 /dev/zero && touch finished"
         );
         let (stdout, mut out) = mpsc::channel(16);
-        let command = ExecRequest { outlives_agent: true, ..request("main", &script, tty) };
+        let command = ExecRequest { outlives_agent: true, ..exec_request("main", &script, tty) };
         tokio::select! {
             code = pods.exec("a", command, AttachIo { stdout: Some(stdout), ..NO_IO }) => panic!("{code:?}"),
             started = out.recv() => assert!(started.is_some()),
@@ -77,13 +78,17 @@ async fn a_users_command_outlives_its_agent_and_can_still_write() {
         drop(pods);
         pods = machine.agent().await;
         let wait = format!("cd /{tty}; touch go; while kill -0 $(cat pid); do sleep 0.05; done; ls");
-        assert_eq!(output(&pods, "a", request("main", &wait, false)).await.1, "finished\ngo\npid\n", "tty: {tty}");
+        assert_eq!(
+            exec_output(&pods, "a", exec_request("main", &wait, false)).await.1,
+            "finished\ngo\npid\n",
+            "tty: {tty}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn attaches_to_standard_streams() {
-    let machine = Machine::new().await;
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut spec = machine.shell("main", "echo begin; cat; echo end");
@@ -97,7 +102,7 @@ async fn attaches_to_standard_streams() {
     let (attached, out) = tokio::join!(pods.attach("a", "main", io), collect(out));
     attached.unwrap();
     assert!(out.ends_with("hello\nend\n"), "{out}");
-    assert_eq!(exit(&pods, "a", "main").await.code, 0);
+    assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 0);
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "begin\nhello\nend\n");
 
     let mut spec = machine.shell("term", "read a; tty; stty size; exit 4");
@@ -115,12 +120,12 @@ async fn attaches_to_standard_streams() {
     let (attached, out, ()) = tokio::join!(pods.attach("a", "term", io), collect(out), typing);
     attached.unwrap();
     assert!(out.contains("33 99"), "{out}");
-    assert_eq!(exit(&pods, "a", "term").await.code, 4);
+    assert_eq!(wait_for_exit(&pods, "a", "term").await.code, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_whose_input_ends_leaves_the_container_s_open_for_the_next() {
-    let machine = Machine::new().await;
+async fn stdin_stays_open_for_next_attach() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut spec = machine.shell("main", "read a; read b; echo $a $b");
@@ -133,13 +138,13 @@ async fn a_client_whose_input_ends_leaves_the_container_s_open_for_the_next() {
         let io = AttachIo { stdin: Some(receiver), stdout: Some(stdout), ..NO_IO };
         tokio::join!(pods.attach("a", "main", io), collect(out)).0.unwrap();
     }
-    assert_eq!(exit(&pods, "a", "main").await.code, 0);
+    assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 0);
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "one two\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follows_a_log_to_its_end() {
-    let machine = Machine::new().await;
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let script = "i=0; while [ $i -lt 40000 ]; do echo line $i; i=$((i+1)); done; echo done";
@@ -153,8 +158,8 @@ async fn follows_a_log_to_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_input_of_a_client_that_has_left_is_delivered() {
-    let machine = Machine::new().await;
+async fn delivers_all_input_of_disconnected_client() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut spec = machine.shell("main", "wc -c");
@@ -166,10 +171,13 @@ async fn all_input_of_a_client_that_has_left_is_delivered() {
         AttachIo { stdin: Some(receiver), stdout: Some(mpsc::channel(1).0), ..NO_IO }
     };
     let script = "cat >/tmp/in; cat /tmp/in && [ $(wc -c </tmp/in) = 300000 ]";
-    assert_eq!(pods.exec("a", request("main", script, false), abandoned(vec![0; 300_000])).await.unwrap(), 0);
-    // On a terminal the input ends too.
-    assert_eq!(pods.exec("a", request("main", "cat; exit 7", true), abandoned(b"line\n".to_vec())).await.unwrap(), 7);
+    assert_eq!(pods.exec("a", exec_request("main", script, false), abandoned(vec![0; 300_000])).await.unwrap(), 0);
+    // EOF is also delivered on a terminal.
+    assert_eq!(
+        pods.exec("a", exec_request("main", "cat; exit 7", true), abandoned(b"line\n".to_vec())).await.unwrap(),
+        7
+    );
     pods.attach("a", "main", abandoned(vec![0; 300_000])).await.unwrap();
-    exit(&pods, "a", "main").await;
+    wait_for_exit(&pods, "a", "main").await;
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "300000\n");
 }

@@ -1,15 +1,15 @@
-//! Agents and supervisors that are killed.
+//! Containers survive the death of agents and supervisors.
 
-use crate::common::{output, request, supervisor_of};
-use crate::kit::{Machine, exit, log, pod, status};
-use raftsman_runtime::border::{ContainerPhase, LogOptions, Pods as _};
+use crate::common::{exec_output, exec_request, supervisor_pid};
+use crate::kit::{TestHost, log, pod, status, wait_for_exit};
+use raftsman_runtime::interface::{ContainerPhase, LogOptions, Pods as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio_stream::StreamExt as _;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_agent_finds_what_runs() {
-    let machine = Machine::new().await;
+async fn new_agent_finds_running_pods() {
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     pods.start_container("a", &machine.shell("main", "echo first; sleep 1000")).await.unwrap();
@@ -23,46 +23,49 @@ async fn a_new_agent_finds_what_runs() {
     assert!(found[0].ready);
     assert_eq!(found[0].addresses, ["10.1.1.1".parse::<std::net::IpAddr>().unwrap(), "fd00::7".parse().unwrap()]);
     assert_eq!(found[0].containers, [before]);
-    assert_eq!(output(&pods, "a", request("main", "echo hi", false)).await, (0, "hi\n".to_owned()));
+    assert_eq!(exec_output(&pods, "a", exec_request("main", "echo hi", false)).await, (0, "hi\n".to_owned()));
     let mut events = pods.events();
     pods.stop_container("a", "main", Duration::ZERO).await.unwrap();
     assert!(events.recv().await.is_ok());
-    assert_eq!(exit(&pods, "a", "main").await.code, 137);
+    assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 137);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_outlive_their_supervisor() {
-    let machine = Machine::new().await;
+    let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let script = "i=0; while [ ! -e /tmp/stop ]; do echo tick $i; i=$((i+1)); sleep 0.05; done; exit 9";
     pods.start_container("a", &machine.shell("main", script)).await.unwrap();
     let before = status(&pods, "a", "main").await;
     let netns = |pid: i32| std::fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
-    let old = supervisor_of(&machine, "a");
+    let old = supervisor_pid(&machine, "a");
     let network = netns(old);
-    // A power cut leaves files without what was written to them last.
+    // Simulate a power cut, which loses unsynced file content.
     std::fs::write(machine.config.state_dir.join("pods/a/resolv.conf"), "").unwrap();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(old), nix::sys::signal::Signal::SIGKILL).unwrap();
     let mut events = pods.events();
-    while supervisor_of(&machine, "a") == old || !pods.pod("a").await.unwrap().ready {
+    while supervisor_pid(&machine, "a") == old || !pods.pod("a").await.unwrap().ready {
         tokio::time::timeout(Duration::from_secs(10), events.recv()).await.unwrap().unwrap();
     }
     assert_eq!(status(&pods, "a", "main").await, before);
-    assert_eq!(netns(supervisor_of(&machine, "a")), network);
-    assert_eq!(output(&pods, "a", request("main", "cat /etc/resolv.conf", false)).await.1, "nameserver 10.96.0.10\n");
+    assert_eq!(netns(supervisor_pid(&machine, "a")), network);
+    assert_eq!(
+        exec_output(&pods, "a", exec_request("main", "cat /etc/resolv.conf", false)).await.1,
+        "nameserver 10.96.0.10\n"
+    );
     // Everything still works: exec, a new container in the same network, and the exit code.
     pods.start_container("a", &machine.shell("second", "exit 2")).await.unwrap();
-    assert_eq!(exit(&pods, "a", "second").await.code, 2);
+    assert_eq!(wait_for_exit(&pods, "a", "second").await.code, 2);
     let follow = LogOptions { follow: true, ..LogOptions::default() };
     let mut stream = pods.logs("a", "main", follow).await.unwrap();
-    let mut seen = String::new();
-    while !seen.contains("tick 9\n") {
-        seen.push_str(std::str::from_utf8(&stream.next().await.unwrap().unwrap()).unwrap());
+    let mut output = String::new();
+    while !output.contains("tick 9\n") {
+        output.push_str(std::str::from_utf8(&stream.next().await.unwrap().unwrap()).unwrap());
     }
-    // It may die with the container that it ends.
-    output(&pods, "a", request("main", "touch /tmp/stop", false)).await;
-    assert_eq!(exit(&pods, "a", "main").await.code, 9);
+    // The exec may be killed along with the container that it stops.
+    exec_output(&pods, "a", exec_request("main", "touch /tmp/stop", false)).await;
+    assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 9);
     let text = log(&pods, "a", "main", LogOptions::default()).await;
     for (expected, line) in text.lines().enumerate() {
         assert_eq!(line, format!("tick {expected}"), "no line is lost");
@@ -70,14 +73,14 @@ async fn containers_outlive_their_supervisor() {
     assert!(text.lines().count() > 9);
 }
 
-/// Not a test: an agent in a process of its own, for [`a_killed_agent_stops_nothing`].
+/// Not a test: the agent process of [`killing_agent_stops_no_container`].
 #[tokio::test]
 #[ignore = "run by another test"]
 async fn agent_process() {
     let Ok(directory) = std::env::var("RAFTSMAN_TEST_MACHINE") else {
         return;
     };
-    let machine = std::mem::ManuallyDrop::new(Machine::at(Path::new(&directory)).await);
+    let machine = std::mem::ManuallyDrop::new(TestHost::at(Path::new(&directory)).await);
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let script = "i=0; while :; do echo tick $i; i=$((i+1)); sleep 0.05; done";
@@ -86,12 +89,12 @@ async fn agent_process() {
     std::future::pending::<()>().await;
 }
 
-/// `RAFTSMAN_TEST_AGENT` may name these tests as an earlier version had them: then this is an upgrade.
+/// Set `RAFTSMAN_TEST_AGENT` to this test binary from an earlier version to test an upgrade.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_agent_stops_nothing() {
-    let machine = Machine::new().await;
-    let program = std::env::var_os("RAFTSMAN_TEST_AGENT").map(std::path::PathBuf::from);
-    let mut agent = std::process::Command::new(program.unwrap_or_else(|| std::env::current_exe().unwrap()))
+async fn killing_agent_stops_no_container() {
+    let machine = TestHost::new().await;
+    let binary = std::env::var_os("RAFTSMAN_TEST_AGENT").map(std::path::PathBuf::from);
+    let mut agent = std::process::Command::new(binary.unwrap_or_else(|| std::env::current_exe().unwrap()))
         .args(["--exact", "survival::agent_process", "--ignored"])
         .env("RAFTSMAN_TEST_MACHINE", &machine.directory)
         .spawn()
@@ -110,54 +113,54 @@ async fn a_killed_agent_stops_nothing() {
     assert_eq!(found[0].containers[0].attempt, 0);
     let tail = LogOptions { follow: true, tail_lines: Some(0), ..LogOptions::default() };
     let mut stream = pods.logs("a", "main", tail).await.unwrap();
-    assert!(stream.next().await.unwrap().unwrap().starts_with(b"tick "), "it still writes");
-    assert_eq!(output(&pods, "a", request("main", "echo hi", false)).await.1, "hi\n");
-    let whole = log(&pods, "a", "main", LogOptions::default()).await;
-    assert!(whole.starts_with("tick 0\ntick 1\n"), "{whole}");
-    // The next run, by the supervisor that is there.
+    assert!(stream.next().await.unwrap().unwrap().starts_with(b"tick "), "the container is still writing");
+    assert_eq!(exec_output(&pods, "a", exec_request("main", "echo hi", false)).await.1, "hi\n");
+    let full_log = log(&pods, "a", "main", LogOptions::default()).await;
+    assert!(full_log.starts_with("tick 0\ntick 1\n"), "{full_log}");
+    // The existing supervisor starts the next container.
     pods.start_container("a", &machine.shell("second", "echo second")).await.unwrap();
-    exit(&pods, "a", "second").await;
+    wait_for_exit(&pods, "a", "second").await;
     assert_eq!(log(&pods, "a", "second", LogOptions::default()).await, "second\n");
     pods.remove_pod("a").await.unwrap();
 }
 
-/// A process by its command line.
-fn find(words: [&str; 2]) -> Option<i32> {
-    let of = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+/// Finds a process whose command line contains both strings.
+fn find_process(needles: [&str; 2]) -> Option<i32> {
+    let cmdline = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let all = std::fs::read_dir("/proc").unwrap().flatten();
     let mut pids = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.find(|pid| words.iter().all(|word| of(*pid).contains(word)))
+    pids.find(|pid| needles.iter().all(|needle| cmdline(*pid).contains(needle)))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn supervisors_come_from_a_nursery_and_from_another_one_when_that_has_ended() {
-    let mut machine = Machine::new().await;
-    let program = machine.directory.join("nurse");
-    std::fs::copy(&machine.config.supervisor_exe, &program).unwrap();
-    machine.config.supervisor_exe.clone_from(&program);
-    let (pods, program) = (machine.agent().await, program.to_str().unwrap().to_owned());
+async fn supervisors_are_forked_by_nursery_which_is_replaced_if_killed() {
+    let mut machine = TestHost::new().await;
+    let binary = machine.directory.join("nurse");
+    std::fs::copy(&machine.config.supervisor_exe, &binary).unwrap();
+    machine.config.supervisor_exe.clone_from(&binary);
+    let (pods, binary) = (machine.agent().await, binary.to_str().unwrap().to_owned());
     pods.create_pod(&pod("a")).await.unwrap();
-    let nursery = find([&program, "nursery"]).unwrap();
-    let place = machine.config.state_dir.join("pods/a");
+    let nursery = find_process([&binary, "nursery"]).unwrap();
+    let pod_dir = machine.config.state_dir.join("pods/a");
     assert_eq!(
-        find(["pod-supervisor", place.to_str().unwrap()]),
-        Some(supervisor_of(&machine, "a")),
-        "it says whose it is"
+        find_process(["pod-supervisor", pod_dir.to_str().unwrap()]),
+        Some(supervisor_pid(&machine, "a")),
+        "the supervisor's command line names its pod"
     );
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(nursery), nix::sys::signal::Signal::SIGKILL).unwrap();
     while std::fs::read_to_string(format!("/proc/{nursery}/stat")).is_ok_and(|stat| !stat.contains(") Z")) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     pods.create_pod(&pod("b")).await.unwrap();
-    let other = find([&program, "nursery"]).unwrap();
+    let other = find_process([&binary, "nursery"]).unwrap();
     assert_ne!(other, nursery);
     pods.create_pod(&pod("c")).await.unwrap();
-    assert_eq!(find([&program, "nursery"]), Some(other));
+    assert_eq!(find_process([&binary, "nursery"]), Some(other));
     pods.start_container("a", &machine.shell("main", "exit 3")).await.unwrap();
-    assert_eq!(exit(&pods, "a", "main").await.code, 3);
+    assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 3);
     drop(pods);
     let deadline = Instant::now() + Duration::from_secs(10);
-    while find([&program, "nursery"]).is_some() {
+    while find_process([&binary, "nursery"]).is_some() {
         assert!(Instant::now() < deadline, "the nursery outlives its agent");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

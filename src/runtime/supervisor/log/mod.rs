@@ -1,94 +1,93 @@
-//! A container's log, to which no end of this process costs a byte and which gets none twice.
+//! The container log writer. No output is lost or duplicated if the supervisor is killed.
 //!
-//! Output moves from the container's pipe into a spool file inside the kernel ([`spool`]), and from there, as lines,
-//! to the log ([`file`]). Each write of lines is recorded first with its time ([`step`]), so that a supervisor that
-//! finds it there writes the very same bytes at the same place, or the rest of them: a reader who follows the log
-//! meanwhile notices nothing.
+//! Output is spliced from the container's pipe into a spool file ([`spool`]), and written from there to the log file as
+//! lines ([`file`]). Each write is first recorded, with its timestamp, in a journal ([`journal`]). A new supervisor
+//! replays that entry and writes the same bytes at the same offset, or the missing part of them, so readers following
+//! the log notice nothing.
 
 mod file;
+mod journal;
 mod lines;
 mod spool;
-mod step;
 mod tail;
 
-use crate::supervisor::output::{Output, Piece};
+use crate::supervisor::output::{Output, ReadOutcome};
 use file::LogFile;
-pub(crate) use file::older;
+pub(crate) use file::rotated_path;
 use jiff::Timestamp;
-pub(crate) use lines::{LONGEST, Stream};
+use journal::{Action, Journal, JournalEntry};
+pub(crate) use lines::{MAX_LINE_BYTES, Stream};
 use spool::Spool;
 use std::fs;
 use std::io;
 use std::path::Path;
-use step::{Action, Step, StepFile};
-pub(crate) use tail::last_words;
+pub(crate) use tail::tail_message;
 
-/// Most bytes that leave a pipe at once.
-const CHUNK: usize = 64 << 10;
-/// A buffer for what this room reads: the beginning of a line and all that may follow it at once (bytes).
-pub(crate) const BUFFER: usize = CHUNK + LONGEST + 1;
-/// A spool of which so much is in the log begins anew (bytes).
-const SHRINK_AT: u64 = 256 << 10;
-/// In a container's directory: the step.
-const STEP_FILE: &str = "log.step";
+/// Maximum bytes moved from a pipe at once.
+const CHUNK_SIZE: usize = 64 << 10;
+/// Size of the read buffer: an unfinished line plus one chunk.
+pub(crate) const BUFFER_SIZE: usize = CHUNK_SIZE + MAX_LINE_BYTES + 1;
+/// A spool is compacted once this many of its bytes are in the log.
+const COMPACT_THRESHOLD: u64 = 256 << 10;
+/// Relative to the container's directory.
+const JOURNAL_FILE: &str = "log.step";
 
 /// The log of one container.
 #[derive(Debug)]
-pub(crate) struct Log {
+pub(crate) struct LogWriter {
     file: LogFile,
     spools: [Spool; 2],
-    /// Of each spool, so much is in the log (bytes).
+    /// For each spool, the number of bytes already written to the log.
     offsets: [u64; 2],
-    step: StepFile,
+    journal: Journal,
     /// Some output was taken from the pipe but could not be written to the log.
     behind: bool,
-    /// Output that was thrown away since the log could last be written (bytes).
+    /// Bytes discarded since the log was last writable.
     pub lost: u64,
 }
 
-impl Log {
-    /// Begins the log of a new run, or goes on where an earlier run in this boot of the machine has left its output to
-    /// the log only.
-    pub(crate) fn begin(directory: &Path, path: &Path) -> io::Result<Self> {
-        forget(directory)?;
+impl LogWriter {
+    /// Opens the log with empty spools and journal. An existing log file is appended to.
+    pub(crate) fn create(directory: &Path, path: &Path) -> io::Result<Self> {
+        remove_work_files(directory)?;
         Self::resume(directory, path)
     }
 
-    /// Goes on where an earlier supervisor was, and does what it was about to do.
+    /// Continues from an earlier supervisor's state, replaying its last journal entry.
     pub(crate) fn resume(directory: &Path, path: &Path) -> io::Result<Self> {
         let file = LogFile::open(path)?;
         let spools = [Spool::open(directory, Stream::Stdout)?, Spool::open(directory, Stream::Stderr)?];
-        let (step, found) = StepFile::open(&directory.join(STEP_FILE))?;
-        let mut log = Self { file, spools, offsets: [0, 0], step, behind: true, lost: 0 };
-        if let Some(found) = found {
-            log.redo(&found)?;
+        let (journal, entry) = Journal::open(&directory.join(JOURNAL_FILE))?;
+        let mut log = Self { file, spools, offsets: [0, 0], journal, behind: true, lost: 0 };
+        if let Some(entry) = entry {
+            log.replay(&entry)?;
         }
         log.record(Action::None)?;
         Ok(log)
     }
 
-    fn redo(&mut self, found: &Step) -> io::Result<()> {
-        self.offsets = found.offsets;
-        match found.action {
+    fn replay(&mut self, entry: &JournalEntry) -> io::Result<()> {
+        self.offsets = entry.offsets;
+        match entry.action {
             Action::None => {}
-            Action::Shrink { stream, to } => self.spools[stream].truncate(to)?,
-            Action::Write { stream, upto, last, time } => {
-                let from = found.offsets[stream];
-                let mut bytes = vec![0; usize::try_from(upto.saturating_sub(from)).unwrap_or_default()];
+            Action::Truncate { stream, to } => self.spools[stream].truncate(to)?,
+            Action::Write { stream, end, last, time } => {
+                let from = entry.offsets[stream];
+                let mut bytes = vec![0; usize::try_from(end.saturating_sub(from)).unwrap_or_default()];
                 self.spools[stream].read(from, &mut bytes)?;
                 let mut out = Vec::new();
-                let taken = lines::cut(&bytes, Stream::ALL[stream], &stamp(time), last, &mut out);
-                // A file is rotated only after it got what was recorded.
-                if self.file.inode == found.inode {
-                    // Shorter than it was: somebody has cut it off.
-                    let done = self.file.length.saturating_sub(found.length);
+                let consumed = lines::format_lines(&bytes, Stream::ALL[stream], &format_time(time), last, &mut out);
+                // A different inode means that the file was rotated, which happens only after the write completed.
+                if self.file.inode == entry.inode {
+                    // The file is shorter than recorded if it was truncated externally.
+                    let done = self.file.length.saturating_sub(entry.length);
                     let rest = usize::try_from(done).ok().and_then(|done| out.get(done..)).unwrap_or_default();
                     if let Err(error) = self.file.append(rest) {
-                        self.file.cut_off(found.length)?;
-                        return if is_passing(&error) { Ok(()) } else { Err(error) };
+                        self.file.truncate(entry.length)?;
+                        return if is_out_of_space(&error) { Ok(()) } else { Err(error) };
                     }
                 }
-                self.offsets[stream] += taken as u64;
+                self.offsets[stream] += consumed as u64;
             }
         }
         for (offset, spool) in self.offsets.iter_mut().zip(&self.spools) {
@@ -99,47 +98,47 @@ impl Log {
 
     fn record(&self, action: Action) -> io::Result<()> {
         let (inode, length) = (self.file.inode, self.file.length);
-        self.step.put(&Step { inode, length, offsets: self.offsets, action })
+        self.journal.write(&JournalEntry { inode, length, offsets: self.offsets, action })
     }
 
-    /// Takes what an output has now. After an error it is still in the pipe or in the spool.
-    pub(crate) fn take(&mut self, output: &mut Output, buffer: &mut [u8]) -> io::Result<Piece> {
+    /// Moves available output to the log. After an error, the data is still in the pipe or the spool.
+    pub(crate) fn ingest(&mut self, output: &mut Output, buffer: &mut [u8]) -> io::Result<ReadOutcome> {
         if self.behind {
             self.catch_up(buffer)?;
         }
         let stream = output.stream as usize;
-        self.shrink(stream)?;
-        let piece = self.spools[stream].take(output, CHUNK)?;
-        if matches!(piece, Piece::Bytes(_)) {
+        self.compact(stream)?;
+        let outcome = self.spools[stream].append_from(output, CHUNK_SIZE)?;
+        if matches!(outcome, ReadOutcome::Bytes(_)) {
             self.behind = true;
             self.write(stream, false, buffer)?;
             self.behind = false;
         }
-        Ok(piece)
+        Ok(outcome)
     }
 
-    /// What was taken last, for whoever is attached.
-    pub(crate) fn newest<'a>(&self, stream: Stream, length: usize, buffer: &'a mut [u8]) -> io::Result<&'a [u8]> {
+    /// The last `length` bytes ingested, for attached clients.
+    pub(crate) fn last_chunk<'a>(&self, stream: Stream, length: usize, buffer: &'a mut [u8]) -> io::Result<&'a [u8]> {
         let spool = &self.spools[stream as usize];
         let bytes = &mut buffer[..length];
         spool.read(spool.length.saturating_sub(length as u64), bytes)?;
         Ok(bytes)
     }
 
-    /// Throws away what cannot be written, so that the container is not held up.
-    pub(crate) fn discard(&mut self, output: &mut Output, buffer: &mut [u8]) -> io::Result<Piece> {
+    /// Discards output that cannot be written, so that the container does not block.
+    pub(crate) fn discard(&mut self, output: &mut Output, buffer: &mut [u8]) -> io::Result<ReadOutcome> {
         let stream = output.stream as usize;
         self.lost += self.spools[stream].length - self.offsets[stream];
         self.offsets[stream] = self.spools[stream].length;
-        let piece = output.read(buffer);
-        if let Piece::Bytes(read) = piece {
+        let outcome = output.read(buffer);
+        if let ReadOutcome::Bytes(read) = outcome {
             self.lost += read as u64;
         }
         self.record(Action::None)?;
-        Ok(piece)
+        Ok(outcome)
     }
 
-    /// The container has ended and its outputs are read: what has no line end yet is a line.
+    /// Writes any unfinished lines. Call once the container has exited and its outputs are drained.
     pub(crate) fn close(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         (0..2).try_for_each(|stream| self.write(stream, true, buffer))
     }
@@ -155,52 +154,52 @@ impl Log {
         let mut out = Vec::new();
         loop {
             let (from, length) = (self.offsets[stream], self.spools[stream].length);
-            let have = usize::try_from(length - from).unwrap_or(usize::MAX).min(buffer.len());
-            let bytes = &mut buffer[..have];
+            let count = usize::try_from(length - from).unwrap_or(usize::MAX).min(buffer.len());
+            let bytes = &mut buffer[..count];
             self.spools[stream].read(from, bytes)?;
-            let upto = from + have as u64;
-            let (time, last) = (Timestamp::now(), last && upto == length);
+            let end = from + count as u64;
+            let (time, last) = (Timestamp::now(), last && end == length);
             out.clear();
-            let taken = lines::cut(bytes, Stream::ALL[stream], &stamp(time), last, &mut out);
-            if taken == 0 {
+            let consumed = lines::format_lines(bytes, Stream::ALL[stream], &format_time(time), last, &mut out);
+            if consumed == 0 {
                 return Ok(());
             }
-            if self.file.is_full_with(out.len()) {
+            if self.file.would_overflow(out.len()) {
                 self.file.rotate()?;
             }
-            self.record(Action::Write { stream, upto, last, time })?;
+            self.record(Action::Write { stream, end, last, time })?;
             self.file.append(&out)?;
-            self.offsets[stream] += taken as u64;
-            if upto == length {
+            self.offsets[stream] += consumed as u64;
+            if end == length {
                 return Ok(());
             }
         }
     }
 
-    /// Begins a spool anew with what is not in the log yet, once most of it is.
-    fn shrink(&mut self, stream: usize) -> io::Result<()> {
+    /// Drops the logged part of a spool, once that is most of it.
+    fn compact(&mut self, stream: usize) -> io::Result<()> {
         let from = self.offsets[stream];
         let spool = &mut self.spools[stream];
-        if from < SHRINK_AT || spool.length - from > from {
+        if from < COMPACT_THRESHOLD || spool.length - from > from {
             return Ok(());
         }
         let to = spool.copy_to_front(from)?;
         self.offsets[stream] = 0;
-        let cut = self.record(Action::Shrink { stream, to }).and_then(|()| self.spools[stream].truncate(to));
-        if cut.is_err() {
-            // Behind the offset nothing was touched.
+        let truncated = self.record(Action::Truncate { stream, to }).and_then(|()| self.spools[stream].truncate(to));
+        if truncated.is_err() {
+            // The data after the old offset is untouched.
             self.offsets[stream] = from;
         }
-        // Before anything is added: a recorded cut would take it away.
+        // Clear the entry before appending, or a replay would truncate the new data.
         self.record(Action::None)?;
-        cut
+        truncated
     }
 }
 
-/// Removes what a log keeps beside it, once the container's end is recorded.
-pub(crate) fn forget(directory: &Path) -> io::Result<()> {
+/// Removes the spools and the journal, once the container's exit is recorded.
+pub(crate) fn remove_work_files(directory: &Path) -> io::Result<()> {
     let names = Stream::ALL.map(|stream| Spool::path(directory, stream));
-    for path in names.iter().chain([&directory.join(STEP_FILE)]) {
+    for path in names.iter().chain([&directory.join(JOURNAL_FILE)]) {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -209,12 +208,11 @@ pub(crate) fn forget(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// An error that may go away by itself: no space.
-fn is_passing(error: &io::Error) -> bool {
+fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-fn stamp(time: Timestamp) -> String {
+fn format_time(time: Timestamp) -> String {
     format!("{time:.9}")
 }
 

@@ -1,17 +1,17 @@
-//! A file between a container's pipe and its log: what is there has left the pipe, whoever dies.
+//! A spool file between a container's pipe and its log. Data that has left the pipe survives there if the supervisor
+//! dies.
 
 use crate::supervisor::log::lines::Stream;
-use crate::supervisor::output::{Output, Piece};
+use crate::supervisor::output::{Output, ReadOutcome};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The spool of one stream. Its length is the truth about how much has left the pipe.
+/// The spool of one stream. Its length is the authoritative count of bytes taken from the pipe.
 #[derive(Debug)]
 pub(super) struct Spool {
     file: File,
-    /// Its length in bytes.
     pub length: u64,
 }
 
@@ -20,7 +20,7 @@ impl Spool {
         directory.join(format!("{}.spool", stream.name()))
     }
 
-    /// Opens it, made if there is none.
+    /// Opens the spool, creating it if necessary.
     pub(super) fn open(directory: &Path, stream: Stream) -> io::Result<Self> {
         let path = Self::path(directory, stream);
         let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
@@ -28,21 +28,21 @@ impl Spool {
         Ok(Self { file, length })
     }
 
-    /// Moves at most `most` bytes from where they come to the end.
-    pub(super) fn take(&mut self, output: &mut Output, most: usize) -> io::Result<Piece> {
-        let piece = output.move_to(&self.file, self.length, most)?;
-        if let Piece::Bytes(moved) = piece {
+    /// Appends at most `limit` bytes from `output`.
+    pub(super) fn append_from(&mut self, output: &mut Output, limit: usize) -> io::Result<ReadOutcome> {
+        let outcome = output.move_to(&self.file, self.length, limit)?;
+        if let ReadOutcome::Bytes(moved) = outcome {
             self.length += moved as u64;
         }
-        Ok(piece)
+        Ok(outcome)
     }
 
-    /// Reads a range; the buffer is large enough.
+    /// Fills `buffer` from offset `from`.
     pub(super) fn read(&self, from: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.file.read_exact_at(buffer, from)
     }
 
-    /// Copies to the beginning what follows `from`, which is further away than that is long.
+    /// Copies the data after `from` to the start of the file and returns its length, which must not exceed `from`.
     pub(super) fn copy_to_front(&self, from: u64) -> io::Result<u64> {
         let mut rest = vec![0; usize::try_from(self.length - from).unwrap_or_default()];
         self.read(from, &mut rest)?;
@@ -50,7 +50,6 @@ impl Spool {
         Ok(rest.len() as u64)
     }
 
-    /// Cuts it off.
     pub(super) fn truncate(&mut self, length: u64) -> io::Result<()> {
         self.file.set_len(length)?;
         self.length = length;

@@ -1,52 +1,52 @@
-//! The end of a log as a termination message.
+//! Extracts the tail of a log as a termination message (`FallbackToLogsOnError`).
 
-use super::file::older;
-use super::lines::LONGEST;
-use crate::border::LogOptions;
-use crate::pods::logview::{View, tail_start};
+use super::file::rotated_path;
+use super::lines::MAX_LINE_BYTES;
+use crate::interface::LogOptions;
+use crate::pods::log_filter::{LogFilter, tail_start};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::time::SystemTime;
 
-/// The kubelet's bounds.
-const LINES: u64 = 80;
-const BYTES: usize = 2048;
-/// So much of a file holds more than any message, with the times before its lines (bytes).
-const ENOUGH: u64 = 4 * LONGEST as u64;
+/// The kubelet's limits.
+const MAX_LINES: u64 = 80;
+const MAX_BYTES: usize = 2048;
+/// More than enough for any message, including the line prefixes.
+const TAIL_READ_BYTES: u64 = 4 * MAX_LINE_BYTES as u64;
 
-/// The last lines of a log, without their times; of a long one, its end. Empty if nothing can be read.
-pub(crate) fn last_words(path: &Path) -> String {
-    let (mut content, whole) = end_of(path).unwrap_or_default();
-    if whole && tail_start(&content, LINES).1 < LINES {
-        // It was rotated a moment ago.
-        let (mut before, _) = end_of(&older(path, 1)).unwrap_or_default();
+/// The last lines of a log without their prefixes, limited to [`MAX_BYTES`]. Empty if the log is unreadable.
+pub(crate) fn tail_message(path: &Path) -> String {
+    let (mut content, is_complete) = read_tail(path).unwrap_or_default();
+    if is_complete && tail_start(&content, MAX_LINES).1 < MAX_LINES {
+        // The log may just have been rotated.
+        let (mut before, _) = read_tail(&rotated_path(path, 1)).unwrap_or_default();
         before.append(&mut content);
         content = before;
     }
-    let (start, _) = tail_start(&content, LINES);
-    let mut view = View::new(&LogOptions::default(), SystemTime::now());
+    let (start, _) = tail_start(&content, MAX_LINES);
+    let mut filter = LogFilter::new(&LogOptions::default(), SystemTime::now());
     let mut text = Vec::new();
     for line in content[start..].split(|byte| *byte == b'\n') {
-        view.put(line, &mut text);
+        filter.push(line, &mut text);
     }
-    let mut from = text.len().saturating_sub(BYTES);
-    // Not within a character.
+    let mut from = text.len().saturating_sub(MAX_BYTES);
+    // Do not start inside a UTF-8 character.
     while text.get(from).is_some_and(|byte| byte & 0xc0 == 0x80) {
         from += 1;
     }
     String::from_utf8_lossy(&text[from..]).into_owned()
 }
 
-/// The end of a file in whole lines, and whether that is all of it.
-fn end_of(path: &Path) -> io::Result<(Vec<u8>, bool)> {
+/// Reads the end of a file from a line boundary, and returns whether that is the whole file.
+fn read_tail(path: &Path) -> io::Result<(Vec<u8>, bool)> {
     let mut file = File::open(path)?;
-    let from = file.metadata()?.len().saturating_sub(ENOUGH);
+    let from = file.metadata()?.len().saturating_sub(TAIL_READ_BYTES);
     file.seek(SeekFrom::Start(from))?;
     let mut content = Vec::new();
-    file.take(2 * ENOUGH).read_to_end(&mut content)?;
+    file.take(2 * TAIL_READ_BYTES).read_to_end(&mut content)?;
     if from > 0 {
-        let line = content.iter().position(|byte| *byte == b'\n').map_or(content.len(), |at| at + 1);
+        let line = content.iter().position(|byte| *byte == b'\n').map_or(content.len(), |index| index + 1);
         content.drain(..line);
     }
     Ok((content, from == 0))
@@ -67,38 +67,38 @@ mod tests {
     }
 
     #[test]
-    fn eighty_lines_or_two_kilobytes() {
+    fn limits_to_80_lines_or_2_kib() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("0.log");
-        assert_eq!(last_words(&path), "", "there is no log");
+        assert_eq!(tail_message(&path), "", "there is no log");
         fs::write(&path, log((0..3).map(|n| n.to_string()))).unwrap();
-        assert_eq!(last_words(&path), numbers(0..3));
+        assert_eq!(tail_message(&path), numbers(0..3));
         fs::write(&path, log((0..1000).map(|n| n.to_string()))).unwrap();
-        assert_eq!(last_words(&path), numbers(920..1000));
+        assert_eq!(tail_message(&path), numbers(920..1000));
         // A file larger than what is read of it, and a message that would begin within a character.
         fs::write(&path, log((0..3000).map(|_| "ä".repeat(50)))).unwrap();
-        let words = last_words(&path);
-        assert!(words.len() <= BYTES && words.len() > BYTES - 4, "{}", words.len());
-        assert!(words.ends_with("ä\n") && !words.contains('\u{fffd}'), "{words}");
+        let message = tail_message(&path);
+        assert!(message.len() <= MAX_BYTES && message.len() > MAX_BYTES - 4, "{}", message.len());
+        assert!(message.ends_with("ä\n") && !message.contains('\u{fffd}'), "{message}");
     }
 
     #[test]
-    fn what_was_rotated_away_counts() {
+    fn includes_rotated_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("0.log");
-        fs::write(older(&path, 1), log((0..100).map(|n| n.to_string()))).unwrap();
+        fs::write(rotated_path(&path, 1), log((0..100).map(|n| n.to_string()))).unwrap();
         fs::write(&path, log((100..102).map(|n| n.to_string()))).unwrap();
-        assert_eq!(last_words(&path), numbers(22..102));
+        assert_eq!(tail_message(&path), numbers(22..102));
     }
 
     #[test]
-    fn parts_are_one_line() {
+    fn joins_partial_lines() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("0.log");
         fs::write(&path, "t stdout F a\nt stderr P b\nt stderr F c\n").unwrap();
-        assert_eq!(last_words(&path), "a\nbc\n");
+        assert_eq!(tail_message(&path), "a\nbc\n");
         // The container wrote no line end.
         fs::write(&path, "t stdout F a\nt stdout P DONE\n").unwrap();
-        assert_eq!(last_words(&path), "a\nDONE");
+        assert_eq!(tail_message(&path), "a\nDONE");
     }
 }

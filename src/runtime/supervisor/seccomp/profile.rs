@@ -1,4 +1,4 @@
-//! A profile of the node's own (`Localhost`), in the form of the OCI runtime specification.
+//! Compiles a `Localhost` seccomp profile, in OCI runtime spec format, to BPF.
 
 use super::Program;
 use seccompiler::{
@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use syscalls::Sysno;
 
-/// What a part of the program ends with where none of its rules applies. No profile can say it: error numbers have 12 bits.
+/// Sentinel result of a section in which no rule matched. No profile can produce it, because error numbers have 12
+/// bits.
 const NO_RULE: SeccompAction = SeccompAction::Trace(0xffff);
-const MOST_ERRNO: u32 = 4095;
-/// Calls of the x32 ABI have this bit, and the architecture of ordinary ones.
-const X32: u32 = 0x4000_0000;
+const MAX_ERRNO: u32 = 4095;
+/// x32 system calls have this bit set, and the same architecture value as x86-64 calls.
+const X32_SYSCALL_BIT: u32 = 0x4000_0000;
 
 const LOAD: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
 const JUMP: u16 = (libc::BPF_JMP | libc::BPF_JA) as u16;
@@ -26,12 +27,12 @@ const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
 struct Profile {
     default_action: String,
     default_errno_ret: Option<u32>,
-    syscalls: Option<Vec<Calls>>,
+    syscalls: Option<Vec<SyscallRule>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Calls {
+struct SyscallRule {
     names: Vec<String>,
     action: String,
     errno_ret: Option<u32>,
@@ -49,54 +50,62 @@ struct Argument {
     op: String,
 }
 
-/// Rules by the number of their call; none: whatever its arguments are.
+/// Rules by system call number. An empty list matches any arguments.
 type Rules = BTreeMap<i64, Vec<SeccompRule>>;
 
-/// The program of a profile's text.
+/// Compiles a profile's JSON.
 pub(crate) fn compile(text: &[u8]) -> io::Result<Program> {
     let profile: Profile = serde_json::from_slice(text)?;
     let otherwise = action(&profile.default_action, profile.default_errno_ret)?;
-    // In the kernel's order: where two rules apply, the stricter one counts.
-    let mut parts: BTreeMap<i32, (SeccompAction, Rules)> = BTreeMap::new();
+    // Sorted in the kernel's order of precedence, so that the stricter of two matching rules wins.
+    let mut sections: BTreeMap<i32, (SeccompAction, Rules)> = BTreeMap::new();
     for calls in profile.syscalls.iter().flatten() {
         let action = action(&calls.action, calls.errno_ret)?;
         let rules = rules(calls.args.as_deref().unwrap_or_default())?;
-        let (_, part) = parts.entry(u32::from(action.clone()) as i32).or_insert((action, Rules::new()));
-        // Profiles name the calls of all processors.
-        for call in calls.names.iter().filter_map(|name| number(name)) {
-            match part.get_mut(&call) {
-                Some(known) if known.is_empty() || rules.is_empty() => known.clear(),
-                Some(known) => known.extend(rules.iter().cloned()),
-                None => drop(part.insert(call, rules.clone())),
+        let (_, section) = sections.entry(u32::from(action.clone()) as i32).or_insert((action, Rules::new()));
+        // Profiles list the calls of all architectures; skip unknown ones.
+        for call in calls.names.iter().filter_map(|name| syscall_number(name)) {
+            match section.get_mut(&call) {
+                Some(existing) if existing.is_empty() || rules.is_empty() => existing.clear(),
+                Some(existing) => existing.extend(rules.iter().cloned()),
+                None => drop(section.insert(call, rules.clone())),
             }
         }
     }
-    // As with runc, a call that is newer than all that a list of allowed ones names is "not there": libraries then use older ones.
-    let refuses = !matches!(otherwise, SeccompAction::Allow | SeccompAction::Log | SeccompAction::Trace(_));
-    let newest = parts.values().filter_map(|(_, rules)| rules.keys().next_back()).max().filter(|_| refuses);
+    // As in runc, an allowlist returns ENOSYS for calls newer than any that it names, so that libraries fall back to
+    // older ones.
+    let denies_by_default = !matches!(otherwise, SeccompAction::Allow | SeccompAction::Log | SeccompAction::Trace(_));
+    let newest =
+        sections.values().filter_map(|(_, rules)| rules.keys().next_back()).max().filter(|_| denies_by_default);
     let mut program = vec![
         statement(LOAD, 0),
-        sock_filter { code: JUMP_IF_GREATER, jt: 0, jf: 1, k: newest.map_or(X32 - 1, |newest| *newest as u32) },
+        sock_filter {
+            code: JUMP_IF_GREATER,
+            jt: 0,
+            jf: 1,
+            k: newest.map_or(X32_SYSCALL_BIT - 1, |newest| *newest as u32),
+        },
         statement(RETURN, SeccompAction::Errno(libc::ENOSYS as u32).into()),
     ];
-    for (action, rules) in parts.into_values() {
-        program.extend(part(action, rules)?);
+    for (action, rules) in sections.into_values() {
+        program.extend(compile_section(action, rules)?);
     }
     program.push(statement(RETURN, otherwise.into()));
     if program.len() > libc::BPF_MAXINSNS as usize {
-        return Err(io::Error::other("it has more rules than the kernel takes"));
+        return Err(io::Error::other("too many rules for the kernel's filter size limit"));
     }
     Ok(program)
 }
 
-/// seccompiler's programs have one action each: where one finds no rule, it goes on with what follows it.
-fn part(action: SeccompAction, rules: Rules) -> io::Result<Program> {
+/// Compiles the rules of one action, as seccompiler supports only one per filter. If no rule matches, execution falls
+/// through to the next section.
+fn compile_section(action: SeccompAction, rules: Rules) -> io::Result<Program> {
     let arch = TargetArch::try_from(std::env::consts::ARCH).map_err(io::Error::other)?;
     let filter = SeccompFilter::new(rules, NO_RULE, action, arch).map_err(io::Error::other)?;
     let mut program = Program::try_from(filter).map_err(io::Error::other)?;
-    for (left, instruction) in (0..).zip(program.iter_mut().rev()) {
+    for (remaining, instruction) in (0..).zip(program.iter_mut().rev()) {
         if *instruction == statement(RETURN, NO_RULE.into()) {
-            *instruction = statement(JUMP, left);
+            *instruction = statement(JUMP, remaining);
         }
     }
     Ok(program)
@@ -106,9 +115,9 @@ fn statement(code: u16, k: u32) -> sock_filter {
     sock_filter { code, jt: 0, jf: 0, k }
 }
 
-fn number(name: &str) -> Option<i64> {
+fn syscall_number(name: &str) -> Option<i64> {
     match name {
-        // The crate has another name for it on some processors.
+        // The crate uses another name for it on some architectures.
         "newfstatat" => Some(libc::SYS_newfstatat),
         name => name.parse::<Sysno>().ok().map(|call| call.id().into()),
     }
@@ -116,8 +125,8 @@ fn number(name: &str) -> Option<i64> {
 
 fn action(name: &str, errno: Option<u32>) -> io::Result<SeccompAction> {
     let errno = errno.unwrap_or(libc::EPERM as u32);
-    if errno > MOST_ERRNO {
-        return Err(io::Error::other(format!("{errno} is no error number")));
+    if errno > MAX_ERRNO {
+        return Err(io::Error::other(format!("{errno} is not a valid errno")));
     }
     Ok(match name {
         "SCMP_ACT_ALLOW" => SeccompAction::Allow,
@@ -131,12 +140,12 @@ fn action(name: &str, errno: Option<u32>) -> io::Result<SeccompAction> {
     })
 }
 
-/// All conditions must hold; as with runc, one of them if several are about the same argument.
+/// All conditions must hold. As in runc, any one suffices if several refer to the same argument.
 fn rules(arguments: &[Argument]) -> io::Result<Vec<SeccompRule>> {
     let conditions = arguments.iter().map(condition).collect::<io::Result<Vec<_>>>()?;
     let distinct = arguments.iter().map(|argument| argument.index).collect::<BTreeSet<_>>().len();
-    let together = if distinct == arguments.len() { distinct.max(1) } else { 1 };
-    conditions.chunks(together).map(|all| SeccompRule::new(all.to_vec()).map_err(io::Error::other)).collect()
+    let group_size = if distinct == arguments.len() { distinct.max(1) } else { 1 };
+    conditions.chunks(group_size).map(|group| SeccompRule::new(group.to_vec()).map_err(io::Error::other)).collect()
 }
 
 fn condition(argument: &Argument) -> io::Result<SeccompCondition> {
@@ -148,7 +157,7 @@ fn condition(argument: &Argument) -> io::Result<SeccompCondition> {
         "SCMP_CMP_GT" => (SeccompCmpOp::Gt, argument.value),
         "SCMP_CMP_GE" => (SeccompCmpOp::Ge, argument.value),
         "SCMP_CMP_MASKED_EQ" => (SeccompCmpOp::MaskedEq(argument.value), argument.value_two),
-        other => return Err(io::Error::other(format!("{other:?} is no operator"))),
+        other => return Err(io::Error::other(format!("unknown operator {other:?}"))),
     };
     SeccompCondition::new(argument.index, SeccompCmpArgLen::Qword, operator, value).map_err(io::Error::other)
 }
@@ -160,7 +169,7 @@ mod tests {
     use nix::errno::Errno;
     use serde_json::{Value, json};
 
-    /// What these calls end with, in a thread that has the profile.
+    /// Makes the calls on a thread with the profile loaded, and returns their errors.
     fn errors<const N: usize>(profile: &Value, calls: [(i64, i64); N]) -> [Option<Errno>; N] {
         let program = compile(profile.to_string().as_bytes()).unwrap();
         let filtered = std::thread::spawn(move || {
@@ -173,12 +182,12 @@ mod tests {
     }
 
     #[test]
-    fn each_rule_has_its_own_action_and_the_stricter_one_counts() {
-        let is = |value: u64| json!({"index": 0, "value": value, "op": "SCMP_CMP_EQ"});
+    fn rules_have_own_actions_and_stricter_one_wins() {
+        let equals = |value: u64| json!({"index": 0, "value": value, "op": "SCMP_CMP_EQ"});
         let profile = json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
             {"names": ["getppid", "getsid"], "action": "SCMP_ACT_LOG"},
             {"names": ["getppid", "of_another_processor"], "action": "SCMP_ACT_ERRNO"},
-            {"names": ["getsid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28, "args": [is(1), is(2)]},
+            {"names": ["getsid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28, "args": [equals(1), equals(2)]},
             {"names": ["getpgid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 5,
                 "args": [{"index": 0, "value": 6, "valueTwo": 4, "op": "SCMP_CMP_MASKED_EQ"}]},
         ]});
@@ -190,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_list_does_not_name_is_refused_or_not_there() {
+    fn unlisted_calls_get_default_errno_or_enosys() {
         let older = Sysno::iter().filter(|call| i64::from(call.id()) < libc::SYS_pidfd_open && *call != Sysno::getppid);
         let names: Vec<&str> = older.map(|call| call.name()).collect();
         let profile = json!({"defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": 13,
@@ -202,9 +211,9 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_carried_out_is_named() {
-        let refused = |profile: Value| compile(profile.to_string().as_bytes()).unwrap_err().to_string();
-        assert!(refused(json!({"defaultAction": "SCMP_ACT_NOTIFY"})).contains("SCMP_ACT_NOTIFY"));
-        assert!(refused(json!({"syscalls": []})).contains("defaultAction"));
+    fn errors_name_unsupported_or_missing_fields() {
+        let error_for = |profile: Value| compile(profile.to_string().as_bytes()).unwrap_err().to_string();
+        assert!(error_for(json!({"defaultAction": "SCMP_ACT_NOTIFY"})).contains("SCMP_ACT_NOTIFY"));
+        assert!(error_for(json!({"syscalls": []})).contains("defaultAction"));
     }
 }

@@ -1,4 +1,4 @@
-//! What the agent asks for.
+//! Handlers for the agent's requests.
 
 use super::Server;
 use crate::supervisor::attach::Attachment;
@@ -8,13 +8,13 @@ use crate::supervisor::executor::StartFailure;
 use crate::supervisor::fence::Fence;
 use crate::supervisor::protocol::{Reply, Request, StartContainer, StartExec};
 use crate::supervisor::stage::Stage;
-use crate::supervisor::{abandoned, complain, create, exec};
+use crate::supervisor::{abandoned, create, exec, log_error};
 use crate::sys;
 use std::fs::File;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 impl Server {
-    pub(super) fn request(&mut self, id: u64, request: Request) {
+    pub(super) fn handle_request(&mut self, id: u64, request: Request) {
         let reply = match request {
             Request::Ping => Ok(Reply::Done),
             Request::Start(start) => self.start(*start),
@@ -33,21 +33,21 @@ impl Server {
                 Ok(Reply::Done)
             }
             Request::Reaped { process, code, signal } => {
-                let adopted = self.containers.values_mut().find(|it| it.process() == Some(process));
+                let adopted = self.containers.values_mut().find(|candidate| candidate.process() == Some(process));
                 if let Some(container) = adopted {
-                    container.kill_rest(&self.hierarchies);
+                    container.kill_remaining(&self.hierarchies);
                     container.adopted = None;
-                    match self.leaving {
-                        None => container.end(code, signal),
-                        // As for those that are reaped here.
-                        Some(_) => container.lost(),
+                    match self.shutdown_since {
+                        None => container.record_exit(code, signal),
+                        // During host shutdown it counts as killed, as in `reap`.
+                        Some(_) => container.mark_lost(),
                     }
                 }
                 Ok(Reply::Done)
             }
             Request::Admit { epoch } => self.admit(epoch),
             Request::Shutdown => {
-                self.ending = true;
+                self.exiting = true;
                 Ok(Reply::Done)
             }
         };
@@ -61,16 +61,17 @@ impl Server {
         if let Some(process) = self.containers.get(&start.id).and_then(Container::process) {
             return Ok(Reply::Started { pid: process.pid });
         }
-        // Nor does anything start while the machine goes down. A failure would be recorded as the container's own.
-        if self.leaving.is_some() || !self.admits() {
+        // Also start nothing during host shutdown. Reply `Frozen`, because a failure would be recorded as the
+        // container's own.
+        if self.shutdown_since.is_some() || !self.admits() {
             return Ok(Reply::Frozen);
         }
         let (id, group) = (start.id.clone(), start.cgroup.clone());
-        let directory = container::directory_of(&self.directory, &id);
-        self.busy(true);
-        let stage = self.users.as_ref().map(|users| Stage::set(&directory, &start, users)).transpose();
+        let directory = container::container_dir(&self.directory, &id);
+        self.set_busy(true);
+        let stage = self.users.as_ref().map(|users| Stage::enter(&directory, &start, users)).transpose();
         let created = stage.map(|_stage| create::create(&self.directory, &self.host, self.users.as_ref(), start));
-        self.busy(false);
+        self.set_busy(false);
         let created = match created {
             Ok(created) => created,
             Err(error) => return Ok(Reply::Unfit { message: error.to_string() }),
@@ -79,28 +80,28 @@ impl Server {
             Ok(container) => {
                 let pid = container.process().map_or(0, |process| process.pid);
                 self.containers.insert(id, container);
-                self.changed();
-                // It may have ended already.
+                self.notify_subscribers();
+                // The container may already have exited.
                 self.reap();
                 Ok(Reply::Started { pid })
             }
             Err(failure) => {
                 self.reap();
                 if let Err(error) = container::remove(&self.directory, &id, &group, &self.hierarchies) {
-                    complain(&format!("container {id}: clean up: {error}\n"));
+                    log_error(&format!("container {id}: clean up: {error}\n"));
                 }
                 Err(failure)
             }
         }
     }
 
-    /// It is not fenced, or may run now.
+    /// Whether the pod is unfenced or currently admitted.
     pub(super) fn admits(&self) -> bool {
         self.fence.as_ref().is_none_or(Fence::admits)
     }
 
-    fn busy(&self, busy: bool) {
-        self.fence.iter().for_each(|fence| fence.busy(busy));
+    fn set_busy(&self, busy: bool) {
+        self.fence.iter().for_each(|fence| fence.set_busy(busy));
     }
 
     fn admit(&mut self, epoch: u32) -> Result<Reply, StartFailure> {
@@ -108,12 +109,12 @@ impl Server {
             return Err(StartFailure { code: 128, message: "the pod is not fenced".to_owned() });
         };
         let admitted = fence.admit(epoch)?;
-        self.changed();
+        self.notify_subscribers();
         Ok(if admitted { Reply::Done } else { Reply::Frozen })
     }
 
     fn running(&self, id: &str) -> Result<&Container, StartFailure> {
-        let found = self.containers.get(id).filter(|container| container.ended.is_none());
+        let found = self.containers.get(id).filter(|container| container.exit.is_none());
         found.ok_or_else(|| StartFailure { code: 128, message: format!("container {id} is not running") })
     }
 
@@ -121,7 +122,7 @@ impl Server {
         let container = self.running(id)?;
         match (&container.adopted, container.process()) {
             (Some(process), _) => process.kill(signal),
-            // A child that was not reaped: the pid is its own.
+            // An unreaped child, so its PID cannot have been reused.
             (None, Some(process)) => sys::kill_pid(process.pid, signal),
             (None, None) => {}
         }
@@ -139,7 +140,7 @@ impl Server {
     fn take_streams(&mut self, id: u64, streams: [bool; 3]) -> [Option<OwnedFd>; 3] {
         let inbox = self.connections.get_mut(&id).map(|connection| &mut connection.inbox);
         match inbox {
-            Some(inbox) => streams.map(|wanted| wanted.then(|| inbox.fd()).flatten()),
+            Some(inbox) => streams.map(|requested| requested.then(|| inbox.take_fd()).flatten()),
             None => [None, None, None],
         }
     }
@@ -154,11 +155,11 @@ impl Server {
         }
         let pipes = streams[1..].iter().flatten().filter(|_| request.outlives_agent);
         let mut outputs: Vec<File> = pipes.filter_map(|pipe| abandoned::read_end(pipe).ok()).collect();
-        self.busy(true);
+        self.set_busy(true);
         let started = self
             .running(&request.id)
             .and_then(|container| exec::exec(&self.directory, container, self.users.as_ref(), request, streams));
-        self.busy(false);
+        self.set_busy(false);
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };

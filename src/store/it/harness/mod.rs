@@ -1,7 +1,7 @@
-//! Members of one cluster in one process, over loopback and mutual TLS.
+//! Test harness: runs the members of a cluster in one process, over loopback with mutual TLS.
 
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
-use raftsman_store::border::{Change, ChangeError, Changed, Store};
+use raftsman_store::interface::{ChangeError, ChangeOutcome, MemberChange, Store};
 use raftsman_store::{MASTERS, MemberAddress, PeerTls, RaftStore, StoreConfig};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -11,62 +11,61 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 
-/// An address of this machine that no other process uses: a port that was free there is so again whenever it is needed.
-pub fn here() -> IpAddr {
+/// Returns a loopback address unique to this process, so that no other process takes a port that was found free.
+pub fn loopback_ip() -> IpAddr {
     Ipv4Addr::from_bits(Ipv4Addr::new(127, 0, 0, 0).to_bits() | std::process::id()).into()
 }
 
 /// A running member: the store and the server for its peer port.
-pub struct Running {
+pub struct RunningMember {
     pub store: Arc<RaftStore>,
     server: Option<Runtime>,
 }
 
-impl Drop for Running {
+impl Drop for RunningMember {
     fn drop(&mut self) {
         if let Some(server) = self.server.take() {
             server.shutdown_background();
         }
         let store = self.store.clone();
-        // A runtime must not be waited for on a thread of another one.
+        // One runtime must not be blocked on from a thread of another.
         std::thread::spawn(move || store.crash()).join().unwrap();
     }
 }
 
-/// A cluster under test.
 pub struct Cluster {
     root: PathBuf,
     pub addresses: Vec<MemberAddress>,
-    authority: Authority,
+    ca: TestCa,
     tls: Vec<PeerTls>,
-    pub running: Vec<Option<Running>>,
+    pub running: Vec<Option<RunningMember>>,
     pub settings: fn(&mut StoreConfig),
-    /// So many members are in the configuration of those that start.
-    pub known: usize,
-    // Last: removed after the members have ended.
+    /// How many members are listed in the configuration of a starting member.
+    pub configured_members: usize,
+    // Declared last, so that it is removed after the members have stopped.
     _directory: tempfile::TempDir,
 }
 
 impl Cluster {
-    /// `size` members, all of which serve and vote, a leader elected.
+    /// Starts `size` voters and waits until all are ready and a leader is elected.
     pub async fn start(size: u64, settings: fn(&mut StoreConfig)) -> Self {
         let _ = tracing_subscriber::fmt()
             .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
             .with_test_writer()
             .try_init();
         let directory = tempfile::tempdir().unwrap();
-        let authority = authority();
-        let held: Vec<TcpListener> = (0..size).map(|_| TcpListener::bind((here(), 0)).unwrap()).collect();
+        let ca = test_ca();
+        let listeners: Vec<TcpListener> = (0..size).map(|_| TcpListener::bind((loopback_ip(), 0)).unwrap()).collect();
         let addresses: Vec<MemberAddress> = (1..=size)
-            .zip(&held)
+            .zip(&listeners)
             .map(|(id, port)| MemberAddress { id, name: format!("m{id}"), address: port.local_addr().unwrap() })
             .collect();
-        let tls = addresses.iter().map(|member| certificate(&authority, &member.name)).collect();
-        drop(held);
+        let tls = addresses.iter().map(|member| certificate(&ca, &member.name)).collect();
+        drop(listeners);
         let root = directory.path().to_owned();
         let running = (0..size).map(|_| None).collect();
         let mut cluster =
-            Self { _directory: directory, root, addresses, authority, tls, running, settings, known: usize::MAX };
+            Self { _directory: directory, root, addresses, ca, tls, running, settings, configured_members: usize::MAX };
         for id in 1..=size {
             cluster.run(id).await;
         }
@@ -78,20 +77,21 @@ impl Cluster {
     }
 
     pub fn config(&self, id: u64) -> StoreConfig {
-        let at = id as usize - 1;
+        let index = id as usize - 1;
         let directory = self.root.join(format!("m{id}"));
-        let members = self.addresses.iter().take(self.known.max(at + 1)).cloned().collect();
-        let mut config = StoreConfig::new("test", id, members, directory, self.tls[at].clone());
+        let members = self.addresses.iter().take(self.configured_members.max(index + 1)).cloned().collect();
+        let mut config = StoreConfig::new("test", id, members, directory, self.tls[index].clone());
         (self.settings)(&mut config);
         config
     }
 
-    /// A member in a directory of its own that the cluster does not know: another cluster's, or not a master at all.
-    pub async fn stranger(&self, cluster: &str, organisation: &str) -> Arc<RaftStore> {
+    /// Opens a store, in its own directory, that does not belong to the cluster: a member of another cluster, or not a
+    /// master.
+    pub async fn open_outsider(&self, cluster: &str, organisation: &str) -> Arc<RaftStore> {
         let mut config = self.config(1);
         config.cluster_id = cluster.to_owned();
         config.data_dir = self.root.join("stranger");
-        config.tls = certificate_of(&self.authority, "m1", organisation);
+        config.tls = certificate_with_org(&self.ca, "m1", organisation);
         RaftStore::open(config).await.unwrap()
     }
 
@@ -104,7 +104,7 @@ impl Cluster {
         let config = self.config(id);
         let store = RaftStore::open(config).await.unwrap();
         let server = serve(&store, self.addresses[id as usize - 1].address, &self.tls[id as usize - 1]);
-        self.running[id as usize - 1] = Some(Running { store, server: Some(server) });
+        self.running[id as usize - 1] = Some(RunningMember { store, server: Some(server) });
     }
 
     pub fn store(&self, id: u64) -> Arc<RaftStore> {
@@ -115,7 +115,7 @@ impl Cluster {
         self.addresses.iter().map(|m| m.id).filter(|id| self.running[*id as usize - 1].is_some()).collect()
     }
 
-    /// Ends a member as a crash would.
+    /// Stops a member abruptly, as in a crash.
     pub async fn crash(&mut self, id: u64) {
         let running = self.running[id as usize - 1].take().unwrap();
         tokio::task::spawn_blocking(move || drop(running)).await.unwrap();
@@ -125,87 +125,87 @@ impl Cluster {
     pub async fn leader(&self) -> u64 {
         let started = Instant::now();
         loop {
-            let seen: Vec<_> = self.ids().iter().map(|id| *self.store(*id).leadership().borrow()).collect();
-            if let Some(leader) = seen[0].leader
-                && seen.iter().all(|s| s.leader == Some(leader) && s.term == seen[0].term)
+            let leaderships: Vec<_> = self.ids().iter().map(|id| *self.store(*id).leadership().borrow()).collect();
+            if let Some(leader) = leaderships[0].leader
+                && leaderships.iter().all(|s| s.leader == Some(leader) && s.term == leaderships[0].term)
                 && self.running[leader as usize - 1].is_some()
-                && self.store(leader).leadership().borrow().leading == Some(seen[0].term)
+                && self.store(leader).leadership().borrow().leading == Some(leaderships[0].term)
             {
                 return leader;
             }
-            assert!(started.elapsed() < Duration::from_secs(20), "no leader: {seen:?}");
+            assert!(started.elapsed() < Duration::from_secs(20), "no leader: {leaderships:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 
-    /// A host for one more member, which does not run yet: its address.
-    pub fn host(&mut self, id: u64) -> MemberAddress {
-        self.host_named(id, format!("m{id}"))
+    /// Allocates an address and a certificate for one more member, without starting it.
+    pub fn add_host(&mut self, id: u64) -> MemberAddress {
+        self.add_named_host(id, format!("m{id}"))
     }
 
-    pub fn host_named(&mut self, id: u64, name: String) -> MemberAddress {
-        let port = TcpListener::bind((here(), 0)).unwrap();
+    pub fn add_named_host(&mut self, id: u64, name: String) -> MemberAddress {
+        let port = TcpListener::bind((loopback_ip(), 0)).unwrap();
         let member = MemberAddress { id, name, address: port.local_addr().unwrap() };
         assert_eq!(self.addresses.len() as u64 + 1, id);
-        self.tls.push(certificate(&self.authority, &member.name));
+        self.tls.push(certificate(&self.ca, &member.name));
         self.addresses.push(member.clone());
         self.running.push(None);
         member
     }
 
-    /// Asks whoever leads, until the change is made or refused.
-    pub async fn try_change(&self, change: &Change) -> Result<Changed, ChangeError> {
+    /// Sends a change to the current leader, retrying until it succeeds or is rejected.
+    pub async fn try_change(&self, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
         let started = Instant::now();
         loop {
             let leader = self.ids().into_iter().find(|id| self.store(*id).leadership().borrow().leading.is_some());
-            let done = match leader {
+            let result = match leader {
                 Some(leader) => self.store(leader).change_members(change.clone()).await,
                 None => Err(ChangeError::NotLeader { leader: None }),
             };
-            match done {
+            match result {
                 Err(ChangeError::NotLeader { .. } | ChangeError::NotYet(_) | ChangeError::Lost(_))
                     if started.elapsed() < Duration::from_secs(30) =>
                 {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
 
-    pub async fn change(&self, change: Change) -> Changed {
+    pub async fn change(&self, change: MemberChange) -> ChangeOutcome {
         match self.try_change(&change).await {
             Ok(changed) => changed,
             Err(error) => panic!("{change:?}: {error}"),
         }
     }
 
-    /// Takes in a new member that is to vote, and starts it.
+    /// Adds a voter and starts it.
     pub async fn join(&mut self, replaces: Option<u64>) -> u64 {
         let id = self.addresses.len() as u64 + 1;
-        let MemberAddress { name, address, .. } = self.host(id);
+        let MemberAddress { name, address, .. } = self.add_host(id);
         let address = address.to_string();
         let key = format!("key of {name}");
-        let added = self.change(Change::Add { name, address, voter: true, replaces, key }).await;
+        let added = self.change(MemberChange::Add { name, address, voter: true, replaces, key }).await;
         assert_eq!(added.member, id);
         self.run(id).await;
         id
     }
 
-    /// Waits until every running member has heard that these vote and no others are members.
-    pub async fn settled(&self, voters: &[u64]) {
-        self.settled_but(0, voters).await;
+    /// Waits until every running member sees exactly `voters` as members, all voting.
+    pub async fn wait_for_voters(&self, voters: &[u64]) {
+        self.wait_for_voters_except(0, voters).await;
     }
 
-    /// The same, but for one member that need not hear of it.
-    pub async fn settled_but(&self, but: u64, voters: &[u64]) {
-        for id in self.ids().into_iter().filter(|id| *id != but) {
+    /// Like `wait_for_voters`, but ignores the member `except`.
+    pub async fn wait_for_voters_except(&self, except: u64, voters: &[u64]) {
+        for id in self.ids().into_iter().filter(|id| *id != except) {
             let mut members = self.store(id).members();
-            let as_wanted = members.wait_for(|members| {
+            let converged = members.wait_for(|members| {
                 members.all.iter().map(|member| member.id).eq(voters.iter().copied())
                     && members.all.iter().all(|member| member.voter)
             });
-            let waited = tokio::time::timeout(Duration::from_secs(30), as_wanted).await.map(drop);
+            let waited = tokio::time::timeout(Duration::from_secs(30), converged).await.map(drop);
             assert!(waited.is_ok(), "member {id} knows {:?}", self.store(id).members().borrow());
         }
     }
@@ -235,31 +235,31 @@ fn serve(store: &RaftStore, address: SocketAddr, tls: &PeerTls) -> Runtime {
     runtime
 }
 
-pub struct Authority {
+pub struct TestCa {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-pub fn authority() -> Authority {
+pub fn test_ca() -> TestCa {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "test authority");
     let pem = params.self_signed(&key).unwrap().pem();
-    Authority { pem, issuer: Issuer::new(params, key) }
+    TestCa { pem, issuer: Issuer::new(params, key) }
 }
 
-pub fn certificate(authority: &Authority, name: &str) -> PeerTls {
-    certificate_of(authority, name, MASTERS)
+pub fn certificate(ca: &TestCa, name: &str) -> PeerTls {
+    certificate_with_org(ca, name, MASTERS)
 }
 
-pub fn certificate_of(authority: &Authority, name: &str, organisation: &str) -> PeerTls {
+pub fn certificate_with_org(ca: &TestCa, name: &str, organisation: &str) -> PeerTls {
     let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(vec![name.to_owned(), here().to_string()]).unwrap();
+    let mut params = CertificateParams::new(vec![name.to_owned(), loopback_ip().to_string()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.distinguished_name.push(DnType::OrganizationName, organisation);
-    let certificate = params.signed_by(&key, &authority.issuer).unwrap().pem();
-    PeerTls { ca: authority.pem.clone(), certificate, key: key.serialize_pem() }
+    let certificate = params.signed_by(&key, &ca.issuer).unwrap().pem();
+    PeerTls { ca: ca.pem.clone(), certificate, key: key.serialize_pem() }
 }
 
 pub fn key(name: &str) -> Key {
@@ -280,7 +280,7 @@ pub fn committed(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Committed(_))
 }
 
-/// Everything a view shows of the test's resource, histories included.
+/// Dumps the objects and history of the test resource, for comparing views.
 pub fn content(view: &View) -> Vec<String> {
     let Some(table) = view.table(&Resource::from("configmaps")) else {
         return Vec::new();
@@ -290,11 +290,10 @@ pub fn content(view: &View) -> Vec<String> {
     objects.chain(history).chain([format!("revision {} floor {}", view.revision(), table.floor())]).collect()
 }
 
-/// Waits until something is so.
-pub async fn until(what: &str, so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !so() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "{what}");
+pub async fn wait_until(failure_message: &str, condition: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < Duration::from_secs(20), "{failure_message}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

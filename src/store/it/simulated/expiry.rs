@@ -1,6 +1,6 @@
-//! History has an age limit.
+//! Tests of history compaction by age.
 
-use super::{formed, leader, put, ready};
+use super::{form_cluster, leader, put, wait_ready};
 use crate::harness::key;
 use raftsman_state::{Op, Outcome, Resource, Txn};
 use raftsman_store::sim::{self, Client, Crash, World};
@@ -21,7 +21,7 @@ fn delete(name: &str) -> Txn {
 fn a_deleted_object_expires_despite_a_leader_change_and_idle_watches_resume() {
     let run = sim::run(1, async {
         let world = World::new(1, 3, |_| {});
-        formed(&world).await;
+        form_cluster(&world).await;
         let (first, resource) = (leader(&world).unwrap(), key("a").resource);
         let created = commit(&first, put("a", "confidential")).await;
         let deleted = commit(&first, delete("a")).await;
@@ -49,14 +49,14 @@ fn a_deleted_object_expires_despite_a_leader_change_and_idle_watches_resume() {
 fn history_stays_for_a_whole_period_after_a_restart() {
     let run = sim::run(1, async {
         let world = World::new(1, 1, |_| {});
-        formed(&world).await;
+        form_cluster(&world).await;
         let (client, resource) = (leader(&world).unwrap(), key("a").resource);
         let created = commit(&client, put("a", "x")).await;
         commit(&client, delete("a")).await;
         world.crash(1, Crash::Process);
         sim::sleep(10 * MINUTE).await;
         world.start(1).await.unwrap();
-        let client = ready(&world, 1, MINUTE).await;
+        let client = wait_ready(&world, 1, MINUTE).await;
         sim::sleep(4 * MINUTE).await;
         assert!(client.view().changes_after(&resource, created).is_ok());
         sim::sleep(3 * MINUTE).await;

@@ -1,29 +1,32 @@
-//! A member joins while the network fails for a moment, or goes.
+//! Tests of members that join during a brief partition, or are removed.
 
-use super::{formed, leader};
-use raftsman_store::border::{Change, StoreError};
+use super::{form_cluster, leader};
+use raftsman_store::interface::{MemberChange, StoreError};
 use raftsman_store::sim::{self, World};
 use std::time::Duration;
 
-/// The leader is cut off from who joins so long after that one has started; it votes all the same, and soon.
-fn joins(cut_after: Duration) {
+/// Partitions the leader from a joining member `cut_after` its start. The member must still become a voter soon.
+fn join_with_partition(cut_after: Duration) {
     let joined = sim::run(1, async move {
         let world = World::new(1, 1, |_| {});
-        formed(&world).await;
-        let one = leader(&world).unwrap();
+        form_cluster(&world).await;
+        let leader_client = leader(&world).unwrap();
         let (name, address) = ("m2".to_owned(), "127.0.0.1:10002".to_owned());
-        let change = Change::Add { name: name.clone(), address, voter: true, replaces: None, key: name.clone() };
-        assert_eq!(one.change_members(change).await.unwrap().member, 2);
+        let change = MemberChange::Add { name: name.clone(), address, voter: true, replaces: None, key: name.clone() };
+        assert_eq!(leader_client.change_members(change).await.unwrap().member, 2);
         world.add(2, &name);
         world.start(2).await.unwrap();
         sim::sleep(cut_after).await;
-        world.cut(1, 2);
-        world.cut(2, 1);
+        world.partition(1, 2);
+        world.partition(2, 1);
         sim::sleep(Duration::from_millis(250)).await;
-        world.mend();
-        let begun = sim::elapsed();
-        while !one.status().members.iter().any(|member| member.id == 2 && member.voter) {
-            assert!(sim::elapsed() - begun < Duration::from_secs(5), "cut after {cut_after:?}: it never votes");
+        world.heal();
+        let start = sim::elapsed();
+        while !leader_client.status().members.iter().any(|member| member.id == 2 && member.voter) {
+            assert!(
+                sim::elapsed() - start < Duration::from_secs(5),
+                "cut after {cut_after:?}: the member was never promoted"
+            );
             sim::sleep(Duration::from_millis(10)).await;
         }
     });
@@ -31,21 +34,21 @@ fn joins(cut_after: Duration) {
 }
 
 #[test]
-fn who_joins_votes_at_whichever_moment_its_leader_is_cut_off() {
-    (0..1000).step_by(5).for_each(|after| joins(Duration::from_millis(after)));
+fn joining_member_is_promoted_despite_partition_at_any_time() {
+    (0..1000).step_by(5).for_each(|after| join_with_partition(Duration::from_millis(after)));
 }
 
-/// Nobody calls it any more, and those whom it knows may be gone soon.
+/// No peer contacts a removed learner any more, and the peers that it knows may be gone soon.
 #[test]
-fn a_learner_that_is_removed_hears_of_it_at_once() {
+fn removed_learner_is_notified_immediately() {
     sim::run(32, async {
         let world = World::new(32, 3, |_| {});
-        formed(&world).await;
-        let one = leader(&world).unwrap();
-        let member = (1..=3).find(|id| *id != one.member()).unwrap();
+        form_cluster(&world).await;
+        let leader_client = leader(&world).unwrap();
+        let member = (1..=3).find(|id| *id != leader_client.member()).unwrap();
         let client = world.client(member).unwrap();
-        one.change_members(Change::Demote { member }).await.unwrap();
-        one.change_members(Change::Remove { member }).await.unwrap();
+        leader_client.change_members(MemberChange::Demote { member }).await.unwrap();
+        leader_client.change_members(MemberChange::Remove { member }).await.unwrap();
         sim::sleep(Duration::from_millis(500)).await;
         let ended = client.ended();
         assert!(matches!(ended, Some(StoreError::Removed(_))), "{ended:?}");

@@ -1,12 +1,12 @@
-//! Whole members on simulated machines, each test for one thing that must come out right.
+//! Deterministic simulation tests of complete members.
 
-mod cuts;
+mod disk_errors;
 mod disks;
+mod encryption;
 mod expiry;
-mod failures;
 mod joins;
+mod power_loss;
 mod queues;
-mod sealing;
 mod transfers;
 
 use raftsman_state::{Body, Change, Meta, Op, Outcome, Txn, View};
@@ -14,7 +14,7 @@ use raftsman_store::sim::{self, Client, World};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A write that was acknowledged: its key, what it wrote, and its revision.
+/// An acknowledged write: key, value and revision.
 type Acknowledged = (String, String, u64);
 
 fn put(name: &str, text: &str) -> Txn {
@@ -23,7 +23,7 @@ fn put(name: &str, text: &str) -> Txn {
     Txn { ops: vec![op], ..Txn::default() }
 }
 
-/// Writes; puts down what was acknowledged. False: it was not.
+/// Writes and records the write if it is acknowledged. Returns whether it was.
 async fn write(client: &Client, name: &str, text: &str, acknowledged: &mut Vec<Acknowledged>) -> bool {
     match client.propose(put(name, text)).await {
         Ok(Outcome::Committed(revisions)) => {
@@ -35,32 +35,32 @@ async fn write(client: &Client, name: &str, text: &str, acknowledged: &mut Vec<A
     }
 }
 
-/// Waits until a member serves.
-async fn ready(world: &World, id: u64, within: Duration) -> Client {
-    let begun = sim::elapsed();
+/// Waits until a member is ready.
+async fn wait_ready(world: &World, id: u64, timeout: Duration) -> Client {
+    let start = sim::elapsed();
     loop {
         if let Some(client) = world.client(id)
             && client.health().ready
         {
             return client;
         }
-        let seen = world.client(id).map(|client| (client.health(), client.ended().map(|error| error.to_string())));
-        assert!(sim::elapsed() - begun < within, "member {id} is not ready within {within:?}: {seen:?}");
+        let status = world.client(id).map(|client| (client.health(), client.ended().map(|error| error.to_string())));
+        assert!(sim::elapsed() - start < timeout, "member {id} is not ready within {timeout:?}: {status:?}");
         sim::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// A cluster that serves and is led.
-async fn formed(world: &World) {
+/// Starts all members and waits until they are ready and one leads.
+async fn form_cluster(world: &World) {
     for id in world.machines() {
         world.start(id).await.unwrap();
     }
     for id in world.machines() {
-        ready(world, id, Duration::from_secs(20)).await;
+        wait_ready(world, id, Duration::from_secs(20)).await;
     }
-    let begun = sim::elapsed();
+    let start = sim::elapsed();
     while leader(world).is_none() {
-        assert!(sim::elapsed() - begun < Duration::from_secs(1), "it serves, and nobody leads");
+        assert!(sim::elapsed() - start < Duration::from_secs(1), "all members are ready, but there is no leader");
         sim::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -79,8 +79,8 @@ fn changes(view: &View, after: u64) -> Vec<Arc<Change>> {
     found
 }
 
-/// Everything that was acknowledged is there, at the revision that was told, and no revision is missing.
-fn holds(view: &View, acknowledged: &[Acknowledged], context: &str) {
+/// Asserts that every acknowledged write is present at its revision, and that revisions have no gaps.
+fn assert_contains(view: &View, acknowledged: &[Acknowledged], context: &str) {
     let changes = changes(view, 0);
     assert!(changes.iter().map(|change| change.revision).eq(1..=view.revision()), "{context}: a revision is missing");
     for (name, text, revision) in acknowledged {

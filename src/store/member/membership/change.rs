@@ -1,8 +1,8 @@
-//! Carries out plans, on the leader.
+//! Executes membership plans on the leader.
 
-use crate::border::{Change, ChangeError, Changed, StoreError};
+use crate::interface::{ChangeError, ChangeOutcome, MemberChange, StoreError};
 use crate::member::Core;
-use crate::member::membership::plan::{Plan, Refusal, Roster, Seen, Step, plan};
+use crate::member::membership::plan::{MemberStatus, Plan, PlanError, Roster, Step, plan};
 use crate::member::membership::record::{self, Record};
 use crate::peers::PeerError;
 use crate::raft::config::Timing;
@@ -17,20 +17,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a change waits for the one before it.
-const QUEUE: Duration = Duration::from_secs(10);
+/// How long a change waits for the previous one.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a learner is waited for before the caller is told to ask again.
-const CATCH_UP: Duration = Duration::from_secs(20);
+/// How long to wait for a learner to catch up before telling the caller to retry.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A member's progress is looked at so often while it is waited for.
-const LOOK: Duration = Duration::from_millis(50);
+/// Interval for polling a member's progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a leader waits for another to take over.
-const HAND_OVER: Duration = Duration::from_secs(2);
+/// How long a leader waits for its successor to take over.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a member that goes is given to end its clients' writes.
-const DRAIN: Duration = Duration::from_secs(5);
+/// How long a leaving member gets to finish its clients' writes.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Result<T> = std::result::Result<T, ChangeError>;
 
@@ -38,12 +38,12 @@ fn lost(reason: impl std::fmt::Display) -> ChangeError {
     ChangeError::Lost(reason.to_string())
 }
 
-fn no_longer(refusal: Refusal) -> ChangeError {
-    let (Refusal::Refused(why) | Refusal::Unknown(why) | Refusal::Behind(why)) = refusal;
-    ChangeError::NotYet(why)
+fn retry_later(error: PlanError) -> ChangeError {
+    let (PlanError::Rejected(reason) | PlanError::NotFound(reason) | PlanError::Lagging(reason)) = error;
+    ChangeError::NotYet(reason)
 }
 
-fn behind(error: StoreError) -> ChangeError {
+fn from_store_error(error: StoreError) -> ChangeError {
     match error {
         StoreError::Unknown { .. } => lost(error),
         other => ChangeError::NotYet(other.to_string()),
@@ -51,49 +51,53 @@ fn behind(error: StoreError) -> ChangeError {
 }
 
 impl Core {
-    /// Makes a change, if this member leads. It goes on when the caller goes away.
-    pub(crate) async fn change_members(self: &Arc<Self>, change: Change) -> Result<Changed> {
+    /// Makes a change if this member leads. The change continues if the caller is cancelled.
+    pub(crate) async fn change_members(self: &Arc<Self>, change: MemberChange) -> Result<ChangeOutcome> {
         let core = self.clone();
         let work = rt::spawn(async move {
             let changed = core.change(&change).await;
             if changed.is_err() {
-                // What it left half done waits for nobody else: nothing else may change for long.
-                core.seen.send_modify(|_| {});
+                // Wake the reconciler to finish a partial change: no other event may come for a long time.
+                core.raft_state.send_modify(|_| {});
             }
             changed
         });
         work.await.unwrap_or_else(|error| Err(lost(error)))
     }
 
-    async fn change(&self, change: &Change) -> Result<Changed> {
-        let begun = Instant::now();
+    async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome> {
+        let start = Instant::now();
         loop {
-            let turn = timeout(QUEUE, self.changes.lock()).await;
-            let turn = turn.map_err(|_| ChangeError::NotYet("another change of the masters is under way".into()))?;
+            let guard = timeout(LOCK_TIMEOUT, self.membership_lock.lock()).await;
+            let guard = guard.map_err(|_| ChangeError::NotYet("another membership change is in progress".into()))?;
             let raft = self.leading_raft()?;
-            self.end_joint(&raft).await?;
-            let (roster, at) = self.roster(&raft, begun.elapsed()).await?;
-            // Who has answered before may be dead since: only an answer to this leader's later heartbeats counts, and
-            // everybody gets the time for one.
-            let heard = roster.all_answer() || begun.elapsed() >= Timing::of(self.config.profile).silence();
+            self.finish_joint(&raft).await?;
+            let (roster, membership_id) = self.roster(&raft, start.elapsed()).await?;
+            // A member that responded earlier may have failed since. Only responses to later heartbeats count, so give
+            // every member time for one.
+            let is_current =
+                roster.all_responsive() || start.elapsed() >= Timing::from_profile(self.config.profile).max_silence();
             match plan(&roster, change) {
-                _ if !heard => {}
-                Ok(plan) => match self.would_vote(&raft, &plan.steps, &roster).await {
-                    Ok(()) => return self.carry_out(&raft, change, plan, at).await,
-                    Err(why) if begun.elapsed() >= CATCH_UP => return Err(ChangeError::NotYet(why)),
+                _ if !is_current => {}
+                Ok(plan) => match self.check_can_vote(&raft, &plan.steps, &roster).await {
+                    Ok(()) => return self.execute_plan(&raft, change, plan, membership_id).await,
+                    Err(reason) if start.elapsed() >= CATCH_UP_TIMEOUT => return Err(ChangeError::NotYet(reason)),
                     Err(_) => {}
                 },
-                Err(Refusal::Unknown(why)) => return Err(ChangeError::Unknown(why)),
-                Err(Refusal::Refused(why)) => return Err(ChangeError::Refused(why)),
-                Err(Refusal::Behind(why)) if begun.elapsed() >= CATCH_UP => return Err(ChangeError::NotYet(why)),
-                Err(Refusal::Behind(_)) => {}
+                Err(PlanError::NotFound(reason)) => return Err(ChangeError::Unknown(reason)),
+                Err(PlanError::Rejected(reason)) => return Err(ChangeError::Refused(reason)),
+                Err(PlanError::Lagging(reason)) if start.elapsed() >= CATCH_UP_TIMEOUT => {
+                    return Err(ChangeError::NotYet(reason));
+                }
+                Err(PlanError::Lagging(_)) => {}
             }
-            drop(turn);
-            rt::sleep(LOOK).await;
+            drop(guard);
+            rt::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Raft, while this member leads with an entry of its own applied: whatever was in the log before is committed.
+    /// Returns the Raft handle if this member leads and has applied its own entry, so that all earlier entries are
+    /// committed.
     fn leading_raft(&self) -> Result<Raft> {
         let leadership = *self.leadership.borrow();
         if leadership.leading.is_none() {
@@ -103,53 +107,53 @@ impl Core {
         self.raft().cloned().map_err(|error| ChangeError::NotYet(error.to_string()))
     }
 
-    /// The members as this leader sees them, and the log id of the membership. Answers of so long ago count, or of as long
-    /// ago as a member may be silent.
-    pub(crate) async fn roster(&self, raft: &Raft, ago: Duration) -> Result<(Roster, Option<LogId>)> {
+    /// Returns the members as this leader sees them, and the membership's log ID. A member is responsive if it
+    /// responded within both `max_age` and the silence limit.
+    pub(crate) async fn roster(&self, raft: &Raft, max_age: Duration) -> Result<(Roster, Option<LogId>)> {
         let me = self.config.member;
         let membership = effective(raft).await?;
         let metrics = raft.metrics().borrow_watched().clone();
-        let (Some(matched), Some(beats)) = (&metrics.replication, &metrics.heartbeat) else {
+        let (Some(matched), Some(heartbeats)) = (&metrics.replication, &metrics.heartbeat) else {
             return Err(ChangeError::NotLeader { leader: None });
         };
-        let silent = Timing::of(self.config.profile).silence().min(ago);
+        let max_silence = Timing::from_profile(self.config.profile).max_silence().min(max_age);
         let mut members = BTreeMap::new();
         for (id, member) in membership.nodes() {
             let index = matched.get(id).copied().flatten().map(|id| id.index());
             let lag = index.map(|index| metrics.last_log_index.unwrap_or(0).saturating_sub(index));
-            let answers = beats.get(id).copied().flatten().is_some_and(|at| at.elapsed() < silent);
-            let seen = Seen { member: member.clone(), answers: answers || *id == me, lag };
-            members.insert(*id, seen);
+            let responsive = heartbeats.get(id).copied().flatten().is_some_and(|at| at.elapsed() < max_silence);
+            let status = MemberStatus { member: member.clone(), is_responsive: responsive || *id == me, lag };
+            members.insert(*id, status);
         }
         let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
         let records = record::records(&self.published.view());
         Ok((Roster { leader: me, voters, members, records }, *membership.log_id()))
     }
 
-    /// Those that are to vote do: one that began with an empty disk does not before it has caught up. As a voter it would be
-    /// counted on for an election that it takes no part in, and only a leader could end that.
-    pub(crate) async fn would_vote(
+    /// Checks that the members to be promoted do vote; one that started with an empty disk does not until it has caught
+    /// up. As a voter it would be needed for elections in which it takes no part, and only a leader could resolve that.
+    pub(crate) async fn check_can_vote(
         &self,
         raft: &Raft,
         steps: &[Step],
         roster: &Roster,
     ) -> std::result::Result<(), String> {
-        let patience = Timing::of(self.config.profile).read;
+        let read_timeout = Timing::from_profile(self.config.profile).read;
         let (vote, last) = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
             (metrics.vote, metrics.last_applied)
         };
         for step in steps {
-            let Step::Vote { come, .. } = step else { continue };
-            for id in come {
-                let Some(Seen { member, .. }) = roster.members.get(id) else { continue };
-                // Whatever it answers, it answers only if it votes.
-                let asked = async {
+            let Step::ChangeVoters { add, .. } = step else { continue };
+            for id in add {
+                let Some(MemberStatus { member, .. }) = roster.members.get(id) else { continue };
+                // A member responds to a pre-vote only if it votes; the result does not matter.
+                let request = async {
                     let request = VoteRequest::new(vote, last);
-                    self.transport.peer(*id, member)?.pre_vote(request, patience).await
+                    self.transport.peer(*id, member)?.pre_vote(request, read_timeout).await
                 };
-                if let Err(error) = asked.await {
+                if let Err(error) = request.await {
                     return Err(format!("{} does not vote yet: {error}", member.name));
                 }
             }
@@ -157,163 +161,177 @@ impl Core {
         Ok(())
     }
 
-    async fn carry_out(&self, raft: &Raft, change: &Change, plan: Plan, mut at: Option<LogId>) -> Result<Changed> {
+    async fn execute_plan(
+        &self,
+        raft: &Raft,
+        change: &MemberChange,
+        plan: Plan,
+        mut membership_id: Option<LogId>,
+    ) -> Result<ChangeOutcome> {
         let already = plan.steps.is_empty();
         // Before the record is written: a refused change must leave no trace.
         for step in &plan.steps {
-            if let Step::Move { id, to, ask: true } = step {
-                self.is_there(*id, to).await?;
+            if let Step::UpdateMember { id, to, verify: true } = step {
+                self.check_reachable(*id, to).await?;
             }
         }
         for step in plan.steps {
-            tracing::info!(?step, "changing the members");
-            if let Step::HandOver(heir) = step {
-                self.hand_over(raft, heir).await;
-                let leader = self.seen.borrow().leader.filter(|leader| *leader != self.config.member);
+            tracing::info!(?step, "changing the membership");
+            if let Step::TransferLeadership(successor) = step {
+                self.transfer_leadership(raft, successor).await;
+                let leader = self.raft_state.borrow().leader.filter(|leader| *leader != self.config.member);
                 return match (change, leader) {
-                    (Change::Transfer { .. }, Some(leader)) if leader == heir => {
-                        Ok(Changed { member: heir, already, advice: String::new() })
+                    (MemberChange::Transfer { .. }, Some(leader)) if leader == successor => {
+                        Ok(ChangeOutcome { member: successor, already, advice: String::new() })
                     }
-                    (Change::Transfer { .. }, _) => {
-                        Err(ChangeError::NotYet("the leadership was not taken over; ask again".into()))
+                    (MemberChange::Transfer { .. }, _) => {
+                        Err(ChangeError::NotYet("the leadership transfer did not complete; try again".into()))
                     }
                     _ => Err(ChangeError::NotLeader { leader }),
                 };
             }
             let drained = matches!(step, Step::Drain(_));
-            at = self.step(raft, step, at).await?;
+            membership_id = self.execute_step(raft, step, membership_id).await?;
             if drained {
-                // That took time, and who answers may be another one now.
+                // Draining took time, so check again which members are responsive.
                 let (roster, _) = self.roster(raft, Duration::MAX).await?;
-                self::plan(&roster, change).map_err(no_longer)?;
+                self::plan(&roster, change).map_err(retry_later)?;
             }
         }
-        Ok(Changed { member: plan.member, already, advice: plan.advice })
+        Ok(ChangeOutcome { member: plan.member, already, advice: plan.advice })
     }
 
-    /// Does one step on top of the membership at this log id; the log id of the membership afterwards.
-    pub(crate) async fn step(&self, raft: &Raft, step: Step, at: Option<LogId>) -> Result<Option<LogId>> {
-        let (change, keep) = match step {
-            Step::Write(record) => {
-                self.keep_record(&record).await?;
-                return Ok(at);
+    /// Executes one step on the membership at `membership_id`, and returns the log ID of the resulting membership.
+    pub(crate) async fn execute_step(
+        &self,
+        raft: &Raft,
+        step: Step,
+        membership_id: Option<LogId>,
+    ) -> Result<Option<LogId>> {
+        let (change, retain) = match step {
+            Step::WriteRecord(record) => {
+                self.write_record(&record).await?;
+                return Ok(membership_id);
             }
-            Step::HandOver(heir) => {
-                self.hand_over(raft, heir).await;
-                return Ok(at);
+            Step::TransferLeadership(successor) => {
+                self.transfer_leadership(raft, successor).await;
+                return Ok(membership_id);
             }
             Step::Drain(id) => {
                 self.drain(raft, id).await;
-                return Ok(at);
+                return Ok(membership_id);
             }
-            Step::Learn(id, member) => (ChangeMembers::AddNodes(BTreeMap::from([(id, member)])), true),
-            Step::Forget(id) => (ChangeMembers::RemoveNodes([id].into()), true),
-            Step::Move { id, to, .. } => (ChangeMembers::SetNodes(BTreeMap::from([(id, to)])), true),
-            Step::Vote { come, go, keep } => {
-                let both = vec![ChangeMembers::AddVoterIds(come), ChangeMembers::RemoveVoters(go)];
-                (ChangeMembers::Batch(both), keep)
+            Step::AddLearner(id, member) => (ChangeMembers::AddNodes(BTreeMap::from([(id, member)])), true),
+            Step::RemoveLearner(id) => (ChangeMembers::RemoveNodes([id].into()), true),
+            Step::UpdateMember { id, to, .. } => (ChangeMembers::SetNodes(BTreeMap::from([(id, to)])), true),
+            Step::ChangeVoters { add, remove, retain } => {
+                let both = vec![ChangeMembers::AddVoterIds(add), ChangeMembers::RemoveVoters(remove)];
+                (ChangeMembers::Batch(both), retain)
             }
         };
-        apply(raft, change, keep, at).await
+        apply(raft, change, retain, membership_id).await
     }
 
-    /// A joint membership goes on to where it was going. Voters that go become learners; if they were to be removed, their
-    /// records say so.
-    pub(crate) async fn end_joint(&self, raft: &Raft) -> Result<()> {
+    /// Completes a joint membership. Outgoing voters become learners; their records say whether they are to be removed.
+    pub(crate) async fn finish_joint(&self, raft: &Raft) -> Result<()> {
         let membership = effective(raft).await?;
         let configs = membership.get_joint_config();
         if configs.len() < 2 {
             return Ok(());
         }
         if !configs.last().is_some_and(|next| next.contains(&self.config.member)) {
-            // This member goes: one that stays must lead when it does.
+            // This member is leaving, so a remaining voter must take over first.
             let (roster, _) = self.roster(raft, Duration::MAX).await?;
-            let Some(heir) = roster.heir(self.config.member) else {
-                return Err(ChangeError::NotYet("no voter that stays answers".into()));
+            let Some(successor) = roster.best_successor(self.config.member) else {
+                return Err(ChangeError::NotYet("no remaining voter is responding".into()));
             };
-            self.hand_over(raft, heir).await;
-            return Err(ChangeError::NotLeader { leader: Some(heir) });
+            self.transfer_leadership(raft, successor).await;
+            return Err(ChangeError::NotLeader { leader: Some(successor) });
         }
-        tracing::info!("ending a change of the voters that another leader began");
+        tracing::info!("finishing a membership change that another leader started");
         apply(raft, ChangeMembers::AddVoterIds(Default::default()), true, *membership.log_id()).await.map(drop)
     }
 
-    async fn keep_record(&self, record: &Record) -> Result<()> {
+    async fn write_record(&self, record: &Record) -> Result<()> {
         let Some(term) = self.leadership.borrow().leading else {
             return Err(ChangeError::NotLeader { leader: None });
         };
         let before = record::records(&self.published.view()).get(&record.id).map(|(_, revision)| *revision);
         let txn = record::write(record, before, term).map_err(|error| ChangeError::Refused(error.to_string()))?;
-        match self.propose(txn).await.map_err(behind)? {
+        match self.propose(txn).await.map_err(from_store_error)? {
             Outcome::Committed(_) => Ok(()),
             Outcome::Failed { compare: 0, .. } => Err(ChangeError::NotLeader { leader: None }),
             Outcome::Failed { .. } | Outcome::Expired => {
-                Err(ChangeError::NotYet("the members were changed by another leader meanwhile; ask again".into()))
+                Err(ChangeError::NotYet("another leader changed the membership meanwhile; try again".into()))
             }
         }
     }
 
-    /// Gives leadership to this voter and waits until somebody has it.
-    pub(crate) async fn hand_over(&self, raft: &Raft, heir: u64) {
+    /// Transfers leadership to `successor` and waits until another member leads.
+    pub(crate) async fn transfer_leadership(&self, raft: &Raft, successor: u64) {
         let me = self.config.member;
-        tracing::info!(heir, "handing over the leadership");
-        self.config.farewell.begin().await;
-        let mut seen = self.seen.subscribe();
-        let gone = seen.wait_for(|seen| seen.leader.is_some_and(|leader| leader != me));
-        match raft.trigger().transfer_leader(heir).await {
-            Err(error) => tracing::warn!(%error, heir, "the leadership could not be handed over"),
-            Ok(()) if timeout(HAND_OVER, gone).await.is_err() => {
-                tracing::warn!(heir, "leadership was not taken over; the others will elect");
+        tracing::info!(successor, "handing over the leadership");
+        self.config.leader_transfer_hook.before_transfer().await;
+        let mut states = self.raft_state.subscribe();
+        let transferred = states.wait_for(|states| states.leader.is_some_and(|leader| leader != me));
+        match raft.trigger().transfer_leader(successor).await {
+            Err(error) => tracing::warn!(%error, successor, "failed to transfer leadership"),
+            Ok(()) if timeout(TRANSFER_TIMEOUT, transferred).await.is_err() => {
+                tracing::warn!(successor, "leadership transfer timed out; the other members will hold an election");
             }
             Ok(()) => {}
         }
-        self.config.farewell.end();
+        self.config.leader_transfer_hook.after_transfer();
     }
 
-    /// Before this member goes: gives leadership, if it has it, to the voter that is nearest.
-    pub(crate) async fn hand_over_to_nearest(&self, raft: &Raft) {
+    /// If this member leads, transfers leadership to the best voter. Called before it stops.
+    pub(crate) async fn transfer_to_best_voter(&self, raft: &Raft) {
         let me = self.config.member;
-        if self.seen.borrow().leader != Some(me) {
+        if self.raft_state.borrow().leader != Some(me) {
             return;
         }
-        // No change of the members begins here any more; one that is under way is ended by the next leader.
-        let _turn = self.changes.try_lock();
+        // Block new membership changes; the next leader finishes one that is in progress.
+        let _guard = self.membership_lock.try_lock();
         if let Ok((roster, _)) = self.roster(raft, Duration::MAX).await
-            && let Some(heir) = roster.heir(me)
+            && let Some(successor) = roster.best_successor(me)
         {
-            self.hand_over(raft, heir).await;
+            self.transfer_leadership(raft, successor).await;
         }
     }
 
-    /// One that does not answer goes all the same: what becomes of its writes, nobody can tell its clients.
+    /// Drains a member's client writes. An unreachable member is removed anyway; the outcome of its writes is then
+    /// unknown.
     async fn drain(&self, raft: &Raft, id: u64) {
-        let asked = async {
+        let request = async {
             let membership = effective(raft).await?;
             let Some(member) = membership.get_node(&id) else { return Ok(()) };
-            let recorded = self.published.applied.index().unwrap_or(0);
+            let removal_index = self.published.applied.index().unwrap_or(0);
             let peer = self.transport.peer(id, member).map_err(lost)?;
-            peer.drain(recorded, DRAIN).await.map_err(lost)
+            peer.drain(removal_index, DRAIN_TIMEOUT).await.map_err(lost)
         };
-        if let Err(error) = asked.await {
-            tracing::warn!(%error, member = id, "it is removed while writes of its clients may be under way");
+        if let Err(error) = request.await {
+            tracing::warn!(%error, member = id, "failed to drain the member; removing it although client writes may be in flight");
         }
     }
 
-    /// The member answers at its new address, under its new name.
-    async fn is_there(&self, id: u64, to: &Member) -> Result<()> {
-        let silent = |(_, why): (String, PeerError)| {
+    /// Checks that the member responds at its new address under its new name.
+    async fn check_reachable(&self, id: u64, to: &Member) -> Result<()> {
+        let unreachable = |(_, reason): (String, PeerError)| {
             ChangeError::Refused(format!(
-                "{} does not answer at {}: {why}; start it there first, or force the change if it cannot be started before",
+                "{} does not answer at {}: {reason}; start it there first, or force the change if it cannot be started before",
                 to.name, to.address
             ))
         };
-        crate::member::bootstrap::ask(&*self.transport, self.config.member, id, to).await.map(drop).map_err(silent)
+        crate::member::bootstrap::query_identity(&*self.transport, self.config.member, id, to)
+            .await
+            .map(drop)
+            .map_err(unreachable)
     }
 }
 
 impl Roster {
-    fn all_answer(&self) -> bool {
-        self.members.values().all(|seen| seen.answers)
+    fn all_responsive(&self) -> bool {
+        self.members.values().all(|status| status.is_responsive)
     }
 }
 
@@ -322,23 +340,24 @@ async fn effective(raft: &Raft) -> Result<Arc<Membership>> {
     raft.with_raft_state(|state| state.membership_state.effective().clone()).await.map_err(lost)
 }
 
-/// Replicates a change of the membership that is at this log id, until it is committed.
+/// Replicates a change of the membership at `membership_id` and waits until it is committed.
 async fn apply(
     raft: &Raft,
     change: ChangeMembers<u64, Member>,
-    keep: bool,
-    at: Option<LogId>,
+    retain: bool,
+    membership_id: Option<LogId>,
 ) -> Result<Option<LogId>> {
-    let unchanged: Precondition<TypeConfig> = Precondition::LastMembershipLogId { last_membership_log_id: at };
-    let deadline = Instant::now() + CATCH_UP;
-    let done = timeout_at(deadline, raft.change_membership_if(change, keep, [unchanged])).await;
-    match done {
+    let unchanged: Precondition<TypeConfig> =
+        Precondition::LastMembershipLogId { last_membership_log_id: membership_id };
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let result = timeout_at(deadline, raft.change_membership_if(change, retain, [unchanged])).await;
+    match result {
         Ok(Ok(written)) => Ok(Some(written.log_id)),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(ChangeError::NotLeader { leader: forward.leader_id })
         }
-        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::NotYet(format!("{error}; ask again"))),
+        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::NotYet(format!("{error}; try again"))),
         Ok(Err(error)) => Err(lost(error)),
-        Err(_) => Err(lost("no quorum answers")),
+        Err(_) => Err(lost("no response from a quorum")),
     }
 }

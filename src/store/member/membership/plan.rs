@@ -1,102 +1,107 @@
-//! What a change of the members takes, step by step; or why it must not be. Pure.
+//! Plans a membership change as a list of steps, or rejects it. Pure, without I/O.
 
-use crate::border::{Change, MOST_VOTERS};
-use crate::member::membership::record::{Record, Records, Wants};
+use crate::interface::{MAX_VOTERS, MemberChange};
+use crate::member::membership::record::{DesiredRole, Record, Records};
 use crate::raft::types::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A learner that lags by no more entries may vote: the rest takes less than an election.
-pub(crate) const NEAR: u64 = 1024;
+/// A learner that lags by at most this many entries may be promoted: catching up takes less time than an election.
+pub(crate) const MAX_PROMOTION_LAG: u64 = 1024;
 
 /// One member as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct MemberStatus {
     pub(crate) member: Member,
-    /// It answers the leader's heartbeats.
-    pub(crate) answers: bool,
-    /// Entries that it does not have yet; `None`: not known.
+    /// Whether the member responds to the leader's heartbeats.
+    pub(crate) is_responsive: bool,
+    /// Number of entries that the member lacks; `None` if unknown.
     pub(crate) lag: Option<u64>,
 }
 
-/// Everything that a plan depends on. The membership is the newest in the leader's log, and not a joint one.
+/// The input of planning. The membership is the newest in the leader's log, and is not joint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Roster {
     pub(crate) leader: u64,
     pub(crate) voters: BTreeSet<u64>,
-    pub(crate) members: BTreeMap<u64, Seen>,
+    pub(crate) members: BTreeMap<u64, MemberStatus>,
     pub(crate) records: Records,
 }
 
-/// One step. Each is one entry in the log, but for [`Step::Vote`], which is a joint one and its end.
+/// One step of a plan. Each is one log entry, except [`Step::ChangeVoters`], which is a joint and a final one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Keep a record.
-    Write(Record),
-    /// Take in a learner.
-    Learn(u64, Member),
-    /// Change who votes. Voters that go either learn (`keep`) or are members no more.
-    Vote { come: BTreeSet<u64>, go: BTreeSet<u64>, keep: bool },
-    /// One that is to be removed takes no more writes from clients, and learns what became of those that it has taken.
+    WriteRecord(Record),
+    AddLearner(u64, Member),
+    /// Changes the voters. Removed voters become learners (`retain`) or leave the cluster.
+    ChangeVoters {
+        add: BTreeSet<u64>,
+        remove: BTreeSet<u64>,
+        retain: bool,
+    },
+    /// A member about to be removed stops accepting client writes and waits for the outcome of those in flight.
     Drain(u64),
-    /// A learner is a member no more.
-    Forget(u64),
-    /// Another name or address. With `ask`, the member has to answer there first.
-    Move { id: u64, to: Member, ask: bool },
-    /// The leadership goes to this voter; the rest is the next leader's.
-    HandOver(u64),
+    RemoveLearner(u64),
+    /// Changes a name or address. With `verify`, the member must respond there first.
+    UpdateMember {
+        id: u64,
+        to: Member,
+        verify: bool,
+    },
+    /// Transfers leadership to this voter; the next leader does the rest.
+    TransferLeadership(u64),
 }
 
-/// Why not.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Refusal {
-    /// It must not be.
-    Refused(String),
-    /// There is no such member.
-    Unknown(String),
-    /// When the learner has caught up.
-    Behind(String),
+pub(crate) enum PlanError {
+    Rejected(String),
+    NotFound(String),
+    /// Can be retried once the learner has caught up.
+    Lagging(String),
 }
 
-/// What a change takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// The member that it is about.
+    /// The member concerned.
     pub(crate) member: u64,
-    /// None: it is so already.
+    /// Empty if there is nothing to do.
     pub(crate) steps: Vec<Step>,
-    /// What a person should think of afterwards.
+    /// Advice for the operator.
     pub(crate) advice: String,
 }
 
-type Planned = Result<Plan, Refusal>;
+type PlanResult = Result<Plan, PlanError>;
 
 /// Plans a change.
 ///
 /// # Errors
-/// Why it must not be, with the members that it is about.
-pub(crate) fn plan(roster: &Roster, change: &Change) -> Planned {
+///
+/// The reason why the change is not allowed, naming the members concerned.
+pub(crate) fn plan(roster: &Roster, change: &MemberChange) -> PlanResult {
     match change {
-        Change::Add { name, address, voter, replaces, key } => roster.add(name, address, *voter, *replaces, key),
-        Change::Promote { member, force } => roster.promote(*member, *force),
-        Change::Demote { member } => roster.demote(*member),
-        Change::Remove { member } => roster.remove(*member),
-        Change::Replace { member, with } => roster.replace(*member, *with),
-        Change::Update { member, name, address, force } => {
+        MemberChange::Add { name, address, voter, replaces, key } => roster.add(name, address, *voter, *replaces, key),
+        MemberChange::Promote { member, force } => roster.promote(*member, *force),
+        MemberChange::Demote { member } => roster.demote(*member),
+        MemberChange::Remove { member } => roster.remove(*member),
+        MemberChange::Replace { member, with } => roster.replace(*member, *with),
+        MemberChange::Update { member, name, address, force } => {
             roster.update(*member, name.as_deref(), address.as_deref(), *force)
         }
-        Change::Transfer { to } => roster.transfer(*to),
+        MemberChange::Transfer { to } => roster.transfer(*to),
     }
 }
 
-/// The next thing that a leader has to do by itself: of what another one began, or for a learner that has caught up. A
-/// change of which nothing had reached the log is forgotten. What comes after is planned on what this leaves.
-pub(crate) fn settle(roster: &Roster) -> Vec<Step> {
+/// Plans the next steps that a leader takes on its own: finishing a change that another leader started, or promoting a
+/// learner that has caught up. A change that never reached the membership is rolled back. Call again after executing
+/// the steps.
+pub(crate) fn plan_reconcile(roster: &Roster) -> Vec<Step> {
     for (record, _) in roster.records.values().filter(|(record, _)| roster.members.contains_key(&record.id)) {
-        let votes = roster.voters.contains(&record.id);
+        let is_voter = roster.voters.contains(&record.id);
         match record.wants {
-            Wants::Gone if votes => return vec![Step::Write(Record { wants: Wants::Voter, ..record.clone() })],
-            Wants::Gone => return roster.drained(record.id).chain([Step::Forget(record.id)]).collect(),
-            Wants::Voter if !votes => {
+            DesiredRole::Gone if is_voter => {
+                return vec![Step::WriteRecord(Record { wants: DesiredRole::Voter, ..record.clone() })];
+            }
+            DesiredRole::Gone => return roster.drain_step(record.id).chain([Step::RemoveLearner(record.id)]).collect(),
+            DesiredRole::Voter if !is_voter => {
                 let planned = match record.replaces.filter(|old| roster.members.contains_key(old)) {
                     Some(old) => roster.replace(old, record.id),
                     None => roster.promote(record.id, false),
@@ -105,97 +110,100 @@ pub(crate) fn settle(roster: &Roster) -> Vec<Step> {
                     return plan.steps;
                 }
             }
-            Wants::Voter | Wants::Learner => {}
+            DesiredRole::Voter | DesiredRole::Learner => {}
         }
     }
     Vec::new()
 }
 
-/// A learner is to vote that does not yet.
-pub(crate) fn is_pending(roster: &Roster) -> bool {
-    let pending = |record: &Record| record.wants == Wants::Voter && !roster.voters.contains(&record.id);
+/// Whether a learner is waiting to be promoted.
+pub(crate) fn has_pending_promotion(roster: &Roster) -> bool {
+    let pending = |record: &Record| record.wants == DesiredRole::Voter && !roster.voters.contains(&record.id);
     roster.records.values().any(|(record, _)| roster.members.contains_key(&record.id) && pending(record))
 }
 
-fn refused<T>(why: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::Refused(why.into()))
+fn reject<T>(reason: impl Into<String>) -> Result<T, PlanError> {
+    Err(PlanError::Rejected(reason.into()))
 }
 
 impl Roster {
-    fn seen(&self, id: u64) -> Result<&Seen, Refusal> {
+    fn status(&self, id: u64) -> Result<&MemberStatus, PlanError> {
         self.members.get(&id).ok_or_else(|| {
-            let gone = self.records.get(&id).is_some_and(|(record, _)| record.wants == Wants::Gone);
-            Refusal::Unknown(if gone { format!("master {id} was removed") } else { format!("there is no master {id}") })
+            let gone = self.records.get(&id).is_some_and(|(record, _)| record.wants == DesiredRole::Gone);
+            PlanError::NotFound(if gone {
+                format!("master {id} was removed")
+            } else {
+                format!("there is no master {id}")
+            })
         })
     }
 
     fn name(&self, id: u64) -> String {
-        self.members.get(&id).map_or_else(|| format!("master {id}"), |seen| seen.member.name.clone())
+        self.members.get(&id).map_or_else(|| format!("master {id}"), |status| status.member.name.clone())
     }
 
     fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
         ids.into_iter().map(|id| self.name(id)).collect::<Vec<_>>().join(", ")
     }
 
-    fn answers(&self, id: u64) -> bool {
-        id == self.leader || self.members.get(&id).is_some_and(|seen| seen.answers)
+    fn is_responsive(&self, id: u64) -> bool {
+        id == self.leader || self.members.get(&id).is_some_and(|status| status.is_responsive)
     }
 
-    /// Its record, made from what the membership says when it is of the first cluster.
-    fn record(&self, id: u64, wants: Wants) -> Result<Record, Refusal> {
+    /// Returns the member's record with `wants` set. For a founding member without one, builds it from the membership.
+    fn record(&self, id: u64, wants: DesiredRole) -> Result<Record, PlanError> {
         if let Some((record, _)) = self.records.get(&id) {
             return Ok(Record { wants, ..record.clone() });
         }
-        let Member { name, address } = self.seen(id)?.member.clone();
+        let Member { name, address } = self.status(id)?.member.clone();
         Ok(Record { id, name, address, wants, replaces: None, key: String::new() })
     }
 
-    /// A step that keeps the record, unless it says so already.
-    fn keep(&self, id: u64, wants: Wants) -> Result<Option<Step>, Refusal> {
+    /// Returns a step that writes the record, unless it is already up to date.
+    fn record_step(&self, id: u64, wants: DesiredRole) -> Result<Option<Step>, PlanError> {
         let record = self.record(id, wants)?;
         let same = self.records.get(&id).is_some_and(|(known, _)| *known == record);
-        Ok((!same).then_some(Step::Write(record)))
+        Ok((!same).then_some(Step::WriteRecord(record)))
     }
 
-    /// Before a member goes, if it is there to be asked and near enough to hear soon of what it waits for.
-    fn drained(&self, id: u64) -> impl Iterator<Item = Step> {
-        let near = self.members.get(&id).and_then(|seen| seen.lag).is_some_and(|lag| lag <= NEAR);
-        (near && self.answers(id)).then_some(Step::Drain(id)).into_iter()
+    /// Returns a drain step if the member is responsive and close enough to learn the outcome of its writes soon.
+    fn drain_step(&self, id: u64) -> impl Iterator<Item = Step> {
+        let caught_up = self.members.get(&id).and_then(|status| status.lag).is_some_and(|lag| lag <= MAX_PROMOTION_LAG);
+        (caught_up && self.is_responsive(id)).then_some(Step::Drain(id)).into_iter()
     }
 
-    /// These voters would go on by themselves: more than half of them answer.
-    fn holds(&self, voters: &BTreeSet<u64>, what: &str) -> Result<(), Refusal> {
-        let silent: Vec<u64> = voters.iter().copied().filter(|id| !self.answers(*id)).collect();
-        let answering = voters.len() - silent.len();
+    /// Checks that a majority of `voters` is responsive.
+    fn check_quorum(&self, voters: &BTreeSet<u64>, action: &str) -> Result<(), PlanError> {
+        let unresponsive: Vec<u64> = voters.iter().copied().filter(|id| !self.is_responsive(*id)).collect();
+        let responsive = voters.len() - unresponsive.len();
         let needed = voters.len() / 2 + 1;
         if voters.is_empty() {
-            return refused(format!("{what} would leave no voter"));
+            return reject(format!("{action} would leave no voter"));
         }
-        if answering < needed {
-            return refused(format!(
-                "{what} would cost the cluster its quorum: of {} voters {needed} are needed and {answering} would \
-                 answer ({} does not); start or remove that one first",
+        if responsive < needed {
+            return reject(format!(
+                "{action} would cost the cluster its quorum: {} voters need a majority of {needed}, but only {responsive} would respond; start or remove {} first",
                 voters.len(),
-                self.names(silent)
+                self.names(unresponsive)
             ));
         }
         Ok(())
     }
 
-    /// The voter that is nearest and answers.
-    pub(crate) fn heir(&self, but: u64) -> Option<u64> {
-        let others = self.voters.iter().copied().filter(|id| *id != but && self.answers(*id));
-        others.min_by_key(|id| (self.members.get(id).and_then(|seen| seen.lag).unwrap_or(u64::MAX), *id))
+    /// Returns the responsive voter with the least lag.
+    pub(crate) fn best_successor(&self, except: u64) -> Option<u64> {
+        let others = self.voters.iter().copied().filter(|id| *id != except && self.is_responsive(*id));
+        others.min_by_key(|id| (self.members.get(id).and_then(|status| status.lag).unwrap_or(u64::MAX), *id))
     }
 
-    /// Hands over first when it is the leader that goes.
-    fn unless_leader(&self, id: u64, what: &str, steps: Vec<Step>) -> Result<Vec<Step>, Refusal> {
+    /// Replaces `steps` with a leadership transfer if the outgoing member is the leader.
+    fn transfer_if_leader(&self, id: u64, action: &str, steps: Vec<Step>) -> Result<Vec<Step>, PlanError> {
         if id != self.leader {
             return Ok(steps);
         }
-        match self.heir(id) {
-            Some(heir) => Ok(vec![Step::HandOver(heir)]),
-            None => refused(format!("{what}: it leads, and no other voter answers that could take over")),
+        match self.best_successor(id) {
+            Some(successor) => Ok(vec![Step::TransferLeadership(successor)]),
+            None => reject(format!("{action}: it is the leader, and no other voter is responding to take over")),
         }
     }
 
@@ -203,7 +211,7 @@ impl Roster {
         match voters {
             1 => "one voter is left: the cluster does not survive its loss".to_owned(),
             even if even % 2 == 0 => format!(
-                "{even} voters survive the loss of {} as {} do; an odd number is better",
+                "{even} voters tolerate the loss of {}, the same as {}; an odd number is better",
                 even.saturating_sub(1) / 2,
                 even - 1
             ),
@@ -211,209 +219,221 @@ impl Roster {
         }
     }
 
-    fn add(&self, name: &str, address: &str, voter: bool, replaces: Option<u64>, key: &str) -> Planned {
+    fn add(&self, name: &str, address: &str, voter: bool, replaces: Option<u64>, key: &str) -> PlanResult {
         if name.is_empty() || address.is_empty() {
-            return refused("a master needs a name and an address");
+            return reject("a master needs a name and an address");
         }
-        // The same host asks again.
-        for (id, seen) in &self.members {
+        // The same host retries.
+        for (id, status) in &self.members {
             let same_host = self.records.get(id).is_some_and(|(record, _)| !key.is_empty() && record.key == key);
-            if seen.member.name == name && seen.member.address == address && same_host {
+            if status.member.name == name && status.member.address == address && same_host {
                 return Ok(Plan { member: *id, steps: Vec::new(), advice: String::new() });
             }
         }
         if let Some(old) = replaces {
-            self.seen(old)?;
+            self.status(old)?;
         }
-        for (id, seen) in self.members.iter().filter(|(id, _)| Some(**id) != replaces) {
-            if seen.member.name == name {
-                return refused(format!(
-                    "there is a master {name:?} (id {id}) already; remove or replace it, or take another name"
+        for (id, status) in self.members.iter().filter(|(id, _)| Some(**id) != replaces) {
+            if status.member.name == name {
+                return reject(format!(
+                    "there is a master {name:?} (id {id}) already; remove or replace it, or choose another name"
                 ));
             }
-            if seen.member.address == address {
-                return refused(format!("{address} is the address of master {:?} (id {id})", seen.member.name));
+            if status.member.address == address {
+                return reject(format!("{address} is the address of master {:?} (id {id})", status.member.name));
             }
         }
-        if voter && replaces.is_none_or(|old| !self.voters.contains(&old)) && self.voters.len() >= MOST_VOTERS {
-            return refused(format!(
-                "there are {} voters, and {MOST_VOTERS} are the most; add it as a learner",
+        if voter && replaces.is_none_or(|old| !self.voters.contains(&old)) && self.voters.len() >= MAX_VOTERS {
+            return reject(format!(
+                "there are {} voters, and the maximum is {MAX_VOTERS}; add it as a learner",
                 self.voters.len()
             ));
         }
-        // The same host asks again, and was recorded but never taken in.
+        // The same host retries after its record was written but before it was added.
         let recorded = |record: &&Record| {
-            record.key == key && record.wants != Wants::Gone && !self.members.contains_key(&record.id)
+            record.key == key && record.wants != DesiredRole::Gone && !self.members.contains_key(&record.id)
         };
         let known = self.records.values().map(|(record, _)| record).filter(|_| !key.is_empty()).find(recorded);
-        let next = || self.records.keys().chain(self.members.keys()).max().map_or(1, |most| most + 1);
+        let next = || self.records.keys().chain(self.members.keys()).max().map_or(1, |highest| highest + 1);
         let id = known.map_or_else(next, |record| record.id);
-        let wants = if voter { Wants::Voter } else { Wants::Learner };
+        let wants = if voter { DesiredRole::Voter } else { DesiredRole::Learner };
         let (name, address) = (name.to_owned(), address.to_owned());
         let member = Member { name: name.clone(), address: address.clone() };
         let record = Record { id, name, address, wants, replaces, key: key.to_owned() };
-        let write = (known != Some(&record)).then_some(Step::Write(record));
+        let write = (known != Some(&record)).then_some(Step::WriteRecord(record));
         // A founding member has no record. Without one, its name would count as removed if this replacement is abandoned.
         let namesake = replaces.filter(|old| !self.records.contains_key(old) && self.name(*old) == member.name);
-        let role = |old: u64| if self.voters.contains(&old) { Wants::Voter } else { Wants::Learner };
-        let namesake = namesake.map(|old| self.record(old, role(old))).transpose()?.map(Step::Write);
-        let steps = namesake.into_iter().chain(write).chain([Step::Learn(id, member)]).collect();
+        let role = |old: u64| if self.voters.contains(&old) { DesiredRole::Voter } else { DesiredRole::Learner };
+        let namesake = namesake.map(|old| self.record(old, role(old))).transpose()?.map(Step::WriteRecord);
+        let steps = namesake.into_iter().chain(write).chain([Step::AddLearner(id, member)]).collect();
         Ok(Plan { member: id, steps, advice: String::new() })
     }
 
-    /// The learner is near enough to vote.
-    fn is_near(&self, id: u64) -> Result<(), Refusal> {
-        let seen = self.seen(id)?;
-        let name = &seen.member.name;
-        if !seen.answers {
-            return Err(Refusal::Behind(format!("{name} does not answer the leader; is it running?")));
+    /// Checks that the learner has caught up enough to vote.
+    fn check_caught_up(&self, id: u64) -> Result<(), PlanError> {
+        let status = self.status(id)?;
+        let name = &status.member.name;
+        if !status.is_responsive {
+            return Err(PlanError::Lagging(format!("{name} is not responding to the leader; is it running?")));
         }
-        match seen.lag {
-            Some(lag) if lag <= NEAR => Ok(()),
-            Some(lag) => Err(Refusal::Behind(format!("{name} catches up: it lacks {lag} entries"))),
-            None => Err(Refusal::Behind(format!("{name} catches up: how far it is is not known yet"))),
+        match status.lag {
+            Some(lag) if lag <= MAX_PROMOTION_LAG => Ok(()),
+            Some(lag) => Err(PlanError::Lagging(format!("{name} is catching up: {lag} entries behind"))),
+            None => Err(PlanError::Lagging(format!("{name} is catching up: its progress is not known yet"))),
         }
     }
 
-    fn promote(&self, id: u64, force: bool) -> Planned {
-        let name = self.seen(id)?.member.name.clone();
+    fn promote(&self, id: u64, force: bool) -> PlanResult {
+        let name = self.status(id)?.member.name.clone();
         if self.voters.contains(&id) {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
         }
-        if self.voters.len() >= MOST_VOTERS {
-            return refused(format!(
-                "there are {} voters, and {MOST_VOTERS} are the most; demote or remove one first",
+        if self.voters.len() >= MAX_VOTERS {
+            return reject(format!(
+                "there are {} voters, and the maximum is {MAX_VOTERS}; demote or remove one first",
                 self.voters.len()
             ));
         }
         if !force {
-            self.is_near(id)?;
+            self.check_caught_up(id)?;
         }
         let mut voters = self.voters.clone();
         voters.insert(id);
-        self.holds(&self.voters, &format!("promoting {name}"))?;
-        self.holds(&voters, &format!("promoting {name}"))?;
-        let mut steps: Vec<Step> = self.keep(id, Wants::Voter)?.into_iter().collect();
-        steps.push(Step::Vote { come: BTreeSet::from([id]), go: BTreeSet::new(), keep: true });
+        self.check_quorum(&self.voters, &format!("promoting {name}"))?;
+        self.check_quorum(&voters, &format!("promoting {name}"))?;
+        let mut steps: Vec<Step> = self.record_step(id, DesiredRole::Voter)?.into_iter().collect();
+        steps.push(Step::ChangeVoters { add: BTreeSet::from([id]), remove: BTreeSet::new(), retain: true });
         Ok(Plan { member: id, steps, advice: self.advice(voters.len()) })
     }
 
-    fn demote(&self, id: u64) -> Planned {
-        let what = format!("demoting {}", self.seen(id)?.member.name);
-        let mut steps: Vec<Step> = self.keep(id, Wants::Learner)?.into_iter().collect();
+    fn demote(&self, id: u64) -> PlanResult {
+        let action = format!("demoting {}", self.status(id)?.member.name);
+        let mut steps: Vec<Step> = self.record_step(id, DesiredRole::Learner)?.into_iter().collect();
         if !self.voters.contains(&id) {
             return Ok(Plan { member: id, steps, advice: String::new() });
         }
         let mut voters = self.voters.clone();
         voters.remove(&id);
-        self.holds(&voters, &what)?;
-        self.holds(&self.voters, &what)?;
-        steps.push(Step::Vote { come: BTreeSet::new(), go: BTreeSet::from([id]), keep: true });
-        Ok(Plan { member: id, steps: self.unless_leader(id, &what, steps)?, advice: self.advice(voters.len()) })
+        self.check_quorum(&voters, &action)?;
+        self.check_quorum(&self.voters, &action)?;
+        steps.push(Step::ChangeVoters { add: BTreeSet::new(), remove: BTreeSet::from([id]), retain: true });
+        Ok(Plan { member: id, steps: self.transfer_if_leader(id, &action, steps)?, advice: self.advice(voters.len()) })
     }
 
-    fn remove(&self, id: u64) -> Planned {
-        let gone = self.records.get(&id).is_some_and(|(record, _)| record.wants == Wants::Gone);
+    fn remove(&self, id: u64) -> PlanResult {
+        let gone = self.records.get(&id).is_some_and(|(record, _)| record.wants == DesiredRole::Gone);
         if gone && !self.members.contains_key(&id) {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
         }
-        let what = format!("removing {}", self.seen(id)?.member.name);
-        let mut steps: Vec<Step> = self.keep(id, Wants::Gone)?.into_iter().chain(self.drained(id)).collect();
+        let action = format!("removing {}", self.status(id)?.member.name);
+        let mut steps: Vec<Step> =
+            self.record_step(id, DesiredRole::Gone)?.into_iter().chain(self.drain_step(id)).collect();
         if !self.voters.contains(&id) {
-            steps.push(Step::Forget(id));
+            steps.push(Step::RemoveLearner(id));
             return Ok(Plan { member: id, steps, advice: String::new() });
         }
         let mut voters = self.voters.clone();
         voters.remove(&id);
-        self.holds(&voters, &what)?;
-        self.holds(&self.voters, &what)?;
-        steps.push(Step::Vote { come: BTreeSet::new(), go: BTreeSet::from([id]), keep: false });
-        Ok(Plan { member: id, steps: self.unless_leader(id, &what, steps)?, advice: self.advice(voters.len()) })
+        self.check_quorum(&voters, &action)?;
+        self.check_quorum(&self.voters, &action)?;
+        steps.push(Step::ChangeVoters { add: BTreeSet::new(), remove: BTreeSet::from([id]), retain: false });
+        Ok(Plan { member: id, steps: self.transfer_if_leader(id, &action, steps)?, advice: self.advice(voters.len()) })
     }
 
-    fn replace(&self, old: u64, new: u64) -> Planned {
-        let gone = self.records.get(&old).is_some_and(|(record, _)| record.wants == Wants::Gone);
+    fn replace(&self, old: u64, new: u64) -> PlanResult {
+        let gone = self.records.get(&old).is_some_and(|(record, _)| record.wants == DesiredRole::Gone);
         if gone && self.voters.contains(&new) && !self.voters.contains(&old) {
-            // Done, but perhaps for the last step.
-            let steps = if self.members.contains_key(&old) { vec![Step::Forget(old)] } else { Vec::new() };
+            // Already done, except perhaps for the last step.
+            let steps = if self.members.contains_key(&old) { vec![Step::RemoveLearner(old)] } else { Vec::new() };
             return Ok(Plan { member: new, steps, advice: String::new() });
         }
-        let what = format!("replacing {} by {}", self.seen(old)?.member.name, self.seen(new)?.member.name);
+        let action = format!("replacing {} by {}", self.status(old)?.member.name, self.status(new)?.member.name);
         if old == new {
-            return refused(format!("{what}: name two masters"));
+            return reject(format!("{action}: name two different masters"));
         }
         if self.voters.contains(&new) {
-            return refused(format!("{what}: the new one votes already; remove the old one"));
+            return reject(format!("{action}: the new one votes already; remove the old one"));
         }
-        self.is_near(new)?;
-        // The next leader has to know whose place it is.
-        let record = Record { replaces: Some(old), ..self.record(new, Wants::Voter)? };
+        self.check_caught_up(new)?;
+        // The next leader must know which member is being replaced.
+        let record = Record { replaces: Some(old), ..self.record(new, DesiredRole::Voter)? };
         let known = self.records.get(&new).is_some_and(|(known, _)| *known == record);
-        let mut steps = if known { Vec::new() } else { vec![Step::Write(record)] };
+        let mut steps = if known { Vec::new() } else { vec![Step::WriteRecord(record)] };
         let mut voters = self.voters.clone();
-        let voted = voters.remove(&old);
-        if !voted && voters.len() >= MOST_VOTERS {
-            return refused(format!("there are {} voters, and {MOST_VOTERS} are the most", self.voters.len()));
+        let was_voter = voters.remove(&old);
+        if !was_voter && voters.len() >= MAX_VOTERS {
+            return reject(format!("there are {} voters, and the maximum is {MAX_VOTERS}", self.voters.len()));
         }
         voters.insert(new);
-        self.holds(&voters, &what)?;
-        self.holds(&self.voters, &what)?;
-        steps.extend(self.keep(old, Wants::Gone)?.into_iter().chain(self.drained(old)));
-        let go = if voted { BTreeSet::from([old]) } else { BTreeSet::new() };
-        steps.push(Step::Vote { come: BTreeSet::from([new]), go, keep: false });
-        if !voted {
-            steps.push(Step::Forget(old));
+        self.check_quorum(&voters, &action)?;
+        self.check_quorum(&self.voters, &action)?;
+        steps.extend(self.record_step(old, DesiredRole::Gone)?.into_iter().chain(self.drain_step(old)));
+        let remove = if was_voter { BTreeSet::from([old]) } else { BTreeSet::new() };
+        steps.push(Step::ChangeVoters { add: BTreeSet::from([new]), remove, retain: false });
+        if !was_voter {
+            steps.push(Step::RemoveLearner(old));
         }
-        Ok(Plan { member: new, steps: self.unless_leader(old, &what, steps)?, advice: self.advice(voters.len()) })
+        Ok(Plan {
+            member: new,
+            steps: self.transfer_if_leader(old, &action, steps)?,
+            advice: self.advice(voters.len()),
+        })
     }
 
-    fn update(&self, id: u64, name: Option<&str>, address: Option<&str>, force: bool) -> Planned {
-        let now = &self.seen(id)?.member;
-        let to =
-            Member { name: name.unwrap_or(&now.name).to_owned(), address: address.unwrap_or(&now.address).to_owned() };
+    fn update(&self, id: u64, name: Option<&str>, address: Option<&str>, force: bool) -> PlanResult {
+        let current = &self.status(id)?.member;
+        let to = Member {
+            name: name.unwrap_or(&current.name).to_owned(),
+            address: address.unwrap_or(&current.address).to_owned(),
+        };
         if to.name.is_empty() || to.address.is_empty() {
-            return refused("a master needs a name and an address");
+            return reject("a master needs a name and an address");
         }
         let mut others = self.members.iter().filter(|(other, _)| **other != id);
         if let Some((other, _)) =
-            others.find(|(_, seen)| seen.member.name == to.name || seen.member.address == to.address)
+            others.find(|(_, status)| status.member.name == to.name || status.member.address == to.address)
         {
-            return refused(format!("master {:?} (id {other}) has that name or address", self.name(*other)));
+            return reject(format!("master {:?} (id {other}) has that name or address", self.name(*other)));
         }
-        if to == *now {
+        if to == *current {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
         }
-        let record = self.record(id, if self.voters.contains(&id) { Wants::Voter } else { Wants::Learner })?;
+        let record =
+            self.record(id, if self.voters.contains(&id) { DesiredRole::Voter } else { DesiredRole::Learner })?;
         let wants = self.records.get(&id).map_or(record.wants, |(record, _)| record.wants);
         let record = Record { name: to.name.clone(), address: to.address.clone(), wants, ..record };
         // Only another member can check that the leader is reachable under its new name and address.
-        let ask = !force && id != self.leader;
-        if let Some(heir) = self.heir(id).filter(|_| !force && id == self.leader) {
-            return Ok(Plan { member: id, steps: vec![Step::HandOver(heir)], advice: String::new() });
+        let verify = !force && id != self.leader;
+        if let Some(successor) = self.best_successor(id).filter(|_| !force && id == self.leader) {
+            return Ok(Plan { member: id, steps: vec![Step::TransferLeadership(successor)], advice: String::new() });
         }
-        Ok(Plan { member: id, steps: vec![Step::Write(record), Step::Move { id, to, ask }], advice: String::new() })
+        Ok(Plan {
+            member: id,
+            steps: vec![Step::WriteRecord(record), Step::UpdateMember { id, to, verify }],
+            advice: String::new(),
+        })
     }
 
-    fn transfer(&self, to: Option<u64>) -> Planned {
-        let heir = match to {
+    fn transfer(&self, to: Option<u64>) -> PlanResult {
+        let successor = match to {
             Some(to) => {
-                let name = self.seen(to)?.member.name.clone();
+                let name = self.status(to)?.member.name.clone();
                 if to == self.leader {
                     return Ok(Plan { member: to, steps: Vec::new(), advice: String::new() });
                 }
                 if !self.voters.contains(&to) {
-                    return refused(format!("{name} does not vote; `raftsman members promote {name}` first"));
+                    return reject(format!("{name} does not vote; `raftsman members promote {name}` first"));
                 }
-                if !self.answers(to) {
-                    return refused(format!("{name} does not answer the leader; is it running?"));
+                if !self.is_responsive(to) {
+                    return reject(format!("{name} is not responding to the leader; is it running?"));
                 }
                 to
             }
-            None => match self.heir(self.leader) {
-                Some(heir) => heir,
-                None => return refused("no other voter answers that could take over"),
+            None => match self.best_successor(self.leader) {
+                Some(successor) => successor,
+                None => return reject("no other voter is responding to take over"),
             },
         };
-        Ok(Plan { member: heir, steps: vec![Step::HandOver(heir)], advice: String::new() })
+        Ok(Plan { member: successor, steps: vec![Step::TransferLeadership(successor)], advice: String::new() })
     }
 }

@@ -1,5 +1,5 @@
-//! What is kept about every member that ever was, beside Raft's own membership: ids are never used twice, and what a
-//! leader has begun the next one can finish.
+//! Member records: kept for every past and present member, in addition to Raft's membership, so that IDs are never
+//! reused and a new leader can finish what the previous one started.
 
 use crate::raft::types::Member;
 use raftsman_state::{Body, Compare, Key, Meta, Object, Op, Resource, Txn, View};
@@ -7,32 +7,30 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Where records are kept in the state. No API serves it.
+/// The resource under which records are stored. It is not served by the API.
 pub(crate) const RESOURCE: &str = "raftsman.io/members";
 
-/// What is to become of a member.
+/// The desired role of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Wants {
-    /// It votes, or will when it has caught up.
+pub(crate) enum DesiredRole {
+    /// Votes, or will once it has caught up.
     Voter,
-    /// It learns.
     Learner,
-    /// It is no member any more, or is about to be none.
+    /// Removed, or being removed.
     Gone,
 }
 
-/// One member's record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) address: String,
-    pub(crate) wants: Wants,
-    /// The member that goes when this one votes.
+    pub(crate) wants: DesiredRole,
+    /// The member to remove when this one is promoted.
     #[serde(default)]
     pub(crate) replaces: Option<u64>,
-    /// Of the host that asked to join; empty for members of the first cluster.
+    /// The key of the host that asked to join; empty for founding members.
     #[serde(default)]
     pub(crate) key: String,
 }
@@ -48,7 +46,7 @@ fn key(id: u64) -> Key {
     Key::new(&resource(), "", &id.to_string())
 }
 
-/// The records of a view. One that cannot be read is of a newer version: its id counts as used.
+/// Returns all records. An unreadable one was written by a newer version; its ID counts as used.
 pub(crate) fn records(view: &View) -> Records {
     let Some(table) = view.table(&resource()) else { return Records::new() };
     let read = |object: &Arc<Object>| {
@@ -57,7 +55,7 @@ pub(crate) fn records(view: &View) -> Records {
             id,
             name: String::new(),
             address: String::new(),
-            wants: Wants::Learner,
+            wants: DesiredRole::Learner,
             replaces: None,
             key: String::new(),
         });
@@ -66,31 +64,34 @@ pub(crate) fn records(view: &View) -> Records {
     table.list(None, None).filter_map(read).collect()
 }
 
-/// The member was removed. With the membership that has been applied this is certain: a record says so before the
-/// membership changes, and no id comes back.
-pub(crate) fn is_gone(view: &View, id: u64) -> bool {
+/// Whether the member's record says that it is removed. Together with the applied membership this is definite: the
+/// record is written before the membership changes, and IDs are never reused.
+pub(crate) fn is_removed(view: &View, id: u64) -> bool {
     let Some(object) = view.get(&key(id)) else { return false };
-    serde_json::from_slice::<Record>(&object.json).is_ok_and(|record| record.wants == Wants::Gone)
+    serde_json::from_slice::<Record>(&object.json).is_ok_and(|record| record.wants == DesiredRole::Gone)
 }
 
-/// A member of this name was removed, and none has it now.
-pub(crate) fn is_gone_by_name(view: &View, name: &str) -> bool {
+/// Whether a member of this name was removed and no current member has the name.
+pub(crate) fn is_removed_by_name(view: &View, name: &str) -> bool {
     let mut named = records(view).into_values().filter(|(record, _)| record.name == name).peekable();
-    named.peek().is_some() && named.all(|(record, _)| record.wants == Wants::Gone)
+    named.peek().is_some() && named.all(|(record, _)| record.wants == DesiredRole::Gone)
 }
 
-/// Where no member runs: a record for each of these members by id, which are to vote once they have caught up.
-pub(crate) fn to_vote<'a>(members: impl IntoIterator<Item = (u64, &'a Member)>) -> Result<Vec<Op>, serde_json::Error> {
+/// For offline use: builds a record for each member, to be promoted once it has caught up.
+pub(crate) fn voter_record_ops<'a>(
+    members: impl IntoIterator<Item = (u64, &'a Member)>,
+) -> Result<Vec<Op>, serde_json::Error> {
     let op = |(id, member): (u64, &Member)| {
         let Member { name, address } = member.clone();
-        let record = Record { id, name, address, wants: Wants::Voter, replaces: None, key: String::new() };
+        let record = Record { id, name, address, wants: DesiredRole::Voter, replaces: None, key: String::new() };
         let body = Body::plain(serde_json::to_vec(&record)?);
         Ok(Op::Put { key: key(id), meta: Arc::new(Meta::default()), body })
     };
     members.into_iter().map(op).collect()
 }
 
-/// Writes a record, if it is still as `before` says (its revision; `None`: there is none) and the leader still leads.
+/// Builds a transaction that writes the record if its revision is still `before` (`None`: absent) and the term is
+/// unchanged.
 pub(crate) fn write(record: &Record, before: Option<u64>, term: u64) -> Result<Txn, serde_json::Error> {
     let key = key(record.id);
     let unchanged = match before {

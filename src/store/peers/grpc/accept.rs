@@ -1,7 +1,7 @@
-//! Connections as they come in: told apart by what their first message asks for, before anything else is done for them.
+//! Accepts TLS connections on the peer port and routes them by the ALPN protocols of their ClientHello.
 
 use crate::config::PeerTls;
-use crate::peers::grpc::PEER;
+use crate::peers::grpc::PEER_ALPN;
 use crate::peers::grpc::handshake_log::HandshakeLog;
 use std::collections::VecDeque;
 use std::io;
@@ -19,105 +19,107 @@ use tokio_rustls::rustls::server::{Acceptor, WebPkiClientVerifier};
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::server::TlsStream;
 
-/// Who connects and says nothing is let go after this.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+/// Connections that stay silent are closed after this time.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connections at their handshake at once: as many as nodes that come back together. One more ends the one that has been at it
-/// longest. A handshake takes milliseconds, so those who say nothing drive out one another, and leave descriptors for the log.
-const HANDSHAKES: usize = 1024;
+/// Maximum number of concurrent handshakes, sized for many nodes reconnecting at once. One more aborts the oldest. A
+/// handshake takes milliseconds, so silent connections evict each other and leave file descriptors for the log.
+const MAX_HANDSHAKES: usize = 1024;
 
-/// After an accept that failed, for want of file descriptors for example.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Delay after a failed accept, for example for lack of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Connections with their handshake behind them, which wait to be served.
-const WAITING: usize = 64;
+/// Maximum number of established connections waiting to be served.
+const BACKLOG: usize = 64;
 
-/// Where connections go.
+/// A queue of established connections.
 pub(super) type Accepted = mpsc::Receiver<io::Result<TlsStream<TcpStream>>>;
 
-/// Sorts connections; see the module.
 #[derive(Clone)]
-pub(super) struct Sorting {
+pub(super) struct PeerAcceptor {
     config: Arc<ServerConfig>,
-    /// See [`HANDSHAKE`].
-    patience: Duration,
-    /// See [`HANDSHAKES`].
-    places: usize,
-    /// Carries those of peers, reading and writing included.
+    timeout: Duration,
+    max_handshakes: usize,
+    /// The runtime that does all I/O for peer connections.
     runtime: Handle,
     peers: mpsc::Sender<io::Result<TlsStream<TcpStream>>>,
     others: mpsc::Sender<io::Result<TlsStream<TcpStream>>>,
 }
 
-impl Sorting {
-    /// With these certificates; gives the ends at which connections of peers and all others come out.
+impl PeerAcceptor {
+    /// Returns the acceptor, the queue of peer connections and the queue of all others.
     pub(super) fn new(tls: &PeerTls, runtime: Handle) -> io::Result<(Self, Accepted, Accepted)> {
-        let (peers, of_peers) = mpsc::channel(WAITING);
-        let (others, of_others) = mpsc::channel(WAITING);
+        let (peers, peers_rx) = mpsc::channel(BACKLOG);
+        let (others, others_rx) = mpsc::channel(BACKLOG);
         let config = server_config(tls)?;
-        Ok((Self { config, patience: HANDSHAKE, places: HANDSHAKES, runtime, peers, others }, of_peers, of_others))
+        Ok((
+            Self { config, timeout: HANDSHAKE_TIMEOUT, max_handshakes: MAX_HANDSHAKES, runtime, peers, others },
+            peers_rx,
+            others_rx,
+        ))
     }
 
     /// Accepts until it is dropped.
     pub(super) async fn run(self, listener: TcpListener) {
-        let mut shaking: VecDeque<AbortHandle> = VecDeque::new();
+        let mut handshakes: VecDeque<AbortHandle> = VecDeque::new();
         let log = Arc::new(HandshakeLog::default());
         loop {
             match listener.accept().await {
                 Ok((connection, from)) => {
-                    shaking.retain(|other| !other.is_finished());
-                    if shaking.len() >= self.places
-                        && let Some(longest) = shaking.pop_front()
+                    handshakes.retain(|other| !other.is_finished());
+                    if handshakes.len() >= self.max_handshakes
+                        && let Some(oldest) = handshakes.pop_front()
                     {
-                        longest.abort();
+                        oldest.abort();
                     }
-                    let handshake = tokio::spawn(shake(self.config.clone(), self.patience, connection));
-                    shaking.push_back(handshake.abort_handle());
-                    let (sorting, log) = (self.clone(), log.clone());
+                    let handshake = tokio::spawn(tls_handshake(self.config.clone(), self.timeout, connection));
+                    handshakes.push_back(handshake.abort_handle());
+                    let (acceptor, log) = (self.clone(), log.clone());
                     tokio::spawn(async move {
-                        if let Err(error) = sorting.sort(handshake).await {
+                        if let Err(error) = acceptor.route(handshake).await {
                             log.failed(from.ip(), &error);
                         }
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the peer port cannot accept");
-                    tokio::time::sleep(PAUSE).await;
+                    tracing::warn!(%error, "failed to accept a connection on the peer port");
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    /// Only the handshake is ended for want of a place: whoever has it behind him may wait to be served.
-    async fn sort(self, handshake: JoinHandle<io::Result<(TlsStream<TcpStream>, bool)>>) -> io::Result<()> {
-        let (stream, of_peer) = handshake.await.map_err(io::Error::other)??;
+    /// Only handshakes are evicted; an established connection may wait to be served.
+    async fn route(self, handshake: JoinHandle<io::Result<(TlsStream<TcpStream>, bool)>>) -> io::Result<()> {
+        let (stream, is_peer) = handshake.await.map_err(io::Error::other)??;
         let (stream, to) =
-            if of_peer { (moved(stream, &self.runtime).await?, self.peers) } else { (stream, self.others) };
-        to.send(Ok(stream)).await.map_err(|_| io::Error::other("the port is served no more"))
+            if is_peer { (move_to_runtime(stream, &self.runtime).await?, self.peers) } else { (stream, self.others) };
+        to.send(Ok(stream)).await.map_err(|_| io::Error::other("the peer port is no longer served"))
     }
 }
 
-/// The connection with its handshake behind it, and whether it is a peer's.
-async fn shake(
+/// Performs the handshake, and returns the stream and whether it is a peer connection.
+async fn tls_handshake(
     config: Arc<ServerConfig>,
-    patience: Duration,
+    timeout: Duration,
     connection: TcpStream,
 ) -> io::Result<(TlsStream<TcpStream>, bool)> {
     connection.set_nodelay(true)?;
-    let started = timed(patience, LazyConfigAcceptor::new(Acceptor::default(), connection)).await?;
-    let of_peer = started.client_hello().alpn().is_some_and(|mut asked| asked.any(|protocol| protocol == PEER));
-    // Also for peers: whoever has no certificate costs the Raft thread nothing.
-    let stream = timed(patience, started.into_stream(config)).await?;
-    Ok((stream, of_peer))
+    let started = with_timeout(timeout, LazyConfigAcceptor::new(Acceptor::default(), connection)).await?;
+    let is_peer =
+        started.client_hello().alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == PEER_ALPN));
+    // Peers handshake here too, so that clients without a certificate cost the Raft thread nothing.
+    let stream = with_timeout(timeout, started.into_stream(config)).await?;
+    Ok((stream, is_peer))
 }
 
-async fn timed<T>(patience: Duration, shaking: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = || io::Error::new(io::ErrorKind::TimedOut, "no handshake");
-    tokio::time::timeout(patience, shaking).await.map_err(|_| late())?
+async fn with_timeout<T>(timeout: Duration, handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed_out = || io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out");
+    tokio::time::timeout(timeout, handshake).await.map_err(|_| timed_out())?
 }
 
-/// The stream, known to the poller of this runtime instead of the one that it came by.
-async fn moved(mut stream: TlsStream<TcpStream>, to: &Handle) -> io::Result<TlsStream<TcpStream>> {
+/// Moves the stream to the I/O driver of another runtime.
+async fn move_to_runtime(mut stream: TlsStream<TcpStream>, to: &Handle) -> io::Result<TlsStream<TcpStream>> {
     let socket = std::net::TcpStream::from(stream.get_ref().0.as_fd().try_clone_to_owned()?);
     let moving = to.spawn(async move {
         *stream.get_mut().0 = TcpStream::from_std(socket)?;
@@ -128,24 +130,23 @@ async fn moved(mut stream: TlsStream<TcpStream>, to: &Handle) -> io::Result<TlsS
 
 fn server_config(tls: &PeerTls) -> io::Result<Arc<ServerConfig>> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(&tls.ca)? {
+    for certificate in parse_certificates(&tls.ca)? {
         roots.add(certificate).map_err(io::Error::other)?;
     }
     let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().map_err(io::Error::other)?;
     let builder = ServerConfig::builder().with_client_cert_verifier(verifier);
-    let mut config =
-        builder.with_single_cert(certificates(&tls.certificate)?, key(&tls.key)?).map_err(io::Error::other)?;
+    let mut config = builder
+        .with_single_cert(parse_certificates(&tls.certificate)?, parse_key(&tls.key)?)
+        .map_err(io::Error::other)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }
 
-/// The certificates of a PEM text.
-pub(super) fn certificates(pem: &str) -> io::Result<Vec<CertificateDer<'static>>> {
+pub(super) fn parse_certificates(pem: &str) -> io::Result<Vec<CertificateDer<'static>>> {
     CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(io::Error::other)
 }
 
-/// The key of a PEM text.
-pub(super) fn key(pem: &str) -> io::Result<PrivateKeyDer<'static>> {
+pub(super) fn parse_key(pem: &str) -> io::Result<PrivateKeyDer<'static>> {
     PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(io::Error::other)
 }
 
@@ -185,16 +186,16 @@ mod tests {
         let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
         let _default = tracing::subscriber::set_default(warnings.with_writer(move || LogLines(lines.clone())).finish());
         let tls = tls();
-        let (sorting, _of_peers, _of_others) = Sorting::new(&tls, Handle::current()).unwrap();
+        let (acceptor, _peers_rx, _others_rx) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };
-        let running = tokio::spawn(sorting.run(listener));
+        let running = tokio::spawn(acceptor.run(listener));
 
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::new(["n1".to_owned()]).unwrap();
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
         let expired = PeerTls { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem(), ..tls };
-        let connector = PeerConnector::new(&expired, &member, (HANDSHAKE, HANDSHAKE), |_| ()).unwrap();
+        let connector = PeerConnector::new(&expired, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT), |_| ()).unwrap();
         let _connection = connector.connect().await;
         let line = tokio::time::timeout(Duration::from_secs(30), logged.recv()).await.unwrap().unwrap();
         assert!(line.contains("127.0.0.1") && line.to_lowercase().contains("expired"), "{line}");
@@ -202,14 +203,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_gets_in_however_many_are_silent() {
+    async fn silent_connections_do_not_lock_out_peers() {
         let tls = tls();
-        let (sorting, mut of_peers, _of_others) = Sorting::new(&tls, Handle::current()).unwrap();
-        // Whoever is let go is so for want of a place.
-        let sorting = Sorting { places: 4, patience: Duration::from_secs(3600), ..sorting };
+        let (acceptor, mut peers_rx, _others_rx) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
+        // With this timeout, connections are closed only by eviction.
+        let acceptor = PeerAcceptor { max_handshakes: 4, timeout: Duration::from_secs(3600), ..acceptor };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let running = tokio::spawn(sorting.run(listener));
+        let running = tokio::spawn(acceptor.run(listener));
         let mut silent = Vec::new();
         for _ in 0..40 {
             silent.push(TcpStream::connect(address).await.unwrap());
@@ -219,37 +220,38 @@ mod tests {
             assert!(matches!(ended, Ok(Ok(0) | Err(_))), "connection {number} is kept");
         }
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE, HANDSHAKE), |_| ()).unwrap();
-        let (peer, served) = tokio::join!(connector.connect(), of_peers.recv());
+        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT), |_| ()).unwrap();
+        let (peer, served) = tokio::join!(connector.connect(), peers_rx.recv());
         assert!(peer.is_ok() && served.unwrap().is_ok());
         running.abort();
     }
 
     #[tokio::test]
-    async fn peers_are_told_from_others_and_who_is_silent_holds_up_nobody() {
+    async fn routes_peers_and_others_despite_silent_connection() {
         let tls = tls();
-        let (sorting, mut of_peers, mut of_others) = Sorting::new(&tls, Handle::current()).unwrap();
+        let (acceptor, mut peers_rx, mut others_rx) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let running = tokio::spawn(sorting.run(listener));
+        let running = tokio::spawn(acceptor.run(listener));
         let _silent = TcpStream::connect(address).await.unwrap();
 
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE, HANDSHAKE), |_| ()).unwrap();
-        let (peer, served) = tokio::join!(connector.connect(), of_peers.recv());
+        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT), |_| ()).unwrap();
+        let (peer, served) = tokio::join!(connector.connect(), peers_rx.recv());
         assert_eq!(served.unwrap().unwrap().get_ref().1.alpn_protocol(), Some(b"h2".as_slice()));
         drop(peer.unwrap());
 
         let mut roots = RootCertStore::empty();
-        roots.add(certificates(&tls.ca).unwrap().remove(0)).unwrap();
+        roots.add(parse_certificates(&tls.ca).unwrap().remove(0)).unwrap();
         let config = ClientConfig::builder().with_root_certificates(roots);
-        let config = config.with_client_auth_cert(certificates(&tls.certificate).unwrap(), key(&tls.key).unwrap());
+        let config =
+            config.with_client_auth_cert(parse_certificates(&tls.certificate).unwrap(), parse_key(&tls.key).unwrap());
         let connection = TcpStream::connect(address).await.unwrap();
         let connector = TlsConnector::from(Arc::new(config.unwrap()));
         let connecting = connector.connect(ServerName::try_from("m1").unwrap(), connection);
-        let (other, served) = tokio::join!(connecting, of_others.recv());
+        let (other, served) = tokio::join!(connecting, others_rx.recv());
         assert!(served.unwrap().is_ok() && other.is_ok());
-        assert!(of_peers.try_recv().is_err() && of_others.try_recv().is_err());
+        assert!(peers_rx.try_recv().is_err() && others_rx.try_recv().is_err());
         running.abort();
     }
 }

@@ -1,9 +1,9 @@
-//! Connections to the other members. They connect when first used and again when broken.
+//! gRPC clients for the other members. They connect lazily and reconnect automatically.
 
 use crate::config::PeerTls;
 use crate::peers::grpc::connector::PeerConnector;
 use crate::peers::grpc::peer::GrpcPeer;
-use crate::peers::grpc::{MESSAGE_LIMIT, WINDOWS};
+use crate::peers::grpc::{MAX_MESSAGE_BYTES, WINDOWS};
 use crate::peers::{Peer, PeerError, Transport};
 use crate::raft::config::Timing;
 use crate::raft::types::Member;
@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 
-/// A TLS handshake may take so many times what a connection may: it is work for both processors.
-const HANDSHAKE: u32 = 4;
+/// The TLS handshake timeout as a multiple of the connect timeout; a handshake needs CPU time on both sides.
+const HANDSHAKE_TIMEOUT_FACTOR: u32 = 4;
 
 /// A client on one connection.
 pub(crate) type Client = PeersClient<Channel>;
@@ -26,7 +26,7 @@ pub(crate) type Client = PeersClient<Channel>;
 /// Three connections, so that neither a batch of entries nor a snapshot holds up a heartbeat.
 pub(crate) struct Clients {
     /// Heartbeats, votes and read indexes.
-    pub(crate) prompt: Client,
+    pub(crate) control: Client,
     /// Entries and forwarded transactions.
     pub(crate) bulk: Client,
     /// Snapshots.
@@ -46,10 +46,11 @@ pub(crate) struct PeerClients {
 }
 
 impl PeerClients {
-    /// Of this `member`; `runtime` carries the connections.
+    /// Creates the clients of `member`. The connections run on `runtime`.
     ///
     /// # Errors
-    /// The cluster's id cannot be sent as metadata.
+    ///
+    /// The cluster ID is not a valid metadata value.
     pub(crate) fn new(
         cluster: &str,
         member: u64,
@@ -57,7 +58,7 @@ impl PeerClients {
         timing: Timing,
         runtime: tokio::runtime::Handle,
     ) -> Result<Self, String> {
-        let cluster = super::cluster(cluster)?;
+        let cluster = super::cluster_metadata(cluster)?;
         let member = MetadataValue::from(member);
         Ok(Self {
             cluster,
@@ -72,7 +73,7 @@ impl PeerClients {
     }
 
     /// See [`crate::StoreConfig::prepare_socket`].
-    pub(crate) fn preparing(self, prepare: fn(BorrowedFd<'_>)) -> Self {
+    pub(crate) fn with_prepare_socket(self, prepare: fn(BorrowedFd<'_>)) -> Self {
         Self { prepare, ..self }
     }
 
@@ -87,37 +88,38 @@ impl PeerClients {
             .tcp_nodelay(true))
     }
 
-    /// For what Raft sends.
+    /// A client for Raft's own RPCs.
     fn raft_client(&self, member: &Member) -> Result<Client, String> {
-        let wrong = |error: &dyn Display| format!("peer {} at {}: {error}", member.name, member.address);
-        let patience = (self.timing.connect, self.timing.connect * HANDSHAKE);
-        let connector = PeerConnector::new(&self.tls, member, patience, self.prepare).map_err(|error| wrong(&error))?;
+        let describe = |error: &dyn Display| format!("peer {} at {}: {error}", member.name, member.address);
+        let timeouts = (self.timing.connect, self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR);
+        let connector =
+            PeerConnector::new(&self.tls, member, timeouts, self.prepare).map_err(|error| describe(&error))?;
         // The connector does the TLS.
-        let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| wrong(&error))?;
-        let endpoint = endpoint.connect_timeout(patience.0 + patience.1);
+        let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| describe(&error))?;
+        let endpoint = endpoint.connect_timeout(timeouts.0 + timeouts.1);
         let _guard = self.runtime.enter();
         let connect = tower::service_fn(move |_: Uri| connector.clone().connect());
         Ok(client(endpoint.connect_with_connector_lazy(connect)))
     }
 
-    /// For what takes long.
-    fn bulk_client(&self, member: &Member) -> Result<Client, String> {
-        let wrong = |error: tonic::transport::Error| format!("peer {} at {}: {error}", member.name, member.address);
+    /// A client for long transfers.
+    fn snapshot_client(&self, member: &Member) -> Result<Client, String> {
+        let describe = |error: tonic::transport::Error| format!("peer {} at {}: {error}", member.name, member.address);
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(&self.tls.ca))
             .identity(Identity::from_pem(&self.tls.certificate, &self.tls.key))
             .domain_name(&member.name)
-            // Not within `connect_timeout`: one that accepts and then hangs would keep this connection for ever.
-            .timeout(self.timing.connect * HANDSHAKE);
-        let endpoint = self.endpoint(format!("https://{}", member.address)).map_err(wrong)?;
-        let endpoint = endpoint.tls_config(tls).map_err(wrong)?;
+            // Not covered by `connect_timeout`: a peer that accepts and then hangs would block this connection forever.
+            .timeout(self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR);
+        let endpoint = self.endpoint(format!("https://{}", member.address)).map_err(describe)?;
+        let endpoint = endpoint.tls_config(tls).map_err(describe)?;
         let _guard = self.runtime.enter();
         Ok(client(endpoint.connect_lazy()))
     }
 }
 
 fn client(channel: Channel) -> Client {
-    PeersClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT).max_encoding_message_size(MESSAGE_LIMIT)
+    PeersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 impl Transport for PeerClients {
@@ -129,8 +131,8 @@ impl Transport for PeerClients {
             return Ok(peer.clone());
         }
         let raft = || self.raft_client(member).map_err(PeerError::Unreachable);
-        let snapshot = self.bulk_client(member).map_err(PeerError::Unreachable)?;
-        let clients = Clients { prompt: raft()?, bulk: raft()?, snapshot };
+        let snapshot = self.snapshot_client(member).map_err(PeerError::Unreachable)?;
+        let clients = Clients { control: raft()?, bulk: raft()?, snapshot };
         let (cluster, own, lineage) = (self.cluster.clone(), self.member.clone(), self.lineage.clone());
         let peer = Arc::new(GrpcPeer { cluster, member: own, lineage, clients });
         peers.insert(id, (member.clone(), peer.clone()));
@@ -152,22 +154,22 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[tokio::test]
-    async fn a_member_that_accepts_and_never_answers_is_called_again() {
+    async fn reconnects_to_member_that_accepts_and_hangs() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member { name: "m2".into(), address: listener.local_addr().unwrap().to_string() };
         let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
         let certificate = own.cert.pem();
         let tls = PeerTls { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() };
-        let timing = Timing { connect: Duration::from_millis(20), ..Timing::of(Profile::Lan) };
+        let timing = Timing { connect: Duration::from_millis(20), ..Timing::from_profile(Profile::Lan) };
         let handle = tokio::runtime::Handle::current();
         let peers = PeerClients::new("test", 1, tls, timing, handle).unwrap();
         let peer = peers.peer(2, &member).unwrap();
-        let asking = async {
+        let requests = async {
             loop {
                 assert!(peer.identity(1, Duration::from_millis(50)).await.is_err());
             }
         };
-        // Both stay open, and nothing is ever said.
+        // Both connections stay open and silent.
         let calls = async {
             let first = listener.accept().await.unwrap();
             (first, listener.accept().await.unwrap())
@@ -175,7 +177,7 @@ mod tests {
         tokio::select! {
             biased;
             called = rt::timeout(Duration::from_secs(20), calls) => drop(called.unwrap()),
-            () = asking => {}
+            () = requests => {}
         }
     }
 }

@@ -1,9 +1,9 @@
-//! How this member connects to the others for what Raft itself sends: with TLS that names what the connection is for.
+//! Opens TLS connections for Raft RPCs, marked as such by ALPN.
 
-use crate::Gathering;
+use crate::CoalescingIo;
 use crate::config::PeerTls;
-use crate::peers::grpc::PEER;
-use crate::peers::grpc::accept::{certificates, key};
+use crate::peers::grpc::PEER_ALPN;
+use crate::peers::grpc::accept::{parse_certificates, parse_key};
 use crate::raft::types::Member;
 use hyper_util::rt::TokioIo;
 use std::io;
@@ -22,8 +22,8 @@ pub(super) struct PeerConnector {
     tls: TlsConnector,
     name: ServerName<'static>,
     address: Arc<str>,
-    /// A connection, and a handshake, may take so long each.
-    patience: (Duration, Duration),
+    /// Timeouts for the TCP connection and for the TLS handshake.
+    timeouts: (Duration, Duration),
     prepare: fn(BorrowedFd<'_>),
 }
 
@@ -31,39 +31,39 @@ impl PeerConnector {
     pub(super) fn new(
         tls: &PeerTls,
         member: &Member,
-        patience: (Duration, Duration),
+        timeouts: (Duration, Duration),
         prepare: fn(BorrowedFd<'_>),
     ) -> io::Result<Self> {
         let mut roots = RootCertStore::empty();
-        for certificate in certificates(&tls.ca)? {
+        for certificate in parse_certificates(&tls.ca)? {
             roots.add(certificate).map_err(io::Error::other)?;
         }
         let builder = ClientConfig::builder().with_root_certificates(roots);
-        let config = builder.with_client_auth_cert(certificates(&tls.certificate)?, key(&tls.key)?);
+        let config = builder.with_client_auth_cert(parse_certificates(&tls.certificate)?, parse_key(&tls.key)?);
         let mut config = config.map_err(io::Error::other)?;
-        // The second is what is agreed upon; the first only tells.
-        config.alpn_protocols = vec![PEER.to_vec(), b"h2".to_vec()];
+        // `h2` is negotiated; the first protocol only marks the connection.
+        config.alpn_protocols = vec![PEER_ALPN.to_vec(), b"h2".to_vec()];
         let name = ServerName::try_from(member.name.clone()).map_err(io::Error::other)?;
         Ok(Self {
             tls: TlsConnector::from(Arc::new(config)),
             name,
             address: member.address.as_str().into(),
-            patience,
+            timeouts,
             prepare,
         })
     }
 
-    pub(super) async fn connect(self) -> io::Result<TokioIo<Gathering<TlsStream<TcpStream>>>> {
-        let (connecting, shaking) = self.patience;
-        let stream = within(connecting, TcpStream::connect(&*self.address)).await?;
+    pub(super) async fn connect(self) -> io::Result<TokioIo<CoalescingIo<TlsStream<TcpStream>>>> {
+        let (connect_timeout, handshake_timeout) = self.timeouts;
+        let stream = with_timeout(connect_timeout, TcpStream::connect(&*self.address)).await?;
         stream.set_nodelay(true)?;
         (self.prepare)(stream.as_fd());
-        // One that accepts and then hangs would keep this connection for ever.
-        Ok(TokioIo::new(Gathering::new(within(shaking, self.tls.connect(self.name, stream)).await?)))
+        // A peer that accepts and then hangs would block this connection forever.
+        Ok(TokioIo::new(CoalescingIo::new(with_timeout(handshake_timeout, self.tls.connect(self.name, stream)).await?)))
     }
 }
 
-async fn within<T>(patience: Duration, connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = || io::Error::new(io::ErrorKind::TimedOut, "it takes too long to connect");
-    tokio::time::timeout(patience, connecting).await.map_err(|_| late())?
+async fn with_timeout<T>(timeout: Duration, connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed_out = || io::Error::new(io::ErrorKind::TimedOut, "timed out connecting");
+    tokio::time::timeout(timeout, connecting).await.map_err(|_| timed_out())?
 }

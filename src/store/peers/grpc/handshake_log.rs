@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_rustls::rustls::Error;
 
-/// Between two warnings about one address.
+/// Minimum time between two warnings about one address.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Most addresses that are warned about per interval.
+/// Maximum number of addresses warned about per interval.
 const MAX_ADDRESSES: usize = 256;
 
 /// Rate-limits the warnings by source address, so that one client's retries hide no other client.

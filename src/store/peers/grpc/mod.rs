@@ -1,4 +1,4 @@
-//! Peers over gRPC with mutual TLS.
+//! The peer transport: gRPC with mutual TLS.
 
 mod accept;
 mod clients;
@@ -18,30 +18,30 @@ pub use service::PeersService;
 use tonic::metadata::{Ascii, MetadataValue};
 
 /// Metadata key that carries the cluster's id in every request.
-const CLUSTER: &str = "raftsman-cluster";
+const CLUSTER_KEY: &str = "raftsman-cluster";
 
 /// Metadata key that carries the caller's member id.
-const MEMBER: &str = "raftsman-member";
+const MEMBER_KEY: &str = "raftsman-member";
 
 /// Metadata key that carries the lineage of the caller's data in every request; see [`crate::lineage`].
-const LINEAGE: &str = "raftsman-lineage";
+const LINEAGE_KEY: &str = "raftsman-lineage";
 
-/// Metadata key of a refusal: the caller was removed from the cluster.
-const REMOVED: &str = "raftsman-removed";
+/// Metadata key in an error response: the caller was removed from the cluster.
+const REMOVED_KEY: &str = "raftsman-removed";
 
-/// Metadata key of a refusal: what was sent is damaged.
-const DAMAGED: &str = "raftsman-damaged";
+/// Metadata key in an error response: the data sent is corrupt.
+const CORRUPT_KEY: &str = "raftsman-damaged";
 
-/// What connections for Raft ask for beside HTTP/2 when TLS begins: they are served on the Raft thread.
-const PEER: &[u8] = b"raftsman-peer";
+/// ALPN protocol that Raft connections offer besides HTTP/2, so that they are served on the Raft thread.
+const PEER_ALPN: &[u8] = b"raftsman-peer";
 
 /// The organisation of masters' certificates.
 pub const MASTERS: &str = "raftsman:masters";
 
-/// The largest message taken from a peer: a batch of entries.
-const MESSAGE_LIMIT: usize = 64 << 20;
+/// Maximum size of a peer message, which may be a batch of entries.
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
-/// A cluster's id as metadata.
-pub(crate) fn cluster(id: &str) -> Result<MetadataValue<Ascii>, String> {
+/// Encodes a cluster ID as a metadata value.
+pub(crate) fn cluster_metadata(id: &str) -> Result<MetadataValue<Ascii>, String> {
     id.parse().map_err(|_| format!("cluster id {id:?}: use ASCII letters, digits, - and ."))
 }

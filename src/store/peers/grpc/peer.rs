@@ -1,8 +1,8 @@
-//! One member, over its connections.
+//! The gRPC client for one member.
 
 use crate::codec::{decode, encode_bytes};
 use crate::peers::grpc::clients::{Client, Clients};
-use crate::peers::{Append, AppendAnswer, BoxedStream, Identity, Peer, PeerError};
+use crate::peers::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerIdentity};
 use crate::raft::types::TypeConfig;
 use crate::rt;
 use bytes::Bytes;
@@ -26,7 +26,6 @@ use std::time::Duration;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Response, Status};
 
-/// See the module.
 pub(crate) struct GrpcPeer {
     pub(crate) cluster: MetadataValue<Ascii>,
     /// This member's own id.
@@ -36,27 +35,27 @@ pub(crate) struct GrpcPeer {
 }
 
 impl GrpcPeer {
-    /// A request that names the cluster, the caller and its data's lineage.
+    /// Builds a request with the cluster ID, the caller's ID and its lineage.
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.metadata_mut().insert(super::CLUSTER, self.cluster.clone());
-        request.metadata_mut().insert(super::MEMBER, self.member.clone());
-        request.metadata_mut().insert(super::LINEAGE, self.lineage.load(Ordering::Acquire).into());
+        request.metadata_mut().insert(super::CLUSTER_KEY, self.cluster.clone());
+        request.metadata_mut().insert(super::MEMBER_KEY, self.member.clone());
+        request.metadata_mut().insert(super::LINEAGE_KEY, self.lineage.load(Ordering::Acquire).into());
         request
     }
 
-    fn timed<T>(&self, message: T, patience: Duration) -> Request<T> {
+    fn timed_request<T>(&self, message: T, timeout: Duration) -> Request<T> {
         let mut request = self.request(message);
-        request.set_timeout(patience);
+        request.set_timeout(timeout);
         request
     }
 
-    fn message<T: Serialize>(&self, value: &T, patience: Duration) -> Result<Request<RaftMessage>, PeerError> {
-        Ok(self.timed(RaftMessage { payload: encode_bytes(value).map_err(broken)? }, patience))
+    fn message<T: Serialize>(&self, value: &T, timeout: Duration) -> Result<Request<RaftMessage>, PeerError> {
+        Ok(self.timed_request(RaftMessage { payload: encode_bytes(value).map_err(codec_error)? }, timeout))
     }
 
-    fn prompt(&self) -> Client {
-        self.clients.prompt.clone()
+    fn control(&self) -> Client {
+        self.clients.control.clone()
     }
 
     fn bulk(&self) -> Client {
@@ -64,36 +63,36 @@ impl GrpcPeer {
     }
 }
 
-fn broken(error: io::Error) -> PeerError {
+fn codec_error(error: io::Error) -> PeerError {
     PeerError::Broken(error.to_string())
 }
 
-fn remote(status: Status) -> PeerError {
-    if status.metadata().contains_key(super::REMOVED) {
+fn from_status(status: Status) -> PeerError {
+    if status.metadata().contains_key(super::REMOVED_KEY) {
         return PeerError::Removed(status.message().to_owned());
     }
-    if status.metadata().contains_key(super::DAMAGED) {
-        return PeerError::Damaged(status.message().to_owned());
+    if status.metadata().contains_key(super::CORRUPT_KEY) {
+        return PeerError::Corrupt(status.message().to_owned());
     }
     PeerError::Unreachable(format!("{}: {}", status.code(), status.message()))
 }
 
-fn answer<T: DeserializeOwned>(response: Result<Response<RaftMessage>, Status>) -> Result<T, PeerError> {
-    let message = response.map_err(remote)?.into_inner();
-    decode(&message.payload).map_err(broken)
+fn decode_response<T: DeserializeOwned>(response: Result<Response<RaftMessage>, Status>) -> Result<T, PeerError> {
+    let message = response.map_err(from_status)?.into_inner();
+    decode(&message.payload).map_err(codec_error)
 }
 
-async fn within<T>(
-    patience: Duration,
-    asked: impl Future<Output = Result<Response<T>, Status>>,
+async fn with_timeout<T>(
+    timeout: Duration,
+    request: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, PeerError> {
-    match rt::timeout(patience, asked).await {
-        Ok(answered) => Ok(answered.map_err(remote)?.into_inner()),
-        Err(_) => Err(PeerError::Unreachable("no answer".into())),
+    match rt::timeout(timeout, request).await {
+        Ok(response) => Ok(response.map_err(from_status)?.into_inner()),
+        Err(_) => Err(PeerError::Unreachable("no response".into())),
     }
 }
 
-/// A stream that is sent: a type of its own, because the compiler cannot see through the box in an `async fn` of a trait.
+/// An outgoing stream. A named type, because the compiler cannot see through the box in a trait's `async fn`.
 struct Outgoing<T>(BoxedStream<T>);
 
 impl<T> Stream for Outgoing<T> {
@@ -104,13 +103,13 @@ impl<T> Stream for Outgoing<T> {
     }
 }
 
-/// A request that cannot be encoded ends the stream; Raft begins a new one and meets the error again.
-fn encoded(requests: BoxedStream<Append>) -> Outgoing<RaftMessage> {
+/// A request that cannot be encoded ends the stream; Raft opens a new one and hits the error again.
+fn encode_stream(requests: BoxedStream<Append>) -> Outgoing<RaftMessage> {
     Outgoing(Box::pin(requests.map(|request| encode_bytes(&request)).scan((), |(), encoded| {
         ready(match encoded {
             Ok(payload) => Some(RaftMessage { payload }),
             Err(error) => {
-                tracing::error!(%error, "entries cannot be sent");
+                tracing::error!(%error, "failed to encode entries");
                 None
             }
         })
@@ -122,80 +121,81 @@ impl Peer for GrpcPeer {
     async fn append(
         &self,
         requests: BoxedStream<Append>,
-    ) -> Result<BoxedStream<Result<AppendAnswer, PeerError>>, PeerError> {
-        let responses = self.bulk().append(self.request(encoded(requests))).await.map_err(remote)?.into_inner();
-        Ok(Box::pin(responses.map(|response| decode(&response.map_err(remote)?.payload).map_err(broken))))
+    ) -> Result<BoxedStream<Result<AppendResponse, PeerError>>, PeerError> {
+        let responses =
+            self.bulk().append(self.request(encode_stream(requests))).await.map_err(from_status)?.into_inner();
+        Ok(Box::pin(responses.map(|response| decode(&response.map_err(from_status)?.payload).map_err(codec_error))))
     }
 
     async fn append_once(
         &self,
         request: Append,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError> {
-        answer(self.prompt().append_once(self.message(&request, patience)?).await)
+        decode_response(self.control().append_once(self.message(&request, timeout)?).await)
     }
 
     async fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, PeerError> {
-        answer(self.prompt().vote(self.message(&request, patience)?).await)
+        decode_response(self.control().vote(self.message(&request, timeout)?).await)
     }
 
     async fn pre_vote(
         &self,
         request: VoteRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, PeerError> {
-        answer(self.prompt().pre_vote(self.message(&request, patience)?).await)
+        decode_response(self.control().pre_vote(self.message(&request, timeout)?).await)
     }
 
     async fn transfer_leader(
         &self,
         request: TransferLeaderRequest<TypeConfig>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<TransferLeaderResponse<TypeConfig>, PeerError> {
-        answer(self.prompt().transfer_leader(self.message(&request, patience)?).await)
+        decode_response(self.control().transfer_leader(self.message(&request, timeout)?).await)
     }
 
     async fn install_snapshot(
         &self,
         chunks: BoxedStream<SnapshotChunk>,
     ) -> Result<SnapshotResponse<TypeConfig>, PeerError> {
-        answer(self.clients.snapshot.clone().install_snapshot(self.request(Outgoing(chunks))).await)
+        decode_response(self.clients.snapshot.clone().install_snapshot(self.request(Outgoing(chunks))).await)
     }
 
-    async fn snapshot_held(
+    async fn received_snapshot_files(
         &self,
         files: Vec<SnapshotFile>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<SnapshotFile>, PeerError> {
-        let request = self.timed(SnapshotFiles { files }, patience);
-        Ok(within(patience, self.clients.snapshot.clone().snapshot_held(request)).await?.files)
+        let request = self.timed_request(SnapshotFiles { files }, timeout);
+        Ok(with_timeout(timeout, self.clients.snapshot.clone().snapshot_held(request)).await?.files)
     }
 
-    async fn identity(&self, member: u64, patience: Duration) -> Result<Identity, PeerError> {
-        let request = self.timed(IdentityRequest { member }, patience);
-        let response = within(patience, self.prompt().identity(request)).await?;
-        let vote = if response.vote.is_empty() { None } else { Some(decode(&response.vote).map_err(broken)?) };
+    async fn identity(&self, member: u64, timeout: Duration) -> Result<PeerIdentity, PeerError> {
+        let request = self.timed_request(IdentityRequest { member }, timeout);
+        let response = with_timeout(timeout, self.control().identity(request)).await?;
+        let vote = if response.vote.is_empty() { None } else { Some(decode(&response.vote).map_err(codec_error)?) };
         let members = &response.members;
-        let members = if members.is_empty() { None } else { Some(Arc::new(decode(members).map_err(broken)?)) };
-        Ok(Identity { last_log: response.last_log, vote, members, lineage: response.lineage })
+        let members = if members.is_empty() { None } else { Some(Arc::new(decode(members).map_err(codec_error)?)) };
+        Ok(PeerIdentity { last_log: response.last_log, vote, members, lineage: response.lineage })
     }
 
-    async fn propose(&self, txns: Vec<Bytes>, patience: Duration) -> Result<Vec<Proposed>, PeerError> {
-        let request = self.timed(ProposeRequest { txns }, patience);
-        Ok(within(patience, self.bulk().propose(request)).await?.proposed)
+    async fn propose(&self, txns: Vec<Bytes>, timeout: Duration) -> Result<Vec<Proposed>, PeerError> {
+        let request = self.timed_request(ProposeRequest { txns }, timeout);
+        Ok(with_timeout(timeout, self.bulk().propose(request)).await?.proposed)
     }
 
-    async fn drain(&self, recorded: u64, patience: Duration) -> Result<(), PeerError> {
-        let request = self.timed(DrainRequest { recorded }, patience);
-        within(patience, self.prompt().drain(request)).await.map(drop)
+    async fn drain(&self, removal_index: u64, timeout: Duration) -> Result<(), PeerError> {
+        let request = self.timed_request(DrainRequest { recorded: removal_index }, timeout);
+        with_timeout(timeout, self.control().drain(request)).await.map(drop)
     }
 
-    async fn read_index(&self, patience: Duration) -> Result<ReadIndexResponse, PeerError> {
-        let request = self.timed(ReadIndexRequest {}, patience);
-        within(patience, self.prompt().read_index(request)).await
+    async fn read_index(&self, timeout: Duration) -> Result<ReadIndexResponse, PeerError> {
+        let request = self.timed_request(ReadIndexRequest {}, timeout);
+        with_timeout(timeout, self.control().read_index(request)).await
     }
 }

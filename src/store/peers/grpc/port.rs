@@ -1,13 +1,13 @@
-//! The peer port, served by threads of its own: votes, heartbeats and entries never wait behind the API's work.
+//! The peer port's server. It has its own threads, so votes, heartbeats and entries never wait behind API work.
 //!
-//! What masters send for Raft is served where Raft runs: between two threads each message would wake one and put the other to
-//! sleep. Everything else, a connection's first words included, is another thread's.
+//! Raft RPCs from masters are served on the Raft thread, which avoids a thread switch per message. Everything else,
+//! including handshakes, runs on the server's threads.
 
-use crate::Gathering;
+use crate::CoalescingIo;
 use crate::config::PeerTls;
 use crate::member::raise_priority;
 use crate::peers::grpc::PeersService;
-use crate::peers::grpc::accept::{Accepted, Sorting};
+use crate::peers::grpc::accept::{Accepted, PeerAcceptor};
 use futures::StreamExt;
 use raftsman_proto::v1::peers_server::PeersServer;
 use std::io;
@@ -19,10 +19,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
-/// Nodes' streams share them, so there are two: one may be busy with a handshake.
+/// Nodes' streams share these threads. There are two, because one may be busy with a handshake.
 const THREADS: usize = 2;
 
-/// HTTP/2 windows of a stream and of a connection, in bytes: a batch of entries is sent without waiting for a window.
+/// HTTP/2 stream and connection windows in bytes, large enough to send a batch of entries without waiting.
 pub(super) const WINDOWS: (u32, u32) = (4 << 20, 8 << 20);
 
 /// A running server of the peer port.
@@ -32,9 +32,9 @@ pub struct PeerPort {
 }
 
 impl PeerPort {
-    /// Serves these services, and that of Raft on `raft`, with mutual TLS until [`PeerPort::stop`].
+    /// Serves `services`, and the Raft service on the runtime `raft`, with mutual TLS until [`PeerPort::stop`].
     ///
-    /// What the services do is done on its threads too: work of any length belongs on another runtime.
+    /// The services run on the server's threads, so they must move any long work to another runtime.
     pub(crate) fn serve(
         listener: TcpListener,
         tls: &PeerTls,
@@ -42,7 +42,7 @@ impl PeerPort {
         peers: PeersServer<PeersService>,
         raft: Handle,
     ) -> io::Result<Self> {
-        let (sorting, of_peers, of_others) = Sorting::new(tls, raft.clone())?;
+        let (acceptor, peer_connections, other_connections) = PeerAcceptor::new(tls, raft.clone())?;
         let services = services.add_service(peers.clone());
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(THREADS)
@@ -50,33 +50,33 @@ impl PeerPort {
             .on_thread_start(raise_priority)
             .enable_all()
             .build()?;
-        // It is known to this runtime's poller and must become known to the other's.
+        // Move the listener from this runtime's I/O driver to the new one's.
         let listener = listener.into_std()?;
         let (stop, stopped) = oneshot::channel::<()>();
         let (end, ended) = oneshot::channel();
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
-            let served = runtime.block_on(async {
+            let result = runtime.block_on(async {
                 let listener = TcpListener::from_std(listener).map_err(|e| e.to_string())?;
-                let mut raft = raft.spawn(serve(Routes::new(peers), of_peers));
-                let served = tokio::select! {
-                    served = serve(services, of_others) => served,
-                    // With the member's own end.
-                    served = &mut raft => served.unwrap_or_else(|error| Err(error.to_string())),
-                    () = sorting.run(listener) => Ok(()),
-                    // A word or the sender's end.
+                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections));
+                let result = tokio::select! {
+                    result = serve(services, other_connections) => result,
+                    // Ends when the member stops.
+                    result = &mut raft => result.unwrap_or_else(|error| Err(error.to_string())),
+                    () = acceptor.run(listener) => Ok(()),
+                    // A stop message, or the sender was dropped.
                     _ = stopped => Ok(()),
                 };
                 raft.abort();
-                served
+                result
             });
-            // Not waited for: streams of nodes may be open.
+            // Do not wait: nodes may have open streams.
             runtime.shutdown_background();
-            let _ = end.send(served.err().unwrap_or_else(|| "it was stopped".into()));
+            let _ = end.send(result.err().unwrap_or_else(|| "it was stopped".into()));
         });
         thread.map(|_| Self { stop: Some(stop), ended: Some(ended) })
     }
 
-    /// Waits for the server's end and gives its reason.
+    /// Waits until the server stops, and returns the reason.
     pub async fn ended(&mut self) -> String {
         let Some(ended) = &mut self.ended else { return "it has ended".into() };
         let reason = ended.await.unwrap_or_else(|_| "its thread panicked".into());
@@ -84,7 +84,7 @@ impl PeerPort {
         reason
     }
 
-    /// Ends it, with all connections but those that serve Raft: they end with the store.
+    /// Stops the server and closes all connections except Raft's, which end with the store.
     pub async fn stop(mut self) {
         drop(self.stop.take());
         self.ended().await;
@@ -98,6 +98,6 @@ async fn serve(services: Routes, connections: Accepted) -> Result<(), String> {
         .http2_keepalive_interval(Some(Duration::from_secs(1)))
         .http2_keepalive_timeout(Some(Duration::from_secs(2)))
         .add_routes(services);
-    let connections = ReceiverStream::new(connections).map(|connection| connection.map(Gathering::new));
+    let connections = ReceiverStream::new(connections).map(|connection| connection.map(CoalescingIo::new));
     server.serve_with_incoming(connections).await.map_err(|error| error.to_string())
 }

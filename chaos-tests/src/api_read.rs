@@ -1,0 +1,78 @@
+//! In-process API reads for polling, where each kubectl call would cost 100 ms of CPU time.
+//!
+//! Every read reloads the kubeconfig and uses its own connection to one fixed master.
+
+use crate::cluster::Cluster;
+use crate::lab::{ApiResult, request};
+use anyhow::{Context, Result, bail, ensure};
+use http::Method;
+use parking_lot::Mutex;
+use raftsman_cli::connect::{Cluster as Connection, single_server_client};
+use raftsman_cli::get::Template;
+use raftsman_cli::kubeconfig::{Access, Target};
+use raftsman_cli::resources::{Catalog, parse_arguments};
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Cached API discovery results.
+static CATALOG: Mutex<Option<Arc<Catalog>>> = Mutex::new(None);
+
+/// GETs a path from the master of `context`, or from the holder of the virtual IP if `None`.
+///
+/// # Errors
+/// No successful response arrives in time.
+pub(crate) fn read(c: &Cluster, context: Option<String>, path: &str, timeout: Duration) -> Result<Value> {
+    block_on_thread(async {
+        let client = single_server_client(access(c, context).await?.config)?;
+        match tokio::time::timeout(timeout, request(&client, Method::GET, path, None)).await {
+            Ok(ApiResult::Response(200..=299, value)) => Ok(value),
+            Ok(other) => bail!("{path}: {}", other.describe()),
+            Err(_) => bail!("{path}: timed out after {timeout:?}"),
+        }
+    })
+}
+
+/// Reads a field of an object, choosing the master as [`read`] does. `object` is `KIND [-n NAMESPACE] NAME` and `path`
+/// is a JSONPath; input and output follow kubectl.
+///
+/// # Errors
+/// The object does not exist, or there is no response.
+pub(crate) fn field(c: &Cluster, context: Option<String>, object: &str, path: &str) -> Result<String> {
+    let mut args: Vec<String> = object.split_whitespace().map(str::to_owned).collect();
+    let mut namespace = "default".to_owned();
+    if let Some(at) = args.iter().position(|arg| arg == "-n") {
+        ensure!(at + 1 < args.len(), "{object}: -n without a namespace");
+        namespace = args.drain(at..=at + 1).next_back().unwrap_or_default();
+    }
+    let catalog = catalog(c, &args)?;
+    let selections = parse_arguments(&catalog, &args)?;
+    let [selection] = &*selections else { bail!("{object}: expected exactly one kind") };
+    let [name] = &*selection.names else { bail!("{object}: expected exactly one name") };
+    let object = read(c, context, &selection.resource.object_path(&namespace, name), Duration::from_secs(8))?;
+    Ok(Template::parse(&format!("{{{path}}}")).context("invalid JSONPath")?.render(&object))
+}
+
+/// Returns the cached catalog, refetching it if it cannot resolve `args`, since steps create their own CRDs.
+fn catalog(c: &Cluster, args: &[String]) -> Result<Arc<Catalog>> {
+    let cached = CATALOG.lock().clone();
+    if let Some(cached) = cached.filter(|cached| parse_arguments(cached, args).is_ok()) {
+        return Ok(cached);
+    }
+    let fetched =
+        block_on_thread(async { Ok(Catalog::fetch(&Connection::from_access(&access(c, None).await?)?).await?) })?;
+    Ok(Arc::clone(CATALOG.lock().insert(Arc::new(fetched))))
+}
+
+async fn access(c: &Cluster, context: Option<String>) -> Result<Access> {
+    let kubeconfig = Some(c.dir().join("admin.kubeconfig"));
+    Ok(Access::find(&Target { kubeconfig, context, ..Target::default() }).await?)
+}
+
+/// Runs a future on its own thread, because steps also call this from inside a runtime.
+fn block_on_thread<T: Send>(future: impl Future<Output = Result<T>> + Send) -> Result<T> {
+    std::thread::scope(|scope| {
+        let run = || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future);
+        scope.spawn(run).join().unwrap_or_else(|_| bail!("the read thread panicked"))
+    })
+}

@@ -1,0 +1,364 @@
+//! Executes a chaos run: starts the workloads, injects and heals the scheduled faults, heals everything, then waits for
+//! full recovery.
+
+use crate::cluster::Cluster;
+use crate::faults::{Fault, NoTarget, build};
+use crate::invariants::{Event, Observation};
+use crate::lab::{Claim, HostResource, Lab, MasterClients};
+use crate::record::{FaultImpact, FaultSpan, RunRecord};
+use crate::recovery;
+use crate::schedule::{HostSelector, Schedule, Step, resolve};
+use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all};
+use anyhow::{Context as _, Result};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Timeout for watchers to see the last change.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+/// A restarted host excuses failures until it is operational, but for at most this long.
+const HOST_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to retry an undo request that the cluster rejects while another fault disturbs it.
+const HEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// A fault may still disturb the masters for this long after it ends.
+const SETTLE_PERIOD: Duration = Duration::from_secs(5);
+
+/// Runs a schedule on a running cluster, and heals the cluster whatever happens. `stop` ends the run early.
+///
+/// # Errors
+/// The workloads could not start, or an operation on the machine other than a fault failed.
+pub async fn run_schedule(
+    lab: Arc<Lab>,
+    schedule: &Schedule,
+    scratch: &Path,
+    stop: Arc<AtomicBool>,
+    log: fn(&str),
+) -> Result<RunRecord> {
+    let journal = PodLogDir::new(scratch)?;
+    let api = MasterClients::open(&lab.cluster).await?;
+    let mut context = Context::new(api, lab.cluster.clone(), journal.clone(), schedule.seed.unwrap_or(0))?;
+    create_namespace(&lab.cluster)?;
+    let workloads = all(&journal, schedule.loses_writes());
+    for workload in &workloads {
+        workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
+    }
+    context.record.lock().masters = context.api.names().len();
+    context.record.lock().loses_writes = schedule.loses_writes();
+    context.reset_clock()?;
+    log("workloads are running");
+    let mut running = [Vec::new(), Vec::new()];
+    for workload in &workloads {
+        let task = tokio::spawn(run_workload(Arc::clone(workload), context.clone()));
+        running[usize::from(workload.is_watcher())].push(task);
+    }
+    let [working, watching] = running;
+    run_faults(&lab, schedule, &context, &stop, log).await;
+    // A run that was stopped early is not held to the schedule's expectations.
+    if !stop.load(Ordering::Relaxed) {
+        let mut record = context.record.lock();
+        (record.must_move, record.isolated_faults) = (schedule.must_move(), schedule.isolated_faults());
+    }
+    let healing = Arc::clone(&lab);
+    let healed = tokio::task::spawn_blocking(move || healing.heal_everything()).await?;
+    if let Err(error) = healed {
+        context.record.lock().workload_errors.push(format!("failed to heal all faults: {error:#}"));
+    }
+    let healed_at = context.now();
+    context.record.lock().healed = Some(healed_at);
+    log("all faults are healed");
+    recovery::wait_for_full_recovery(&context, healed_at).await;
+    context.stop();
+    for task in working {
+        task.await.context("a workload task failed")?;
+    }
+    // No more writes happen from here on.
+    let end = context.now() + CATCH_UP_TIMEOUT;
+    while context.now() < end && !caught_up(&context.record.lock().events) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    // Command-line watchers see a change about as soon as these do.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    context.close();
+    for task in watching {
+        task.await.context("a watcher task failed")?;
+    }
+    for workload in &workloads {
+        if let Err(error) = workload.finish(&context).await {
+            context.record.lock().workload_errors.push(format!("{}: {error:#}", workload.name()));
+        }
+    }
+    let record = std::mem::take(&mut *context.record.lock());
+    Ok(record)
+}
+
+/// Whether every watcher has seen the latest change that any watcher has seen.
+fn caught_up(events: &[Event]) -> bool {
+    let (mut last, mut progress) = (0, BTreeMap::new());
+    for event in events {
+        match &event.observation {
+            Observation::Change { revision, .. } => last = last.max(*revision),
+            Observation::Watching { watcher, after } => drop(progress.insert(*watcher, *after)),
+            Observation::Watched { watcher, revision, .. } => drop(progress.insert(*watcher, *revision)),
+            _ => {}
+        }
+    }
+    progress.values().all(|revision| *revision >= last)
+}
+
+async fn run_workload(workload: Arc<dyn Workload>, context: Context) {
+    if let Err(error) = workload.run(&context).await {
+        context.record.lock().workload_errors.push(format!("{}: {error:#}", workload.name()));
+    }
+}
+
+fn create_namespace(cluster: &Cluster) -> Result<()> {
+    cluster.k(&format!("create namespace {NAMESPACE}"))?;
+    cluster.k(&format!("-n {NAMESPACE} wait --for=create sa/default --timeout=20s"))?;
+    cluster.k(&format!("-n {NAMESPACE} create configmap service")).map(drop)
+}
+
+/// Starts each step at its scheduled time. A step is healed when it ends, or immediately on `stop`.
+async fn run_faults(lab: &Arc<Lab>, schedule: &Schedule, context: &Context, stop: &Arc<AtomicBool>, log: fn(&str)) {
+    let stopped = || stop.load(Ordering::Relaxed);
+    let until = async |at: Duration| {
+        while context.now() < at && !stopped() {
+            tokio::time::sleep(Duration::from_millis(20).min(at.saturating_sub(context.now()))).await;
+        }
+    };
+    let (mut tasks, run_end) = (Vec::new(), Duration::from_secs(schedule.seconds));
+    for (number, step) in schedule.steps.iter().enumerate() {
+        until(Duration::from_millis(step.at_ms)).await;
+        if stopped() {
+            break;
+        }
+        let (lab, context, stop, step) = (Arc::clone(lab), context.clone(), Arc::clone(stop), step.clone());
+        let work = move || run_step(&lab, number, &step, &context, &stop, run_end, log);
+        tasks.push(tokio::task::spawn_blocking(work));
+    }
+    until(run_end).await;
+    for task in tasks {
+        if task.await.is_err() {
+            context.record.lock().workload_errors.push("a fault task failed".to_owned());
+        }
+    }
+}
+
+/// The last known leader.
+fn leader(record: &RunRecord) -> Option<String> {
+    record.leader_samples.iter().filter(|lead| lead.leader.is_some()).max_by_key(|lead| lead.term)?.leader.clone()
+}
+
+/// Whether a fault other than `except` disturbs the masters now or did so recently.
+fn is_disturbed(record: &RunRecord, except: usize, now: Duration) -> bool {
+    let recent = |span: &FaultSpan| span.recovered_at().saturating_add(SETTLE_PERIOD) >= now;
+    let others = record.faults.iter().enumerate().filter(|(at, _)| *at != except);
+    others.map(|(_, span)| span).any(|span| span.impact.api && span.started <= now && recent(span))
+}
+
+/// A fault together with the claim on its resources, or the reason why they could not be claimed.
+struct PreparedFault {
+    fault: Box<dyn Fault>,
+    /// The leader at the time of the claim.
+    leader: Option<String>,
+    claim: Result<Claim, String>,
+}
+
+/// Builds a fault and waits to claim its resources. If leadership moves during the wait, retries with the new leader's
+/// resources.
+fn prepare(lab: &Lab, number: usize, step: &Step, context: &Context, run_end: Duration) -> Result<PreparedFault> {
+    let masters = context.api.names();
+    let mut end = None;
+    loop {
+        let leader = leader(&context.record.lock());
+        let resolve_host = |target: &HostSelector| {
+            resolve(target, leader.as_deref(), masters).with_context(|| format!("no host matches {target}"))
+        };
+        let fault = build(&step.fault, number, &resolve_host)?;
+        let timeout = fault.claim_timeout().unwrap_or(Duration::from_millis(step.for_ms));
+        let end = *end.get_or_insert((context.now() + timeout).min(run_end));
+        let claim = lab.claims.acquire(fault.resources(), end.saturating_sub(context.now()));
+        let now = self::leader(&context.record.lock());
+        let other = |target: &HostSelector| {
+            resolve(target, now.as_deref(), masters).with_context(|| format!("no host matches {target}"))
+        };
+        if build(&step.fault, number, &other)?.resources() == fault.resources() {
+            return Ok(PreparedFault { fault, leader: now, claim });
+        }
+    }
+}
+
+/// Injects and heals one step's fault, and records its span. Faults end by `run_end`.
+fn run_step(
+    lab: &Lab,
+    number: usize,
+    step: &Step,
+    context: &Context,
+    stop: &AtomicBool,
+    run_end: Duration,
+    log: fn(&str),
+) {
+    let masters = context.api.names();
+    let PreparedFault { mut fault, leader, claim } = match prepare(lab, number, step, context, run_end) {
+        Ok(ready) => ready,
+        Err(error) => {
+            context.record.lock().workload_errors.push(format!("{}: {error:#}", step.fault.kind()));
+            return;
+        }
+    };
+    let (impact, parts) = (fault.impact(), fault.resources());
+    let host_parts = parts.iter().filter(|(_, part)| *part != HostResource::Replacement);
+    let targets: BTreeSet<String> = host_parts.map(|(host, _)| host.clone()).chain(impact.hosts.clone()).collect();
+    let masters_hit = impact.hosts.iter().filter(|host| masters.contains(host)).count();
+    let hits_leader =
+        leader.as_ref().is_some_and(|leader| impact.hosts.contains(leader)) && masters_hit < masters.len();
+    let (kind, description) = (step.fault.kind(), fault.describe());
+    let started = context.now();
+    let (span_description, silences) = (description.clone(), step.fault.silences());
+    let span = FaultSpan {
+        kind,
+        description: span_description,
+        hit_leader: hits_leader,
+        silences,
+        started,
+        injected: started,
+        impact,
+        targets,
+        ..FaultSpan::default()
+    };
+    let at = {
+        let mut record = context.record.lock();
+        record.faults.push(span);
+        record.faults.len() - 1
+    };
+    let skip = |reason: String| {
+        log(&format!("{:6.1} s  {description}: skipped, {reason}", context.now().as_secs_f64()));
+        if let Some(span) = context.record.lock().faults.get_mut(at) {
+            // A skipped fault disturbs nothing.
+            (span.healed, span.impact, span.hit_leader) = (Some(span.started), FaultImpact::default(), false);
+            span.skipped = Some(reason);
+        }
+    };
+    let claim = match claim {
+        Ok(claim) => claim,
+        Err(reason) => return skip(reason),
+    };
+    log(&format!("{:6.1} s  {description}{}", started.as_secs_f64(), if hits_leader { " (the leader)" } else { "" }));
+    let injected = fault.inject(lab);
+    let from = context.now();
+    if let Some(span) = context.record.lock().faults.get_mut(at) {
+        span.injected = from;
+    }
+    let is_no_target = |error: &&anyhow::Error| error.downcast_ref::<NoTarget>().is_some();
+    let skipped = injected.as_ref().err().filter(is_no_target).map(|error| format!("{error:#}"));
+    // A request that the cluster rejects during another fault may still have taken partial effect, and so may disturb
+    // it too.
+    let rejected =
+        injected.is_err() && fault.is_cluster_request() && is_disturbed(&context.record.lock(), at, context.now());
+    let end = (started + Duration::from_millis(step.for_ms)).min(run_end);
+    if injected.is_ok() && fault.lasts_until_healed() {
+        while context.now() < end && !stop.load(Ordering::Relaxed) {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+    let healed = heal(fault.as_mut(), lab, context, at);
+    drop(claim);
+    let until = context.now();
+    if let (Some(reason), Ok(())) = (skipped, &healed) {
+        return skip(reason);
+    }
+    let inject_error = injected.err().filter(|_| !rejected || healed.is_err());
+    if rejected && inject_error.is_none() {
+        context.note(format!("{description}: rejected while other faults disturbed the masters"));
+    }
+    let error = inject_error.or(healed.err()).map(|error| format!("{error:#}"));
+    if let Some(error) = &error {
+        log(&format!("{:6.1} s  fault failed: {error}", until.as_secs_f64()));
+    }
+    let hosts = {
+        let mut record = context.record.lock();
+        let Some(span) = record.faults.get_mut(at) else { return };
+        (span.healed, span.error) = (Some(until), error);
+        span.impact.hosts.clone()
+    };
+    let work = wait_until_operational(lab, context, at, &hosts, until);
+    tokio::runtime::Handle::current().block_on(work);
+    let now = context.now();
+    if let Some(span) = context.record.lock().faults.get_mut(at) {
+        span.ready = Some(now);
+    }
+}
+
+/// Waits until the affected hosts are operational again, or one of them is hit by another fault.
+async fn wait_until_operational(lab: &Lab, context: &Context, at: usize, hosts: &BTreeSet<String>, until: Duration) {
+    let hit_again = || {
+        let record = context.record.lock();
+        let later = record.faults.iter().skip(at + 1).filter(|span| span.skipped.is_none() && span.started >= until);
+        later.flat_map(|span| &span.targets).any(|host| hosts.contains(host))
+    };
+    for host in hosts {
+        while context.now() < until + HOST_STARTUP_TIMEOUT
+            && !hit_again()
+            && !recovery::is_operational(lab, context, host).await
+        {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+/// Heals a fault, retrying once because a concurrent fault on the host may interfere. Requests to a cluster that other
+/// faults disturb are retried until `HEAL_RETRY_TIMEOUT`.
+fn heal(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Result<()> {
+    let end = context.now() + HEAL_RETRY_TIMEOUT;
+    let mut first = None;
+    loop {
+        let Err(error) = fault.heal(lab) else { return Ok(()) };
+        let should_retry = fault.is_cluster_request()
+            && context.now() < end
+            && is_disturbed(&context.record.lock(), at, context.now());
+        match first {
+            Some(first) if !should_retry => {
+                return Err(error.context(format!("healing failed repeatedly; first error: {first}")));
+            }
+            Some(_) => {}
+            None => first = Some(format!("{error:#}")),
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn caught_up_once_every_watcher_saw_the_last_change() {
+        let event = |observation| Event { at: Duration::ZERO, observation };
+        let delivered = |watcher, revision| {
+            let (key, member, value) = ("r-0".to_owned(), 0, Some(1));
+            [
+                event(Observation::Change { member, revision, key: key.clone(), value }),
+                event(Observation::Watched { watcher, member, revision, key, value }),
+            ]
+        };
+        let mut events: Vec<Event> = (0..2).map(|watcher| event(Observation::Watching { watcher, after: 5 })).collect();
+        assert!(caught_up(&events));
+        events.extend(delivered(0, 7));
+        assert!(!caught_up(&events));
+        events.extend(delivered(1, 7));
+        assert!(caught_up(&events));
+    }
+
+    #[test]
+    fn ended_fault_disturbs_briefly_and_never_itself() {
+        let impact = FaultImpact { api: true, ..FaultImpact::default() };
+        let (started, healed) = (Duration::from_secs(10), Some(Duration::from_secs(20)));
+        let record = RunRecord {
+            faults: vec![FaultSpan { started, healed, impact, ..FaultSpan::default() }],
+            ..RunRecord::default()
+        };
+        let at = |except, second| is_disturbed(&record, except, Duration::from_secs(second));
+        assert!(at(1, 15) && at(1, 24) && !at(1, 26) && !at(1, 9) && !at(0, 15));
+    }
+}

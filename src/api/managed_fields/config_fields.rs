@@ -1,0 +1,51 @@
+//! Computes the field set of an apply configuration (upstream's `ToFieldSet`).
+
+use super::fields::{FieldSet, leaf};
+use super::schema_node::{Granularity, SchemaNode};
+use super::scope::Scope;
+use serde_json::{Map, Value};
+
+/// Returns the paths in `config` that are in `scope`.
+pub(super) fn config_fields(scope: Scope<'_>, config: &Value) -> FieldSet {
+    let fields = |node: SchemaNode<'_>, map: &Map<String, Value>, owns: &dyn Fn(&str) -> bool| {
+        let mut out = FieldSet::default();
+        for (name, value) in map.iter().filter(|(name, _)| owns(name)) {
+            if let Some(children) = node.field(name).and_then(|node| subtree(node, true, value)) {
+                out.insert(format!("f:{name}"), children);
+            }
+        }
+        out
+    };
+    let Some(map) = config.as_object() else {
+        return FieldSet::default();
+    };
+    let mut out = fields(scope.root, map, &|name| name != "metadata" && scope.owns(name));
+    if let (Some(node), Some(Value::Object(map))) = (scope.root.field("metadata"), map.get("metadata"))
+        && let Some(metadata) = fields(node, map, &|name| scope.owns_metadata(name)).into_node(false)
+    {
+        out.insert("f:metadata".to_owned(), metadata);
+    }
+    out
+}
+
+/// Returns the paths at and below `node`. A declared struct field is not itself a member while it has children; map
+/// entries and list items are.
+fn subtree(node: SchemaNode<'_>, declared: bool, value: &Value) -> Option<Value> {
+    let mut children = FieldSet::default();
+    match (node.granularity(value), value) {
+        (Granularity::Fields, Value::Object(map)) if !map.is_empty() => {
+            for (name, value) in map {
+                if let Some(found) = node.field(name).and_then(|inner| subtree(inner, node.is_struct(), value)) {
+                    children.insert(format!("f:{name}"), found);
+                }
+            }
+        }
+        (Granularity::Items(keys), Value::Array(items)) => {
+            for item in items {
+                children.insert(keys.path_element(item), subtree(node.item(), false, item).unwrap_or_else(leaf));
+            }
+        }
+        _ => return Some(leaf()),
+    }
+    children.into_node(!declared)
+}

@@ -1,0 +1,30 @@
+//! Rejects the creation of custom resources whose CRD is being deleted.
+
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
+use raftsman_api::crd::CRDS;
+use raftsman_api::kind::Schema;
+use raftsman_api::status::Status;
+use raftsman_state::{Key, Resource};
+
+/// Upstream makes this check in its custom resource handler.
+pub(super) struct CrdLifecycle;
+
+impl AdmissionPlugin for CrdLifecycle {
+    fn name(&self) -> &'static str {
+        "CustomResourceDefinitionLifecycle"
+    }
+
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
+        let info = review.target.info();
+        if review.operation != Operation::Create || !matches!(review.target.kind.schema(), Schema::Custom(_)) {
+            return Ok(());
+        }
+        let key = Key::new(&Resource::from(CRDS), "", &format!("{}.{}", info.plural, info.group));
+        if review.context.view.get(&key).is_some_and(|crd| !crd.meta.deleting) {
+            return Ok(());
+        }
+        let reason = "create not allowed while custom resource definition is terminating";
+        Err(Status::new(405, "MethodNotAllowed", reason).into())
+    }
+}

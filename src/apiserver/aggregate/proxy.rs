@@ -1,0 +1,194 @@
+//! Proxies requests to aggregated API servers.
+
+use super::ApiService;
+use crate::auth::{EXTRA_HEADER_PREFIX, GROUP_HEADER, USER_HEADER, UserInfo};
+use crate::dialer::{DialTarget, TargetRef, Trust, dial, tls_connect};
+use crate::http::{Handler, HttpResponse, buffered, relayed};
+use crate::stream::NodeClients;
+use crate::write::Api;
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
+use http::{Method, Request, Response, StatusCode, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::{Body as HttpBody, Incoming};
+use hyper::client::conn::http1;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use raftsman_api::status::Status;
+use serde_json::Value;
+use std::error::Error;
+use std::time::Duration;
+
+/// Timeout for this server's own requests, such as discovery.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+/// Error messages are truncated because they end up in conditions and Events.
+const MAX_ERROR_CHARS: usize = 1000;
+/// Prefixes of the headers that assert an identity. The client's are removed; only the identity that this master
+/// authenticated is sent.
+const IDENTITY_HEADER_PREFIXES: [&str; 2] = ["x-remote-", "impersonate-"];
+/// Characters that a header name cannot contain.
+const HEADER_NAME_ESCAPES: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'(')
+    .add(b')')
+    .add(b',')
+    .add(b'/')
+    .add(b':')
+    .add(b';')
+    .add(b'<')
+    .add(b'=')
+    .add(b'>')
+    .add(b'?')
+    .add(b'@')
+    .add(b'[')
+    .add(b'\\')
+    .add(b']')
+    .add(b'{')
+    .add(b'}')
+    .add(b'%');
+
+impl ApiService {
+    fn unreachable(&self, error: &dyn std::fmt::Display) -> Status {
+        Status::unavailable(format!("error trying to reach service {}/{}: {error}", self.namespace, self.service))
+    }
+
+    /// Sends a request with this master's client certificate, on behalf of the user.
+    pub(super) async fn send<B>(
+        &self,
+        (api, nodes): (&Api, &NodeClients),
+        user: &UserInfo,
+        mut request: Request<B>,
+    ) -> Result<Response<Incoming>, Status>
+    where
+        B: HttpBody<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let address = format!("https:{}:{}", self.service, self.port);
+        let proxy_target = TargetRef { plural: "services", namespace: &self.namespace, name: &address };
+        let backend = DialTarget::resolve(&api.store.view(), api.config.node_port, &proxy_target)?;
+        let host = format!("{}.{}.svc", self.service, self.namespace);
+        let trust = match &self.ca_bundle {
+            None => Trust::SkipVerify,
+            Some(pem) if pem.is_empty() => Trust::System,
+            Some(pem) => Trust::CaBundle(pem),
+        };
+        let io = dial(nodes, &backend).await?;
+        let io = tls_connect(io, &host, &trust, nodes.identity()).await.map_err(|error| self.unreachable(&error))?;
+        let (mut sender, connection) =
+            http1::handshake(TokioIo::new(io)).await.map_err(|error| self.unreachable(&error))?;
+        tokio::spawn(connection.with_upgrades());
+        set_identity_headers(user, request.headers_mut());
+        if let Ok(host) = HeaderValue::from_str(&host) {
+            request.headers_mut().insert(HOST, host);
+        }
+        sender.send_request(request).await.map_err(|error| self.unreachable(&error))
+    }
+
+    /// Proxies a request and its response.
+    ///
+    /// # Errors
+    /// 503 if the server cannot be reached.
+    pub(crate) async fn proxy<B>(
+        &self,
+        handler: &Handler,
+        user: &UserInfo,
+        (method, uri, headers): (&Method, &Uri, &HeaderMap),
+        body: B,
+        upgrade: Option<OnUpgrade>,
+    ) -> Result<HttpResponse, Status>
+    where
+        B: HttpBody<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let mut request = Request::new(body);
+        *request.method_mut() = method.clone();
+        let path = uri.path_and_query().map_or("/", |path| path.as_str());
+        *request.uri_mut() = path.parse().unwrap_or_else(|_| Uri::from_static("/"));
+        *request.headers_mut() = headers.clone();
+        let forwarded = request.headers_mut();
+        forwarded.remove(TRANSFER_ENCODING);
+        if upgrade.is_none() {
+            forwarded.remove(CONNECTION);
+            forwarded.remove(UPGRADE);
+        }
+        let mut response = self.send((&handler.api, &handler.nodes), user, request).await?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS
+            && let Some(client) = upgrade
+        {
+            let server = hyper::upgrade::on(&mut response);
+            tokio::spawn(async move {
+                if let Ok((client, server)) = tokio::try_join!(client, server) {
+                    let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server)).await;
+                }
+            });
+            return Ok(Response::from_parts(response.into_parts().0, buffered(Bytes::new())));
+        }
+        let (mut parts, body) = response.into_parts();
+        let is_chunked = parts.headers.remove(TRANSFER_ENCODING).is_some();
+        parts.headers.remove(CONNECTION);
+        Ok(Response::from_parts(parts, relayed(body, is_chunked)))
+    }
+
+    /// Fetches a discovery document as `system:aggregator`.
+    ///
+    /// # Errors
+    /// The server does not return one.
+    pub(super) async fn document(&self, api: &Api, nodes: &NodeClients, path: &str) -> Result<Value, Status> {
+        let aggregator = UserInfo::new("system:aggregator", [crate::auth::MASTERS.to_owned()]);
+        self.get((api, nodes), &aggregator, path).await
+    }
+
+    /// Gets JSON on behalf of a user.
+    ///
+    /// # Errors
+    /// The server returns no JSON or an error status. The server's own message is used, if it has one.
+    pub(super) async fn get(
+        &self,
+        clients: (&Api, &NodeClients),
+        user: &UserInfo,
+        path: &str,
+    ) -> Result<Value, Status> {
+        let request = Request::get(path).body(Full::new(Bytes::new())).map_err(|error| self.unreachable(&error))?;
+        let fetch = async {
+            let (head, body) = self.send(clients, user, request).await?.into_parts();
+            let body =
+                Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| self.unreachable(&error))?;
+            let json = serde_json::from_slice::<Value>(&body.to_bytes());
+            if head.status.is_success() {
+                return json.map_err(|error| self.unreachable(&error));
+            }
+            Err(match json.unwrap_or_default()["message"].as_str() {
+                Some(message) => Status::unavailable(message.chars().take(MAX_ERROR_CHARS).collect::<String>()),
+                None => self.unreachable(&format!("unexpected status {} for {path}", head.status)),
+            })
+        };
+        tokio::time::timeout(REQUEST_TIMEOUT, fetch)
+            .await
+            .unwrap_or_else(|_| Err(self.unreachable(&"request timed out")))
+    }
+}
+
+/// Sets the identity headers for the user and removes any that the client supplied.
+fn set_identity_headers(user: &UserInfo, headers: &mut HeaderMap) {
+    let supplied: Vec<HeaderName> = headers
+        .keys()
+        .filter(|name| IDENTITY_HEADER_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix)))
+        .cloned()
+        .collect();
+    supplied.iter().for_each(|name| drop(headers.remove(name)));
+    headers.remove(AUTHORIZATION);
+    let mut append = |name: &str, value: &str| {
+        if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) {
+            headers.append(name, value);
+        }
+    };
+    append(USER_HEADER, &user.name);
+    user.groups.iter().for_each(|group| append(GROUP_HEADER, group));
+    for (key, values) in &user.extra {
+        let key = utf8_percent_encode(key, HEADER_NAME_ESCAPES);
+        values.iter().for_each(|value| append(&format!("{EXTRA_HEADER_PREFIX}{key}"), value));
+    }
+}

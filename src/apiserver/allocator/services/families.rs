@@ -1,0 +1,238 @@
+//! Dual-stack defaulting and validation: a Service's `ipFamilyPolicy` and `ipFamilies`.
+
+use super::needs_cluster_ip;
+use ipnet::IpNet;
+use raftsman_api::config::PerFamily;
+use raftsman_api::status::Cause;
+use raftsman_api::value::{At, set};
+use serde_json::{Value, json};
+
+const POLICY: &str = "spec.ipFamilyPolicy";
+const FAMILIES: &str = "spec.ipFamilies";
+const IPS: &str = "spec.clusterIPs";
+const SINGLE_STACK: &str = "SingleStack";
+const REQUIRE_DUAL_STACK: &str = "RequireDualStack";
+
+/// The fields that determine a Service's IPs.
+const IP_FIELDS: [&str; 4] = ["spec.clusterIP", IPS, FAMILIES, POLICY];
+
+/// The cluster's IP families, primary first.
+fn configured(ranges: &PerFamily<IpNet>) -> Vec<&'static str> {
+    ranges.iter().map(|range| family_name(range.addr().is_ipv4())).collect()
+}
+
+fn family_name(is_ipv4: bool) -> &'static str {
+    if is_ipv4 { "IPv4" } else { "IPv6" }
+}
+
+fn other_family(family: &str) -> &'static str {
+    family_name(family != "IPv4")
+}
+
+fn strings(service: &Value, field: &str) -> Vec<String> {
+    service.list(field).iter().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+/// Whether an update leaves all IP fields unchanged. The Service then keeps its IPs, even if the cluster's families
+/// have changed.
+pub(super) fn is_unchanged(old: &Value, service: &Value) -> bool {
+    needs_cluster_ip(old)
+        && old.has(POLICY)
+        && old.has(IPS)
+        && IP_FIELDS.iter().all(|field| old.at(field) == service.at(field))
+}
+
+/// Defaults `ipFamilyPolicy` and `ipFamilies`, and drops the secondary IP on a change to `SingleStack`.
+///
+/// # Errors
+///
+/// The fields are inconsistent, or the cluster lacks a requested family.
+pub(super) fn init_ip_families(
+    ranges: &PerFamily<IpNet>,
+    old: Option<&Value>,
+    service: &mut Value,
+) -> Result<(), Cause> {
+    let configured = configured(ranges);
+    let old = old.filter(|old| needs_cluster_ip(old));
+    let headless = service.text("spec.clusterIP") == "None";
+    let headless_without_selector =
+        headless && service.at("spec.selector").as_object().is_none_or(serde_json::Map::is_empty);
+    if service.text(POLICY).is_empty() {
+        let policy = match old.map_or("", |old| old.text(POLICY)) {
+            "" if headless_without_selector => REQUIRE_DUAL_STACK,
+            "" => SINGLE_STACK,
+            before => before,
+        };
+        set(service, POLICY, policy);
+    }
+    let policy = service.text(POLICY).to_owned();
+    let invalid_policy = |message: &str| Err(Cause::invalid(POLICY, policy.as_str(), message));
+    let (mut ips, mut families) = (strings(service, IPS), strings(service, FAMILIES));
+    if let Some(old) = old {
+        let (ips_before, families_before) = (strings(old, IPS), strings(old, FAMILIES));
+        if headless && families.is_empty() {
+            // A headless Service has no IPs to infer its families from.
+            families.clone_from(&families_before);
+        }
+        if policy == SINGLE_STACK {
+            // If only the policy changed, keep the primary IP and family, which are immutable.
+            if ips == ips_before {
+                ips.truncate(1);
+            }
+            if families == families_before {
+                families.truncate(1);
+            }
+        } else if drops_secondary(&ips, &ips_before) {
+            return invalid_policy("must be 'SingleStack' to release the secondary cluster IP");
+        } else if drops_secondary(&families, &families_before) {
+            return invalid_policy("must be 'SingleStack' to release the secondary IP family");
+        }
+    }
+    if policy == SINGLE_STACK && ips.len() > 1 {
+        return invalid_policy(
+            "must be 'RequireDualStack' or 'PreferDualStack' when multiple cluster IPs are specified",
+        );
+    }
+    if policy == SINGLE_STACK && families.len() > 1 {
+        return invalid_policy(
+            "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified",
+        );
+    }
+    let known = families.len();
+    for (index, ip) in ips.iter().enumerate().skip(known).filter(|_| !headless) {
+        let family = family_name(!ip.contains(':'));
+        if !configured.contains(&family) {
+            let message = format!("{family} is not configured on this cluster");
+            return Err(Cause::invalid(format!("{IPS}[{index}]"), json!(ips), message));
+        }
+        families.push(family.to_owned());
+    }
+    // Endpoints of a headless Service without a selector are managed externally, and may be of any family.
+    if !headless_without_selector {
+        if policy == REQUIRE_DUAL_STACK && configured.len() < 2 {
+            return invalid_policy("this cluster is not configured for dual-stack services");
+        }
+        if let Some((index, family)) =
+            families.iter().enumerate().find(|(_, family)| !configured.contains(&family.as_str()))
+        {
+            let at = format!("{FAMILIES}[{index}]");
+            return Err(Cause::invalid(at, family.as_str(), "not configured on this cluster"));
+        }
+    }
+    if families.is_empty() {
+        families.extend(configured.first().map(|family| (*family).to_owned()));
+    }
+    if let ([only], true) =
+        (families.as_slice(), policy != SINGLE_STACK && (headless_without_selector || configured.len() > 1))
+    {
+        let second = other_family(only).to_owned();
+        families.push(second);
+    }
+    set(service, FAMILIES, json!(families));
+    if !ips.is_empty() {
+        set(service, IPS, json!(ips));
+    }
+    Ok(())
+}
+
+/// Whether an update removes the secondary entry and keeps the primary.
+fn drops_secondary(now: &[String], before: &[String]) -> bool {
+    !now.is_empty() && now.len() < before.len() && now.first() == before.first()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn ranges(second: Option<&str>) -> PerFamily<IpNet> {
+        PerFamily { first: "10.96.0.0/16".parse().unwrap(), second: second.map(|range| range.parse().unwrap()) }
+    }
+
+    fn describe_result(second: Option<&str>, old: Option<Value>, spec: Value) -> Result<String, String> {
+        let mut service = json!({ "spec": spec });
+        let old = old.map(|spec| json!({ "spec": spec }));
+        init_ip_families(&ranges(second), old.as_ref(), &mut service)
+            .map_err(|cause| format!("{}: {}", cause.field, cause.message))?;
+        let list = |field: &str| strings(&service, field).join(",");
+        Ok(format!("{} {} [{}]", service.text(POLICY), list(FAMILIES), list(IPS)))
+    }
+
+    const IPV6_RANGE: Option<&str> = Some("fd00:10:96::/112");
+
+    #[test]
+    fn defaults_and_validates_policy_and_families() {
+        let selector = json!({ "app": "web" });
+        for (spec, single, dual) in [
+            (json!({}), "SingleStack IPv4 []", "SingleStack IPv4 []"),
+            (json!({ "ipFamilyPolicy": "PreferDualStack" }), "PreferDualStack IPv4 []", "PreferDualStack IPv4,IPv6 []"),
+            (
+                json!({ "ipFamilyPolicy": "RequireDualStack", "ipFamilies": ["IPv6"] }),
+                "this cluster is not configured for dual-stack services",
+                "RequireDualStack IPv6,IPv4 []",
+            ),
+            (
+                json!({ "ipFamilies": ["IPv6"] }),
+                "ipFamilies[0]: Invalid value: \"IPv6\": not conf",
+                "SingleStack IPv6 []",
+            ),
+            (
+                json!({ "clusterIP": "fd00:10:96::7", "clusterIPs": ["fd00:10:96::7"] }),
+                "IPv6 is not configured on this cluster",
+                "SingleStack IPv6 [fd00:10:96::7]",
+            ),
+            (json!({ "ipFamilies": ["IPv4", "IPv6"] }), "when multiple IP families", "when multiple IP families"),
+            (
+                json!({ "clusterIP": "None", "clusterIPs": ["None"] }),
+                "RequireDualStack IPv4,IPv6 [None]",
+                "RequireDualStack IPv4,IPv6 [None]",
+            ),
+            (
+                json!({ "clusterIP": "None", "clusterIPs": ["None"], "selector": selector }),
+                "SingleStack IPv4 [None]",
+                "SingleStack IPv4 [None]",
+            ),
+        ] {
+            for (second, expected) in [(None, single), (IPV6_RANGE, dual)] {
+                let result = describe_result(second, None, spec.clone()).unwrap_or_else(|error| error);
+                assert!(result.contains(expected), "{spec} with {second:?}: {result}");
+            }
+        }
+    }
+
+    #[test]
+    fn policy_change_adds_and_removes_the_secondary_family() {
+        let ips = |all: &[&str]| json!(all);
+        let single = json!({ "ipFamilyPolicy": "SingleStack", "ipFamilies": ["IPv4"], "clusterIP": "10.96.0.7", "clusterIPs": ips(&["10.96.0.7"]) });
+        let mut dual = single.clone();
+        dual["ipFamilyPolicy"] = REQUIRE_DUAL_STACK.into();
+        assert_eq!(
+            describe_result(IPV6_RANGE, Some(single), dual.clone()).unwrap(),
+            "RequireDualStack IPv4,IPv6 [10.96.0.7]"
+        );
+        dual["ipFamilies"] = json!(["IPv4", "IPv6"]);
+        dual["clusterIPs"] = ips(&["10.96.0.7", "fd00:10:96::7"]);
+        let mut downgraded = dual.clone();
+        downgraded["ipFamilyPolicy"] = SINGLE_STACK.into();
+        assert_eq!(
+            describe_result(IPV6_RANGE, Some(dual.clone()), downgraded).unwrap(),
+            "SingleStack IPv4 [10.96.0.7]"
+        );
+        let mut downgraded = dual.clone();
+        downgraded["clusterIPs"] = ips(&["10.96.0.7"]);
+        assert!(
+            describe_result(IPV6_RANGE, Some(dual), downgraded)
+                .unwrap_err()
+                .contains("to release the secondary cluster IP")
+        );
+    }
+
+    #[test]
+    fn detects_unchanged_ip_fields() {
+        let old = json!({ "spec": { "type": "ClusterIP", "ipFamilyPolicy": "PreferDualStack", "clusterIPs": ["10.96.0.7"] } });
+        let mut new = old.clone();
+        assert!(is_unchanged(&old, &new));
+        set(&mut new, POLICY, REQUIRE_DUAL_STACK);
+        assert!(!is_unchanged(&old, &new));
+    }
+}

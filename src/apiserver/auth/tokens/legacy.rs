@@ -1,0 +1,67 @@
+//! Legacy service account tokens, stored in Secrets. They do not expire: each is valid while its Secret holds it and
+//! its account exists.
+
+use super::claims::{LEGACY_ISSUER, SecretClaims};
+use super::keys::TokenKeys;
+use crate::auth::UserInfo;
+use crate::write::Api;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use raftsman_api::value::At;
+use raftsman_state::{Key, Object, Resource, View};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+/// Marks a Secret whose token has been invalidated.
+const INVALID_SINCE_LABEL: &str = "kubernetes.io/legacy-token-invalid-since";
+
+impl Api {
+    /// Signs a service account token for the named Secret in the account's namespace; `None` while this master has no
+    /// signing key.
+    pub fn secret_token(&self, account: &Object, secret: &str) -> Option<String> {
+        sign(self.access.tokens()?, account, secret)
+    }
+}
+
+pub(super) fn sign(keys: &TokenKeys, account: &Object, secret: &str) -> Option<String> {
+    let (namespace, name) = (account.key.namespace(), account.key.name());
+    let claims = SecretClaims {
+        iss: LEGACY_ISSUER.to_owned(),
+        namespace: namespace.to_owned(),
+        secret: secret.to_owned(),
+        account: name.to_owned(),
+        uid: account.meta.uid.to_string(),
+        sub: format!("system:serviceaccount:{namespace}:{name}"),
+    };
+    keys.sign(&claims)
+        .inspect_err(|error| tracing::warn!(namespace, secret, error, "failed to sign a service account token"))
+        .ok()
+}
+
+/// Validates a legacy token's claims and returns its user.
+pub(super) fn validate(claims: &SecretClaims, token: &str, view: &View) -> Result<UserInfo, String> {
+    let SecretClaims { namespace, secret, account, uid, .. } = claims;
+    let get_live = |plural: &str, name: &str| {
+        let found = view.get(&Key::new(&Resource::from(plural), namespace, name));
+        found
+            .filter(|object| !object.meta.deleting)
+            .ok_or_else(|| format!("the token is bound to {plural} {namespace}/{name}, which has been deleted"))
+    };
+    let stored = get_live("secrets", secret)?;
+    let json: Value = serde_json::from_slice(&stored.json).unwrap_or_default();
+    // Comparing hashes keeps the comparison's timing from leaking the token.
+    if Sha256::digest(json.text("data.token")) != Sha256::digest(STANDARD.encode(token)) {
+        return Err(format!("the Secret {namespace}/{secret} no longer holds this token"));
+    }
+    if stored.meta.label(INVALID_SINCE_LABEL).is_some_and(|since| !since.is_empty()) {
+        return Err(format!(
+            "the token of the Secret {namespace}/{secret} is invalidated by the label {INVALID_SINCE_LABEL}"
+        ));
+    }
+    if *get_live("serviceaccounts", account)?.meta.uid != **uid {
+        return Err(format!("the token belongs to an earlier service account {namespace}/{account}"));
+    }
+    let mut user = UserInfo::service_account(namespace, account);
+    user.uid.clone_from(uid);
+    Ok(user)
+}

@@ -1,0 +1,65 @@
+//! Tokens that nodes fetch for the volumes of their pods.
+
+use crate::write::{Api, Caller, Target, WriteOptions, store_error};
+use raftsman_api::kind::Subresource;
+use raftsman_api::status::Status;
+use raftsman_api::value::At;
+use raftsman_state::{Key, Resource, View};
+use serde_json::{Value, json};
+
+/// The token request for a `serviceAccountToken` source of a projected volume.
+#[derive(Debug, Clone, Copy)]
+pub struct PodTokenParams<'a> {
+    /// The requesting node.
+    pub node: &'a str,
+    /// The pod's namespace.
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub uid: &'a str,
+    /// Empty means this API server.
+    pub audience: &'a str,
+    pub expiration_seconds: i64,
+}
+
+impl Api {
+    /// Issues a token for the pod's service account, bound to the pod.
+    ///
+    /// # Errors
+    /// 403 if the pod is not on the node or none of its volumes requests such a token; 503 while this master has no
+    /// signing key; any error of a `TokenRequest`.
+    pub async fn pod_token(&self, params: &PodTokenParams<'_>) -> Result<String, Status> {
+        let view = self.store.read().await.map_err(|error| store_error(&error))?;
+        let (account, request) = token_request(&view, params)?;
+        drop(view);
+        let target = Target::named("", "v1", "serviceaccounts", params.namespace, &account)
+            .ok_or_else(|| Status::internal("serviceaccounts are not served"))?;
+        let caller = Caller::system(format!("system:node:{}", params.node), "kubelet");
+        let options = WriteOptions::default();
+        let response =
+            self.create_token(&caller, &target.with_subresource(Subresource::Token), request, &options).await?;
+        Ok(response.text("status.token").to_owned())
+    }
+}
+
+/// The pod's service account and the `TokenRequest` to create for it.
+pub(super) fn token_request(view: &View, params: &PodTokenParams<'_>) -> Result<(String, Value), Status> {
+    let PodTokenParams { node, namespace, name, uid, audience, expiration_seconds } = *params;
+    let found = view.get(&Key::new(&Resource::from("pods"), namespace, name));
+    let pod = found.ok_or_else(|| Status::not_found("", "pods", name))?;
+    let pod: Value = serde_json::from_slice(&pod.json).map_err(|error| Status::internal(error.to_string()))?;
+    let forbidden = |reason: &str| Err(Status::forbidden("", "pods", name, reason));
+    if pod.text("spec.nodeName") != node {
+        return forbidden(&format!("the pod does not run on node {node}"));
+    }
+    let sources = pod.list("spec.volumes").iter().flat_map(|volume| volume.list("projected.sources"));
+    let mut tokens = sources.map(|source| source.at("serviceAccountToken")).filter(|token| !token.is_null());
+    if !tokens.any(|token| token.text("audience") == audience) {
+        return forbidden(&format!("no volume of the pod asks for a token with the audience {audience:?}"));
+    }
+    let audiences: Vec<&str> = Some(audience).filter(|audience| !audience.is_empty()).into_iter().collect();
+    let bound = json!({ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid });
+    let body = json!({ "spec": {
+        "audiences": audiences, "expirationSeconds": expiration_seconds, "boundObjectRef": bound,
+    } });
+    Ok((pod.text("spec.serviceAccountName").to_owned(), body))
+}

@@ -1,0 +1,105 @@
+//! A minimal HTTP/1.1 client for servers given by URL.
+
+use super::{Io, Trust, tls_connect};
+use crate::stream::NodeTls;
+use bytes::Bytes;
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
+use http::{Method, Request, Response, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use std::fmt::Display;
+use tokio::net::TcpStream;
+
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+
+pub(super) fn error_string(error: impl Display) -> String {
+    error.to_string()
+}
+
+/// Connects to the host of a URL. Returns the connection and the server name to verify.
+pub(super) async fn connect(uri: &Uri) -> Result<(TcpStream, String), String> {
+    let host = uri.host().ok_or("the URL has no host")?.trim_matches(['[', ']']).to_owned();
+    let default_port = if uri.scheme_str() == Some("http") { 80 } else { 443 };
+    let io = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(default_port))).await.map_err(error_string)?;
+    Ok((io, host))
+}
+
+/// Sends one request and returns the complete body of a successful response.
+pub(super) async fn exchange(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Bytes, String> {
+    success(send(io, request).await?)
+}
+
+/// Sends one request over a connection, and reads the response whatever its status.
+pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, String> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(error_string)?;
+    tokio::spawn(connection);
+    let (head, body) = sender.send_request(request).await.map_err(error_string)?.into_parts();
+    Ok(Response::from_parts(
+        head,
+        Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(error_string)?.to_bytes(),
+    ))
+}
+
+/// The body of a successful response.
+pub(super) fn success(response: Response<Bytes>) -> Result<Bytes, String> {
+    let (code, body) = (response.status(), response.into_body());
+    if !code.is_success() {
+        return Err(format!("the server answered {code}: {}", String::from_utf8_lossy(&body).trim()));
+    }
+    Ok(body)
+}
+
+/// A server's URL, with the TLS settings and credentials to use for it.
+pub struct Destination<'a> {
+    /// An `https` or `http` URL.
+    pub url: &'a str,
+    /// The name to verify in the server's certificate; `None` for the URL's host.
+    pub server_name: Option<&'a str>,
+    /// The CAs that may sign the server's certificate.
+    pub trust: Trust<'a>,
+    /// The client certificate to present.
+    pub identity: Option<&'a NodeTls>,
+    /// The bearer token to send.
+    pub token: Option<&'a str>,
+}
+
+impl Destination<'_> {
+    /// Posts JSON and returns the complete response body.
+    ///
+    /// # Errors
+    ///
+    /// A description of the failure.
+    pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, String> {
+        let uri: Uri = self.url.parse().map_err(error_string)?;
+        let (io, host) = connect(&uri).await?;
+        self.request_over(Box::new(io), &host, &uri, Method::POST, body).await
+    }
+
+    /// Like [`Destination::post`], over an existing connection.
+    pub(super) async fn request_over(
+        &self,
+        io: Box<dyn Io>,
+        host: &str,
+        uri: &Uri,
+        method: Method,
+        body: Bytes,
+    ) -> Result<Bytes, String> {
+        let io: Box<dyn Io> = match uri.scheme_str() {
+            Some("http") => io,
+            _ => tls_connect(io, self.server_name.unwrap_or(host), &self.trust, self.identity)
+                .await
+                .map_err(error_string)?,
+        };
+        let path = uri.path_and_query().map_or("/", |path| path.as_str());
+        let mut request = Request::builder().method(method).uri(path).header(ACCEPT, "application/json");
+        request = request.header(HOST, uri.authority().map_or("", |authority| authority.as_str()));
+        if !body.is_empty() {
+            request = request.header(CONTENT_TYPE, "application/json");
+        }
+        if let Some(token) = self.token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+        exchange(io, request.body(Full::new(body)).map_err(error_string)?).await
+    }
+}

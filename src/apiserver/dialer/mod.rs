@@ -1,0 +1,17 @@
+//! Outbound connections from a master: to pods, Services and URLs. A pod's port is reached through the pod's node,
+//! because masters need not be on the pod network.
+
+mod client;
+mod connection;
+mod fetch;
+mod https;
+mod service_resolver;
+mod tls;
+
+pub use client::HttpWebhookClient;
+pub(crate) use connection::dial;
+pub(crate) use fetch::get;
+pub use https::Destination;
+pub(crate) use service_resolver::{DialTarget, TargetRef};
+pub use tls::Trust;
+pub(crate) use tls::{Io, tls_connect};

@@ -1,0 +1,417 @@
+//! The top-level request handler: authenticates, audits and routes each request.
+
+use super::body::buffered;
+use super::drain::drain_on_drop;
+use super::feeds::Feeds;
+use super::metrics::Metrics;
+use super::negotiate::{accepted, preferred_binary, without_tables};
+use super::operations::{self, Operations};
+use super::path::{Path, parse};
+use super::response::{self, HttpResponse};
+use super::{Params, backup, browser, dashboard, discovery, health, openapi, resources, store_status, version};
+use crate::aggregate::Aggregator;
+use crate::audit;
+use crate::auth::{Attributes, AuthnError, UserInfo, impersonated_user};
+use crate::backup::BackupSource;
+use crate::fairness::{FlowClass, FlowController, RequestDigest, RequestTarget, Seat, WorkEstimate};
+use crate::stream::NodeClients;
+use crate::write::{Api, is_printable};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use http::header::{CONTENT_LENGTH, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, USER_AGENT};
+use http::request::Parts;
+use http::{HeaderMap, Method, Request};
+use http_body_util::Full;
+use hyper::body::Body as HttpBody;
+use raftsman_api::status::Status;
+use raftsman_state::{View, level};
+use raftsman_store::interface::StoreStatus;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use std::error::Error;
+use std::fmt::Write as _;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, LazyLock};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use tokio_util::sync::CancellationToken;
+
+/// The authenticated user, or why authentication failed.
+pub(crate) type AuthnResult = Result<UserInfo, AuthnError>;
+
+/// The response header that identifies the master.
+const MASTER_HEADER: HeaderName = HeaderName::from_static("raftsman-master");
+
+/// Identifies this master and this run of its process in every response. It is the only way for a client waiting on an
+/// older connection to learn that the address now belongs to another master, or that the master has restarted and lost
+/// the connection.
+pub(crate) fn instance_id(address: &str) -> HeaderValue {
+    let nonce = rand::random::<u64>();
+    HeaderValue::from_str(&format!("{address} {nonce:016x}")).unwrap_or_else(|_| nonce.into())
+}
+
+/// The request handler, shared by all connections.
+pub(crate) struct Handler {
+    pub api: Arc<Api>,
+    pub nodes: Arc<NodeClients>,
+    pub operations: Arc<dyn Operations>,
+    pub metrics: Metrics,
+    pub fairness: FlowController,
+    pub feeds: Arc<Feeds>,
+    pub aggregator: Aggregator,
+    pub openapi: openapi::OpenApi,
+    /// Cancelled on shutdown: watches end and `/readyz` fails.
+    pub shutdown: CancellationToken,
+    /// The `host:port` at which clients reach this server.
+    pub address: String,
+    /// See [`instance_id`].
+    pub instance_id: HeaderValue,
+    /// The cluster details for backups; `None` disables backups.
+    pub backup: Option<BackupSource>,
+}
+
+/// A request without its body.
+pub(crate) struct RequestContext {
+    pub method: Method,
+    pub headers: HeaderMap,
+    pub params: Params,
+    pub user: UserInfo,
+}
+
+impl RequestContext {
+    /// The `fieldManager` for a request that specifies none: the client's name from `User-Agent`.
+    pub(crate) fn default_field_manager(&self) -> String {
+        let agent = self.headers.get(USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or("");
+        match agent.split('/').next().unwrap_or("") {
+            "" => "unknown".to_owned(),
+            // Header text is ASCII, so this is also the limit in bytes.
+            program => program.chars().filter(|c| is_printable(*c)).take(128).collect(),
+        }
+    }
+}
+
+impl Handler {
+    pub(crate) async fn handle<B>(self: &Arc<Self>, request: Request<B>, authn: AuthnResult) -> HttpResponse
+    where
+        B: HttpBody<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let (mut parts, body) = request.into_parts();
+        let is_head = parts.method == Method::HEAD;
+        browser::extract_websocket_token(&mut parts.headers);
+        let is_cross_site = authn.is_ok() && browser::is_cross_site(&parts);
+        let reason = || "a cross-site request may not use the client certificate".to_owned();
+        let authn = if is_cross_site { Err(AuthnError::Rejected(reason())) } else { authn };
+        let authn =
+            self.api.access.authenticate_request(self.api.store.view(), &authn, &parts.headers, parts.uri.path()).await;
+        let record = self.api.config.audit.as_ref().and_then(|audit| audit.begin(&parts, &authn));
+        let is_authenticated = authn.as_ref().is_ok_and(|user| !user.is_anonymous());
+        let binary = preferred_binary(&parts.headers);
+        let (request_body, drainer) = drain_on_drop(&parts.headers, body);
+        let (method, uri) = (parts.method.clone(), parts.uri.clone());
+        let routing = self.route(Request::from_parts(parts, request_body), authn);
+        let routing = AssertUnwindSafe(audit::with_record(record.as_ref(), routing)).catch_unwind();
+        let mut response = routing.await.unwrap_or_else(|panic| self.panic_response(&method, &uri, &*panic));
+        if let Some(record) = record {
+            record.on_response(&mut response);
+        }
+        if let Some(encoding) = binary {
+            response = response::reencode_error(encoding, response);
+        }
+        let handler = self.clone();
+        response.body_mut().on_panic(move |panic| handler.record_panic(&method, &uri, panic));
+        // Drain the bodies of only a limited number of unauthenticated requests; cut off the others.
+        let permit = if is_authenticated {
+            None
+        } else {
+            self.metrics.admit_unauthenticated(self.api.config.max_unauthenticated)
+        };
+        if is_authenticated || permit.is_some() {
+            drainer.drain().await;
+        }
+        response.headers_mut().insert(MASTER_HEADER, self.instance_id.clone());
+        if is_head { without_body(response) } else { response }
+    }
+
+    async fn route<B>(self: &Arc<Self>, request: Request<B>, authn: AuthnResult) -> HttpResponse
+    where
+        B: HttpBody<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let path = parse(request.uri().path());
+        let params = Params::parse(request.uri().query().unwrap_or(""));
+        if let Some(file) = dashboard::serve(&path, request.method(), request.headers()) {
+            return file;
+        }
+        // Resource requests parse `timeout` themselves: some are long-running, and proxied ones have their own
+        // parameters.
+        if !matches!(path, Path::Resource(_) | Path::Operation(_) | Path::Backup | Path::StoreStatus)
+            && let Err(status) = params.timeout()
+        {
+            return response::error_response(&status);
+        }
+        match &path {
+            Path::Health(path) => {
+                return health::health(path, params.has("verbose"), &self.health_checks(path));
+            }
+            Path::Version => {
+                // `/version` is public. The user only determines the flow schema.
+                let user = match self.effective_user(&request, authn) {
+                    Ok(user) => user,
+                    Err(status) if status.code == 401 => UserInfo::anonymous(),
+                    Err(status) => return response::error_response(&status),
+                };
+                let (head, _) = request.into_parts();
+                let (class, seat) = self.acquire_seat(&user, &head).await;
+                return class.add_headers(match seat {
+                    Ok(_) => response::json(200, &version::version()),
+                    Err(status) => response::error_response(&status),
+                });
+            }
+            _ => {}
+        }
+        if let Path::Operation(path) = path {
+            return operations::handle(self, path, &params, authn, request).await;
+        }
+        let user = match self.effective_user(&request, authn) {
+            Ok(user) => user,
+            Err(status) => return response::error_response(&status),
+        };
+        match path {
+            Path::Backup => {
+                let response = backup::handle(self, request.method(), &params, &user).await;
+                response.unwrap_or_else(|status| response::error_response(&status))
+            }
+            Path::Resource(path) => resources::handle(self, path, params, user, request).await,
+            other => {
+                let (head, _) = request.into_parts();
+                let (class, seat) = self.acquire_seat(&user, &head).await;
+                let response = match seat {
+                    Ok(_seat) => self.handle_non_resource(&other, params, user, head).await,
+                    Err(status) => Err(status),
+                };
+                class.add_headers(response.unwrap_or_else(|status| response::error_response(&status)))
+            }
+        }
+    }
+
+    /// Classifies a non-resource request and waits for its seat.
+    pub(super) async fn acquire_seat(&self, user: &UserInfo, head: &Parts) -> (Arc<FlowClass>, Result<Seat, Status>) {
+        let verb = head.method.as_str().to_lowercase();
+        let digest = RequestDigest { user, verb: &verb, target: RequestTarget::Path(head.uri.path()) };
+        let class = self.fairness.classify(&self.api.store.view(), &digest);
+        let pending = class.request_seat(&digest, || WorkEstimate::ONE);
+        let seat = pending.wait().await;
+        (class, seat)
+    }
+
+    /// # Errors
+    /// 403 if the user is not authorized.
+    pub(super) fn authorize(&self, user: &UserInfo, attributes: &Attributes) -> Result<(), Status> {
+        self.api.access.authorize(&self.api.store.view(), user, attributes)
+    }
+
+    /// The authenticated user or, with authorized impersonation, the impersonated one.
+    pub(super) fn effective_user<B>(&self, request: &Request<B>, authn: AuthnResult) -> Result<UserInfo, Status> {
+        let user = authn.map_err(|error| {
+            tracing::debug!(?error, "unauthorized request");
+            Status::new(401, "Unauthorized", "Unauthorized")
+        })?;
+        let impersonated = impersonated_user(request.headers(), |attributes| self.authorize(&user, attributes))?;
+        impersonated.iter().for_each(audit::record_impersonation);
+        Ok(impersonated.unwrap_or(user))
+    }
+
+    /// The checks behind `/healthz`, `/livez` and `/readyz`.
+    fn health_checks(&self, path: &str) -> Vec<health::Check> {
+        let mut checks: Vec<health::Check> = vec![("ping", Ok(()))];
+        if path.starts_with("readyz") {
+            let health = self.api.store.health().borrow().clone();
+            let raft = if health.ready { Ok(()) } else { Err(health.reason) };
+            checks.push(("raft", raft));
+            let is_shutting_down = self.shutdown.is_cancelled();
+            checks.push((
+                "shutdown",
+                if is_shutting_down { Err("this master is shutting down".to_owned()) } else { Ok(()) },
+            ));
+        }
+        checks
+    }
+
+    /// Serves discovery, OpenAPI, metrics and other non-resource paths.
+    async fn handle_non_resource(
+        &self,
+        path: &Path,
+        params: Params,
+        user: UserInfo,
+        head: Parts,
+    ) -> Result<HttpResponse, Status> {
+        let Parts { method, headers, uri, .. } = head;
+        let text = uri.path();
+        let attributes =
+            Attributes { verb: method.as_str().to_lowercase(), path: text.to_owned(), ..Attributes::default() };
+        self.authorize(&user, &attributes)?;
+        let start = Instant::now();
+        let not_found =
+            || Status::new(404, "NotFound", format!("the server could not find the requested resource ({text})"));
+        if *path == Path::Unknown {
+            return Err(not_found());
+        }
+        if !matches!(method, Method::GET | Method::HEAD) {
+            return Err(Status::new(
+                405,
+                "MethodNotAllowed",
+                "the server does not allow this method on the requested resource",
+            ));
+        }
+        let kinds = self.api.kinds(&self.api.store.view());
+        if let Path::GroupVersion(group, version) = path
+            && let Some(service) = self.aggregator.find(&self.api.store.view(), group, version)
+        {
+            return service.proxy(self, &user, (&method, &uri, &headers), Full::new(Bytes::new()), None).await;
+        }
+        let response = match path {
+            Path::Root => response::json(200, &root_paths()),
+            Path::Metrics => {
+                let text = self.metrics.render()
+                    + &self.fairness.metrics(&self.api.store.view())
+                    + &self.api.config.audit.as_ref().map(|audit| audit.metrics()).unwrap_or_default()
+                    + &self.api.access.metrics()
+                    + &self.api.store.metrics()
+                    + &self.operations.metrics();
+                response::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text)
+            }
+            Path::Core | Path::Groups => {
+                let core = *path == Path::Core;
+                match aggregated_version(&headers) {
+                    Some((version, content_type)) => {
+                        let mut list = discovery::aggregated(&kinds, core, version);
+                        if !core {
+                            self.aggregator.add_discovery(self, &mut list).await;
+                        }
+                        etag_response(&headers, content_type, list.to_string())
+                    }
+                    None if core => negotiated_response(&headers, &params, &discovery::core_versions(&self.address))?,
+                    None => {
+                        let mut list = discovery::group_list(&kinds);
+                        self.aggregator.add_groups(self, &mut list);
+                        negotiated_response(&headers, &params, &list)?
+                    }
+                }
+            }
+            Path::Group(name) => {
+                let group = self.aggregator.group(self, discovery::group(&kinds, name), name);
+                negotiated_response(&headers, &params, &group.ok_or_else(not_found)?)?
+            }
+            Path::GroupVersion(group, version) => negotiated_response(
+                &headers,
+                &params,
+                &discovery::resource_list(&kinds, group, version).ok_or_else(not_found)?,
+            )?,
+            Path::StoreStatus => {
+                let status = store_status::status(&*self.api.store, &params).await?;
+                response::json(200, &master_status(&status, self.api.store.view()))
+            }
+            Path::Fairness(name) => {
+                let table = self.fairness.debug_table(&self.api.store.view(), name).ok_or_else(not_found)?;
+                response::bytes(200, "text/plain; charset=utf-8", table)
+            }
+            Path::TokenKeys => response::json(200, &self.api.access.tokens().ok_or_else(not_found)?.jwks()),
+            Path::TokenIssuer => {
+                response::json(200, &self.api.access.tokens().ok_or_else(not_found)?.discovery(&self.address))
+            }
+            Path::OpenApiV2 => self.openapi.v2(&self.api, &headers)?,
+            Path::OpenApiV3 => self.openapi.v3_index(&self.api, &headers),
+            Path::OpenApiV3Document(name) => {
+                self.openapi.v3(&self.api, &headers, name, params.text("hash")).ok_or_else(not_found)?
+            }
+            _ => return Err(not_found()),
+        };
+        self.metrics.record_request("get", "", response.status().as_u16(), Some(start.elapsed()));
+        Ok(response)
+    }
+}
+
+/// Strips the body for `HEAD`. Over HTTP/2 a body would be a stream error.
+fn without_body(mut response: HttpResponse) -> HttpResponse {
+    if let Some(length) = response.body().size_hint().exact() {
+        response.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
+    }
+    *response.body_mut() = buffered(Bytes::new());
+    response
+}
+
+/// The store's status, with this master's version, levels and start time.
+fn master_status(store: &StoreStatus, view: View) -> Value {
+    let mut status = json!(store);
+    status["version"] = env!("CARGO_PKG_VERSION").into();
+    // The level announced to the other members, which a master may hold below its binary's.
+    status["level"] = level::member_level(&view, store.member).unwrap_or(level::LEVEL).into();
+    status["clusterLevel"] = level::cluster_level(&view).into();
+    status["started"] = (*START_TIME).into();
+    status
+}
+
+/// When this process started serving, in Unix milliseconds.
+static START_TIME: LazyLock<u64> = LazyLock::new(|| {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or_default()
+});
+
+fn root_paths() -> Value {
+    json!({ "paths": [
+        "/.well-known/openid-configuration", "/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics",
+        "/openapi/v2", "/openapi/v3", "/openid/v1/jwks", "/raftsman/v1/backup", "/raftsman/v1/status", "/readyz", "/version",
+    ]})
+}
+
+/// A response with the value in the negotiated format.
+fn negotiated_response(headers: &HeaderMap, params: &Params, value: &Value) -> Result<HttpResponse, Status> {
+    Ok(response::negotiated(
+        200,
+        without_tables(headers)?,
+        params.has("pretty") && params.text("pretty") != "false",
+        value.to_string().into(),
+    ))
+}
+
+/// The aggregated discovery version and content type, if the client prefers them to plain JSON.
+fn aggregated_version(headers: &HeaderMap) -> Option<(&'static str, &'static str)> {
+    accepted(headers).iter().find_map(|media| {
+        let json = media.kind == "application/json";
+        match (media.param("as"), media.param("g"), media.param("v")) {
+            ("APIGroupDiscoveryList", "apidiscovery.k8s.io", "v2") if json => {
+                Some(Some(("v2", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")))
+            }
+            ("APIGroupDiscoveryList", "apidiscovery.k8s.io", "v2beta1") if json => {
+                Some(Some(("v2beta1", "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList")))
+            }
+            ("", _, _) if json => Some(None),
+            _ => None,
+        }
+    })?
+}
+
+pub(crate) fn etag_hash(text: &[u8]) -> String {
+    Sha256::digest(text).iter().take(16).fold(String::new(), |mut out, byte| {
+        let _ = write!(out, "{byte:02X}");
+        out
+    })
+}
+
+/// A response with an `ETag`, or 304 if the client already has the document.
+pub(crate) fn etag_response(headers: &HeaderMap, content_type: &'static str, text: impl Into<Bytes>) -> HttpResponse {
+    let text = text.into();
+    let tag = format!("\"{}\"", etag_hash(&text));
+    let is_cached =
+        headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok()).is_some_and(|is_cached| is_cached == tag);
+    let mut response = if is_cached {
+        response::bytes(304, content_type, Bytes::new())
+    } else {
+        response::bytes(200, content_type, text)
+    };
+    if let Ok(tag) = HeaderValue::from_str(&tag) {
+        response.headers_mut().insert(ETAG, tag);
+    }
+    response.headers_mut().insert(http::header::VARY, HeaderValue::from_static("Accept"));
+    response
+}

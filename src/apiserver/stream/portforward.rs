@@ -1,0 +1,164 @@
+//! `pods/portforward`: multiplexes any number of connections to a pod's ports over one client connection.
+
+use super::channels::ChannelProtocol;
+use super::location;
+use super::portforward_websocket;
+use super::spdy::{self, SpdyStream, StreamWriter};
+use super::tunnel::{upgrade_to_spdy, websocket_tunnel};
+use super::websocket::{handshake, is_websocket_upgrade};
+use crate::dialer;
+use crate::http::{Handler, HttpResponse, RequestContext};
+use crate::write::{Caller, Target, store_error};
+use bytes::Bytes;
+use hyper::upgrade::OnUpgrade;
+use raftsman_api::status::Status;
+use serde_json::json;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::mpsc;
+
+/// The subprotocol over SPDY.
+const PROTOCOL: &str = "portforward.k8s.io";
+/// The subprotocol of SPDY tunneled through a WebSocket.
+const TUNNEL_PROTOCOL: &str = "SPDY/3.1+portforward.k8s.io";
+const CHUNK_SIZE: usize = 32 * 1024;
+
+/// Handles a port-forward request.
+///
+/// # Errors
+///
+/// 404 if the pod does not exist; 400 if it is not running or the request is not an upgrade.
+pub(super) async fn forward(
+    front: &Arc<Handler>,
+    target: &Target,
+    ctx: &RequestContext,
+    upgrade: Option<OnUpgrade>,
+) -> Result<HttpResponse, Status> {
+    let (_, _, pod) = location::get_pod(&front.api, target).await?;
+    if raftsman_api::value::At::text(&pod, "status.phase") != "Running" {
+        let phase = raftsman_api::value::At::text(&pod, "status.phase");
+        return Err(Status::bad_request(format!(
+            "unable to forward port because pod is not running. Current status={phase}"
+        )));
+    }
+    let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
+    let options = json!({ "kind": "PodPortForwardOptions", "apiVersion": "v1" });
+    front.api.admit_connect(&caller, target, &options).await?;
+    let forwarder =
+        Arc::new(Forwarder { front: front.clone(), namespace: target.namespace.clone(), pod: target.name.clone() });
+    if is_websocket_upgrade(&ctx.headers) {
+        let [plain, base64, none] = portforward_websocket::PROTOCOLS;
+        let handshake = handshake(&ctx.headers, upgrade, &[TUNNEL_PROTOCOL, plain, base64, none])?;
+        if handshake.protocol == TUNNEL_PROTOCOL {
+            return Ok(handshake.accept(move |socket| forwarder.serve(spdy::open(websocket_tunnel(socket)))));
+        }
+        let (protocol, ports) =
+            (ChannelProtocol::from_subprotocol(handshake.protocol), portforward_websocket::parse_ports(&ctx.params)?);
+        return Ok(handshake.accept(move |socket| portforward_websocket::serve(forwarder, socket, protocol, ports)));
+    }
+    upgrade_to_spdy(&ctx.headers, upgrade, &[PROTOCOL], move |_, io| forwarder.serve(spdy::open(io)))
+}
+
+/// The client-bound half of one forwarded connection.
+pub(super) trait ClientSink: Sync {
+    /// Sends data. Returns `false` if the client has disconnected.
+    fn send(&self, data: &[u8]) -> impl Future<Output = bool> + Send;
+}
+
+impl ClientSink for StreamWriter {
+    async fn send(&self, data: &[u8]) -> bool {
+        StreamWriter::send(self, data).await
+    }
+}
+
+/// Connects a client to the ports of one pod.
+pub(super) struct Forwarder {
+    front: Arc<Handler>,
+    namespace: String,
+    pod: String,
+}
+
+impl Forwarder {
+    /// Serves one client's streams: a data stream and an error stream per connection.
+    async fn serve(self: Arc<Self>, mut streams: mpsc::Receiver<SpdyStream>) {
+        let mut errors: HashMap<String, StreamWriter> = HashMap::new();
+        let shutdown = self.front.shutdown.clone();
+        while let Some(stream) = tokio::select! { stream = streams.recv() => stream, () = shutdown.cancelled() => None }
+        {
+            let request = stream.header("requestid").to_owned();
+            match stream.header("streamtype") {
+                "error" => drop(errors.insert(request, stream.output)),
+                _ => {
+                    let error = errors.remove(&request);
+                    tokio::spawn(self.clone().connect(stream, error));
+                }
+            }
+        }
+    }
+
+    async fn connect(self: Arc<Self>, mut stream: SpdyStream, error: Option<StreamWriter>) {
+        let output = stream.output.clone();
+        let port = stream.header("port").to_owned();
+        if let Err(status) = self.relay(&mut stream.input, &output, &port).await
+            && let Some(error) = &error
+        {
+            error.send(self.error_message(&port, &status).as_bytes()).await;
+        }
+        output.close().await;
+        if let Some(error) = error {
+            error.close().await;
+        }
+    }
+
+    pub(super) async fn wait_for_shutdown(&self) {
+        self.front.shutdown.cancelled().await;
+    }
+
+    /// Formats the error that the client receives for a failed connection.
+    pub(super) fn error_message(&self, port: &str, status: &Status) -> String {
+        format!("error forwarding port {port} to pod {}: {}", self.pod, status.message)
+    }
+
+    /// Relays bytes both ways until both sides have closed.
+    ///
+    /// # Errors
+    ///
+    /// The port is unreachable.
+    pub(super) async fn relay(
+        &self,
+        input: &mut mpsc::Receiver<Bytes>,
+        output: &impl ClientSink,
+        port: &str,
+    ) -> Result<(), Status> {
+        let view = self.front.api.store.read().await.map_err(|error| store_error(&error))?;
+        let pod_port = format!("{}:{port}", self.pod);
+        let reference = dialer::TargetRef { plural: "pods", namespace: &self.namespace, name: &pod_port };
+        let target = dialer::DialTarget::resolve(&view, self.front.api.config.node_port, &reference)?;
+        let target = dialer::DialTarget { pod_ip_only: false, ..target };
+        let (mut from_pod, mut to_pod) = tokio::io::split(dialer::dial(&self.front.nodes, &target).await?);
+        let sending = async {
+            while let Some(data) = input.recv().await {
+                if to_pod.write_all(&data).await.is_err() {
+                    return;
+                }
+            }
+            let _ = to_pod.shutdown().await;
+        };
+        let receiving = async {
+            let mut chunk = vec![0; CHUNK_SIZE];
+            while let Ok(length @ 1..) = from_pod.read(&mut chunk).await {
+                if !output.send(chunk.get(..length).unwrap_or_default()).await {
+                    return;
+                }
+            }
+        };
+        // Once the pod has closed its side, further client input is pointless.
+        tokio::pin!(receiving);
+        tokio::select! {
+            () = &mut receiving => {}
+            () = sending => receiving.await,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+//! Scrapes usage statistics and metrics from node agents.
+
+use crate::stream::NodeClients;
+use futures::future::join_all;
+use raftsman_proto::v1::{MetricsRequest, StatsRequest, StatsResponse};
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Nodes that take longer are omitted. A node that was not scraped recently first measures for one second.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Scrapes the nodes concurrently and returns their statistics by node name. `past_of` is the UID whose last hour is
+/// also wanted.
+pub(super) async fn scrape_stats<'a>(
+    nodes: &NodeClients,
+    addresses: Vec<(&'a str, SocketAddr)>,
+    past_of: Option<&str>,
+) -> HashMap<&'a str, StatsResponse> {
+    let requests = addresses.into_iter().map(|(name, address)| async move {
+        match timeout(SCRAPE_TIMEOUT, scrape_node(nodes, address, past_of))
+            .await
+            .unwrap_or_else(|_| Err("timed out".to_owned()))
+        {
+            Ok(response) => Some((name, response)),
+            Err(error) => {
+                tracing::debug!(node = name, %address, error, "failed to scrape node usage");
+                None
+            }
+        }
+    });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+async fn scrape_node(nodes: &NodeClients, address: SocketAddr, past_of: Option<&str>) -> Result<StatsResponse, String> {
+    let mut agent = nodes.agent(address).map_err(|error| error.to_string())?;
+    let response = agent
+        .stats(StatsRequest { past_of: past_of.map(str::to_owned) })
+        .await
+        .map_err(|status| status.message().to_owned())?;
+    Ok(response.into_inner())
+}
+
+/// Returns a node's metrics in the Prometheus text format, or a description of the failure.
+pub(super) async fn scrape_metrics(nodes: &NodeClients, address: SocketAddr) -> Result<String, String> {
+    let mut agent = nodes.agent(address).map_err(|error| error.to_string())?;
+    match timeout(SCRAPE_TIMEOUT, agent.metrics(MetricsRequest {})).await {
+        Ok(Ok(response)) => Ok(response.into_inner().text),
+        Ok(Err(status)) => Err(status.message().to_owned()),
+        Err(_) => Err("timed out".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn unresponsive_node_times_out() {
+        // The kernel accepts the connection, but nothing reads from it.
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = ("n1", silent.local_addr().unwrap());
+        let response = timeout(Duration::from_secs(5), scrape_stats(&NodeClients::plain(), vec![address], None)).await;
+        assert!(response.unwrap().is_empty());
+    }
+}

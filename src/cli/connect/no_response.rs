@@ -1,0 +1,62 @@
+//! Why a server did not respond, short enough for a table cell.
+
+use crate::connect::error::error_chain_text;
+use std::error::Error;
+use std::fmt;
+use std::io::{self, ErrorKind};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NoResponse {
+    /// The machine is up, but nothing listens on the port.
+    Refused,
+    /// The request timed out, or the host is unreachable.
+    TimedOut,
+    Other(String),
+}
+
+impl NoResponse {
+    /// Classifies an error by its source chain.
+    pub fn from_error(error: &(dyn Error + 'static)) -> Self {
+        let mut next = Some(error);
+        while let Some(inner) = next {
+            let io = inner.downcast_ref::<io::Error>();
+            match io.map(io::Error::kind) {
+                Some(ErrorKind::ConnectionRefused) => return Self::Refused,
+                Some(ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable) => {
+                    return Self::TimedOut;
+                }
+                _ => {}
+            }
+            // `io::Error::source` skips the wrapped error and returns that error's source.
+            let wrapped = io.and_then(io::Error::get_ref).map(|error| error as &(dyn Error + 'static));
+            next = wrapped.or_else(|| inner.source());
+        }
+        Self::Other(error_chain_text(error))
+    }
+}
+
+impl fmt::Display for NoResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused => f.write_str("refused"),
+            Self::TimedOut => f.write_str("no answer"),
+            Self::Other(reason) => f.write_str(reason),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classifies_io_errors() {
+        let of = |kind: ErrorKind| NoResponse::from_error(&io::Error::other(io::Error::from(kind))).to_string();
+        assert_eq!(NoResponse::from_error(&io::Error::from(ErrorKind::ConnectionRefused)), NoResponse::Refused);
+        assert_eq!(of(ErrorKind::HostUnreachable), "no answer");
+        assert_eq!(of(ErrorKind::TimedOut), "no answer");
+        assert!(
+            matches!(NoResponse::from_error(&io::Error::other("odd")), NoResponse::Other(reason) if reason == "odd")
+        );
+    }
+}

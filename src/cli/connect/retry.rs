@@ -1,0 +1,177 @@
+//! Interprets the response to a retried write whose first attempt got no response.
+//!
+//! The first attempt may have been applied, so the retry can fail because of it:
+//! - DELETE: 404 is success. With a UID precondition, 409 is success if another object now has the name.
+//! - PUT, or a merge patch with a resource version: 409 is success if the object matches what was sent. Otherwise
+//!   another client changed it before or after the first attempt, and the outcome is unknown. Reporting a conflict
+//!   would make the caller apply its change again, possibly twice.
+
+use crate::connect::error::ConnectError;
+use crate::connect::masters::{Masters, ServedBy};
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderValue, Method, Response, StatusCode};
+use kube::client::Body;
+use serde_json::{Value, json};
+use tower::BoxError;
+
+impl Masters {
+    /// Builds the error for a write that was sent but got no response.
+    pub(super) fn outcome_unknown(&self, parts: &Parts, index: usize, reason: String) -> BoxError {
+        let (method, path) = (parts.method.to_string(), parts.uri.path().to_owned());
+        Box::new(ConnectError::OutcomeUnknown { server: self.name(index), method, path, reason })
+    }
+
+    /// Resolves the response to a request that an earlier attempt may already have applied.
+    pub(super) async fn resolve_retry(
+        &self,
+        response: Response<Body>,
+        (index, reason): (usize, String),
+        parts: &Parts,
+        body: &Bytes,
+    ) -> Result<Response<Body>, BoxError> {
+        let content_type =
+            parts.headers.get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok()).unwrap_or_default();
+        let served = response.extensions().get::<ServedBy>().copied().unwrap_or(ServedBy(index));
+        let found = match classify(&parts.method, content_type, response.status()) {
+            RetryAction::PassThrough => return Ok(response),
+            RetryAction::Succeed => success(),
+            RetryAction::CompareObject => {
+                let path = parts.uri.path();
+                let sent: Value = serde_json::from_slice(body).unwrap_or_default();
+                match self.get_from(served.0, path).await {
+                    Ok((404, _)) if parts.method == Method::DELETE => success(),
+                    Ok((200, found)) => match serde_json::from_slice::<Value>(&found) {
+                        Ok(found) if parts.method == Method::DELETE && is_different_uid(&sent, &found) => success(),
+                        Ok(found)
+                            if parts.method != Method::DELETE
+                                && matches_sent(path, &sent, &found, content_type.contains("strategic")) =>
+                        {
+                            found
+                        }
+                        _ => return Err(self.outcome_unknown(parts, index, reason)),
+                    },
+                    _ => return Err(self.outcome_unknown(parts, index, reason)),
+                }
+            }
+        };
+        let mut done = Response::new(Body::from(found.to_string().into_bytes()));
+        done.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        done.extensions_mut().insert(served);
+        Ok(done)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RetryAction {
+    /// Return the response unchanged.
+    PassThrough,
+    /// The requested state holds.
+    Succeed,
+    /// Read the object: success if it is as requested (or deleted), otherwise the outcome is unknown.
+    CompareObject,
+}
+
+/// Classifies the response to a retried write.
+fn classify(method: &Method, content_type: &str, status: StatusCode) -> RetryAction {
+    match (method, status) {
+        (&Method::DELETE, StatusCode::NOT_FOUND) => RetryAction::Succeed,
+        // A precondition failed, either because of the first attempt or because it never held.
+        (&Method::DELETE, StatusCode::CONFLICT) => RetryAction::CompareObject,
+        (&Method::PUT, StatusCode::CONFLICT) => RetryAction::CompareObject,
+        // Server-side apply conflicts with other owners, never with itself.
+        (&Method::PATCH, StatusCode::CONFLICT) if content_type.contains("merge-patch") => RetryAction::CompareObject,
+        _ => RetryAction::PassThrough,
+    }
+}
+
+fn success() -> Value {
+    json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "code": 200})
+}
+
+/// Whether `found` is a different object than the UID precondition in the DeleteOptions names.
+fn is_different_uid(options: &Value, found: &Value) -> bool {
+    let (expected, actual) = (options["preconditions"]["uid"].as_str(), found["metadata"]["uid"].as_str());
+    expected.is_some() && actual.is_some() && expected != actual
+}
+
+/// Whether `found` reflects the write `sent`. With `strategic`, lists were merged and may have extra items.
+fn matches_sent(path: &str, sent: &Value, found: &Value, strategic: bool) -> bool {
+    // A write to the status subresource changes only the status; other writes leave it alone.
+    let status = path.ends_with("/status");
+    let (Some(expected), true) = (sent.as_object(), found.is_object()) else { return false };
+    expected.iter().all(|(field, value)| match field.as_str() {
+        "metadata" => value.as_object().into_iter().flatten().all(|(name, value)| {
+            matches!(
+                name.as_str(),
+                "resourceVersion" | "managedFields" | "generation" | "creationTimestamp" | "selfLink"
+            ) || is_subset(value, &found["metadata"][name], strategic)
+        }),
+        "status" if !status => true,
+        "apiVersion" | "kind" => true,
+        _ if status && field != "status" => true,
+        _ => is_subset(value, &found[field], strategic),
+    })
+}
+
+/// Whether `found` contains everything in `expected`. The server may have added fields.
+fn is_subset(expected: &Value, found: &Value, strategic: bool) -> bool {
+    match (expected, found) {
+        (Value::Object(expected), found) => expected.iter().all(|(field, value)| {
+            // Directives such as `$patch` describe removals, which cannot be verified.
+            !field.starts_with('$') && is_subset(value, found.get(field).unwrap_or(&Value::Null), strategic)
+        }),
+        (Value::Array(expected), Value::Array(found)) if strategic => {
+            expected.iter().all(|item| found.iter().any(|other| is_subset(item, other, strategic)))
+        }
+        (Value::Array(expected), Value::Array(found)) => {
+            expected.len() == found.len()
+                && expected.iter().zip(found).all(|(item, other)| is_subset(item, other, strategic))
+        }
+        (expected, found) => expected == found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reinterprets_only_errors_that_first_attempt_could_cause() {
+        let classify_code = |method: Method, content_type: &str, code: u16| {
+            classify(&method, content_type, StatusCode::from_u16(code).unwrap_or_default())
+        };
+        let json = "application/json";
+        assert_eq!(classify_code(Method::DELETE, json, 404), RetryAction::Succeed);
+        assert_eq!(classify_code(Method::DELETE, json, 409), RetryAction::CompareObject);
+        assert_eq!(classify_code(Method::DELETE, json, 403), RetryAction::PassThrough);
+        assert_eq!(classify_code(Method::PUT, json, 409), RetryAction::CompareObject);
+        assert_eq!(classify_code(Method::PUT, json, 404), RetryAction::PassThrough);
+        assert_eq!(classify_code(Method::PATCH, "application/merge-patch+json", 409), RetryAction::CompareObject);
+        assert_eq!(classify_code(Method::PATCH, "application/apply-patch+yaml", 409), RetryAction::PassThrough);
+        assert_eq!(classify_code(Method::GET, json, 404), RetryAction::PassThrough);
+    }
+
+    #[test]
+    fn matches_sent_ignores_server_added_fields() {
+        let sent = json!({
+            "kind": "Pod", "metadata": {"name": "a", "resourceVersion": "5", "labels": {"x": "y"}},
+            "spec": {"containers": [{"name": "c", "image": "i"}], "nodeName": null}, "status": {"phase": "Pending"},
+        });
+        let mut found = json!({
+            "metadata": {"name": "a", "resourceVersion": "9", "uid": "u", "labels": {"x": "y"}},
+            "spec": {"containers": [{"name": "c", "image": "i", "imagePullPolicy": "Always"}], "restartPolicy": "Always"},
+            "status": {"phase": "Running"},
+        });
+        assert!(matches_sent("/pods/a", &sent, &found, false));
+        assert!(!matches_sent("/pods/a/status", &sent, &found, false), "the status differs");
+        found["spec"]["containers"][0]["image"] = json!("j");
+        assert!(!matches_sent("/pods/a", &sent, &found, false));
+        let two = json!({"spec": {"list": [{"n": 1}, {"n": 2}]}});
+        let single = json!({"spec": {"list": [{"n": 2}]}});
+        assert!(matches_sent("/x", &single, &two, true) && !matches_sent("/x", &single, &two, false));
+        assert!(!matches_sent("/x", &json!({"spec": {"$patch": "replace"}}), &two, true));
+        assert!(!matches_sent("/x", &Value::Null, &two, false));
+    }
+}

@@ -1,0 +1,28 @@
+//! Builds the Job for a scheduled time.
+
+use super::SyncContext;
+use super::schedule::{self, Due};
+use crate::Key;
+use crate::objects::JOBS;
+use jiff::Timestamp;
+use k8s_openapi::api::batch::v1::Job;
+use serde_json::Value;
+
+/// The Job's key, derived from the scheduled minute.
+pub(super) fn key(ctx: &SyncContext<'_>, time: Timestamp) -> Key {
+    let minute = time.as_second().div_euclid(60);
+    Key::new(&JOBS, ctx.subject.namespace(), &format!("{}-{minute}", ctx.subject.name()))
+}
+
+pub(super) fn job(ctx: &SyncContext<'_>, due: &Due, time: Timestamp, key: &Key) -> Option<Value> {
+    let template = &ctx.spec.job_template;
+    let mut job = Job { spec: template.spec.clone(), ..Job::default() };
+    let metadata = template.metadata.clone().unwrap_or_default();
+    job.metadata.labels = metadata.labels;
+    job.metadata.annotations = metadata.annotations;
+    job.metadata.annotations.get_or_insert_default().extend([schedule::scheduled_annotation(due, time)]);
+    job.metadata.name = Some(key.name().to_owned());
+    job.metadata.namespace = Some(key.namespace().to_owned());
+    job.metadata.owner_references = Some(vec![ctx.subject.reference()]);
+    serde_json::to_value(&job).ok()
+}

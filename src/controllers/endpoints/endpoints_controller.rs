@@ -1,0 +1,171 @@
+//! Endpoints controller: maintains one `v1 Endpoints` per Service, with the same name.
+
+use super::capacity::{OVER_CAPACITY, truncate};
+use super::member::{Member, family};
+use super::{affected_services, is_headless, members, publishes_not_ready, selected_labels};
+use crate::objects::{self, ENDPOINTS, SERVICES};
+use crate::selector_index::SelectorIndex;
+use crate::{Action, Controller, Key, Now, Plan, WorkKey, patch};
+use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointPort, EndpointSubset, Service};
+use raftsman_state::{Change, View};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Label on the objects that this controller manages.
+const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
+const CONTROLLER: &str = "endpoint-controller";
+const HEADLESS: &str = "service.kubernetes.io/headless";
+
+pub struct EndpointsController {
+    pub(super) index: Arc<SelectorIndex>,
+}
+
+impl Controller for EndpointsController {
+    fn name(&self) -> &'static str {
+        CONTROLLER
+    }
+
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        if key.resource == *SERVICES {
+            return vec![key.clone()];
+        }
+        if key.resource == *ENDPOINTS {
+            return vec![Key::new(&SERVICES, key.namespace(), key.name())];
+        }
+        affected_services(change, view, &self.index)
+    }
+
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        let mut keys = objects::keys(view, &SERVICES);
+        let endpoints = view
+            .list(&ENDPOINTS, None)
+            .map(|endpoints| Key::new(&SERVICES, endpoints.key.namespace(), endpoints.key.name()));
+        keys.extend(endpoints);
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
+        let mut plan = Plan::none();
+        let endpoints_key = Key::new(&ENDPOINTS, key.namespace(), key.name());
+        let Some((_, service)) = objects::get::<Service>(view, key) else {
+            // When the Service is gone, delete its Endpoints only if this controller manages them.
+            if view.get(key).is_none()
+                && let Some(object) = view.get(&endpoints_key)
+                && object.meta.label(MANAGED_BY) == Some(CONTROLLER)
+            {
+                let uid = object.meta.uid.clone();
+                plan.push(Action::Delete { key: endpoints_key, uid, revision: None, grace: None, propagation: None });
+            }
+            return plan;
+        };
+        if selected_labels(&service).is_none() || service.metadata.deletion_timestamp.is_some() {
+            return plan;
+        }
+        let pods = self.index.pods(view, key);
+        let mut labels = service.metadata.labels.clone().unwrap_or_default();
+        labels.remove(HEADLESS);
+        if is_headless(&service) {
+            labels.insert(HEADLESS.to_owned(), String::new());
+        }
+        labels.insert(MANAGED_BY.to_owned(), CONTROLLER.to_owned());
+        let mut subsets = subsets(&service, members(&pods));
+        let truncated = truncate(&mut subsets).then_some(OVER_CAPACITY.1);
+        let mut desired = v1::Endpoints::default();
+        desired.metadata.labels = Some(labels);
+        desired.subsets = (!subsets.is_empty()).then_some(subsets);
+        match objects::get::<v1::Endpoints>(view, &endpoints_key) {
+            None if view.get(&endpoints_key).is_some() => {}
+            None => {
+                desired.metadata.name = Some(key.name().to_owned());
+                desired.metadata.namespace = Some(key.namespace().to_owned());
+                let annotation = |value: &str| BTreeMap::from([(OVER_CAPACITY.0.to_owned(), value.to_owned())]);
+                desired.metadata.annotations = truncated.map(annotation);
+                if let Ok(object) = serde_json::to_value(&desired) {
+                    plan.push(Action::Create { key: endpoints_key, object });
+                }
+            }
+            Some((object, old)) => {
+                let labels = patch::between(&old.metadata.labels, &desired.metadata.labels);
+                let subsets = patch::between(&old.subsets, &desired.subsets);
+                let mut body = json!({});
+                if let Some(labels) = labels {
+                    body["metadata"]["labels"] = labels;
+                }
+                let annotation =
+                    old.metadata.annotations.as_ref().and_then(|annotations| annotations.get(OVER_CAPACITY.0));
+                if annotation.map(String::as_str) != truncated {
+                    body["metadata"]["annotations"] = json!({ OVER_CAPACITY.0: truncated });
+                }
+                if let Some(subsets) = subsets {
+                    body["subsets"] = subsets;
+                }
+                if body != json!({}) {
+                    let (uid, revision) = (object.meta.uid.clone(), Some(object.revision));
+                    plan.push(Action::Patch { key: endpoints_key, uid, revision, patch: body, subresource: None });
+                }
+            }
+        }
+        plan
+    }
+}
+
+/// Addresses grouped by their ports.
+fn subsets(service: &Service, members: impl Iterator<Item = Member>) -> Vec<EndpointSubset> {
+    let Some(spec) = &service.spec else {
+        return Vec::new();
+    };
+    let primary_family = match spec.ip_families.as_ref().and_then(|families| families.first()) {
+        Some(first) => first.as_str(),
+        None => family(spec.cluster_ip.as_deref().unwrap_or("")),
+    };
+    // Ports as a sort key: (name, number, protocol, application protocol).
+    type Ports = Vec<(Option<String>, i32, Option<String>, Option<String>)>;
+    let mut groups: BTreeMap<Ports, (Vec<EndpointAddress>, Vec<EndpointAddress>)> = BTreeMap::new();
+    for member in members {
+        if member.terminating && !publishes_not_ready(service) {
+            continue;
+        }
+        let Some(ip) = member.ips.iter().find(|ip| family(ip) == primary_family) else {
+            continue;
+        };
+        let address = EndpointAddress {
+            ip: ip.clone(),
+            hostname: member.hostname(service),
+            node_name: member.node.clone(),
+            target_ref: Some(member.reference.clone()),
+        };
+        let ports: Ports = spec
+            .ports
+            .iter()
+            .flatten()
+            .filter_map(|port| {
+                let number = member.port(port)?;
+                Some((port.name.clone(), number, port.protocol.clone(), port.app_protocol.clone()))
+            })
+            .collect();
+        if ports.is_empty() && !(is_headless(service) && spec.ports.as_ref().is_none_or(Vec::is_empty)) {
+            continue;
+        }
+        let (ready, not_ready) = groups.entry(ports).or_default();
+        if member.serving || publishes_not_ready(service) { ready.push(address) } else { not_ready.push(address) }
+    }
+    let sorted = |mut addresses: Vec<EndpointAddress>| {
+        addresses.sort_by(|a, b| a.ip.cmp(&b.ip));
+        (!addresses.is_empty()).then_some(addresses)
+    };
+    let subset = |(ports, (ready, not_ready)): (Ports, (Vec<_>, Vec<_>))| EndpointSubset {
+        addresses: sorted(ready),
+        not_ready_addresses: sorted(not_ready),
+        ports: (!ports.is_empty()).then(|| {
+            ports
+                .into_iter()
+                .map(|(name, port, protocol, app_protocol)| EndpointPort { name, port, protocol, app_protocol })
+                .collect()
+        }),
+    };
+    groups.into_iter().map(subset).collect()
+}

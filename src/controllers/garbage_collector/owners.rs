@@ -1,0 +1,81 @@
+//! Resolves owner references for the garbage collector.
+
+use super::FOREGROUND;
+use crate::aggregation::{self, API_SERVICES};
+use crate::ownership::can_own;
+use crate::{Action, Key, objects};
+use raftsman_api::crd::KIND_INDEX;
+use raftsman_api::kind::intern;
+use raftsman_api::meta::{self, OwnerRef};
+use raftsman_api::registry;
+use raftsman_api::value::At;
+use raftsman_state::{Object, View};
+use serde_json::Value;
+
+/// Whether the object is in foreground deletion, waiting for its dependents.
+pub(super) fn is_deleting_dependents(object: &Object) -> bool {
+    object.meta.deleting && {
+        let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        meta::finalizers(&json).contains(&FOREGROUND)
+    }
+}
+
+pub(super) enum OwnerState {
+    /// Exists, or cannot be proven absent. An owner in background deletion counts until it is gone.
+    Solid,
+    /// In foreground deletion: waits for this dependent.
+    WaitingForDependents,
+    /// Deleted, or never existed.
+    Absent,
+    /// In another namespace, so the reference is invalid.
+    OtherNamespace,
+}
+
+pub(super) fn classify(view: &View, dependent: &Object, owner: &OwnerRef<'_>) -> OwnerState {
+    match view.by_uid(owner.uid) {
+        // Such a reference is invalid, which is no proof that an owner is gone.
+        Some(found) if dependent.key.namespace().is_empty() && !can_own(found, "") => OwnerState::Solid,
+        Some(found) if !can_own(found, dependent.key.namespace()) => OwnerState::OtherNamespace,
+        Some(found) if is_deleting_dependents(found) => OwnerState::WaitingForDependents,
+        Some(_) => OwnerState::Solid,
+        // An owner whose kind is not stored here cannot be checked, so it is assumed to exist.
+        None if namespaced(view, owner).is_none() || is_aggregated(view, owner) => OwnerState::Solid,
+        None => OwnerState::Absent,
+    }
+}
+
+/// Whether an extension API server serves the owner's API version. Its objects are not in this store, even if a CRD
+/// defines the same kind.
+fn is_aggregated(view: &View, owner: &OwnerRef<'_>) -> bool {
+    let Some((group, version)) = owner.api_version.rsplit_once('/') else { return false };
+    let key = Key::new(&API_SERVICES, "", &format!("{version}.{group}"));
+    view.get(&key).is_some_and(|service| aggregation::is_remote(service))
+}
+
+/// Whether the owner's kind is namespaced; `None` if the kind is unknown.
+fn namespaced(view: &View, owner: &OwnerRef<'_>) -> Option<bool> {
+    let group = owner.api_version.rsplit_once('/').map_or("", |(group, _)| group);
+    let mut built_in = registry::all().iter().map(|kind| kind.info());
+    if let Some(info) = built_in.find(|info| info.group == group && info.kind == owner.kind) {
+        return Some(info.namespaced);
+    }
+    let crd = view.by_index(KIND_INDEX, &format!("{group}/{}", owner.kind)).next()?;
+    let crd: Value = serde_json::from_slice(&crd.json).ok()?;
+    Some(crd.text("spec.scope") == "Namespaced")
+}
+
+pub(super) fn is_namespaced(view: &View, owner: &OwnerRef<'_>) -> bool {
+    namespaced(view, owner) == Some(true)
+}
+
+/// A warning Event about a reference to an object that cannot own this one.
+pub(super) fn invalid_owner_event(object: &Object, owner: &OwnerRef<'_>) -> Action {
+    let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+    let namespace = object.key.namespace();
+    let message = format!(
+        "ownerRef [{}/{}, namespace: {namespace}, name: {}, uid: {}] does not exist in namespace {namespace:?}",
+        owner.api_version, owner.kind, owner.name, owner.uid
+    );
+    let type_meta = (intern(json.text("apiVersion")), intern(json.text("kind")));
+    objects::event(object, type_meta, false, "OwnerRefInvalidNamespace", message)
+}

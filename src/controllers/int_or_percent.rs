@@ -1,0 +1,27 @@
+//! Values that are a count or a percentage (`maxUnavailable`, `maxSurge`, `minAvailable`).
+
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+/// The count, or the percentage of `total`, rounded up or down. Saturates instead of overflowing.
+pub(crate) fn scaled_value(value: &IntOrString, total: i64, round_up: bool) -> i64 {
+    match value {
+        IntOrString::Int(count) => (*count).into(),
+        IntOrString::String(percent) => {
+            let product = total.saturating_mul(raftsman_api::format::percent(percent).unwrap_or(0));
+            if round_up { product.saturating_add(99) / 100 } else { product / 100 }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentages_round_up_or_down() {
+        let percent = |text: &str| IntOrString::String(text.to_owned());
+        assert_eq!(scaled_value(&IntOrString::Int(7), 3, true), 7);
+        assert_eq!((scaled_value(&percent("25%"), 3, true), scaled_value(&percent("25%"), 3, false)), (1, 0));
+        assert_eq!(scaled_value(&percent("99999999999%"), i64::MAX, true), i64::MAX / 100);
+    }
+}

@@ -1,0 +1,185 @@
+//! Chooses a Service's load balancer IPs from the pools.
+
+use super::sharing;
+use crate::objects::{self, NODES};
+use crate::{Key, WorkKey};
+use k8s_openapi::api::core::v1::{Node, Service};
+use raftsman_api::config::{AddressPool, AddressRange, LoadBalancerConfig};
+use raftsman_api::load_balancer::{ADDRESSES_ANNOTATION, POOL_ANNOTATION, RESERVATIONS, Reservation};
+use raftsman_state::{Resource, Table, View};
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+/// Allowance for shared addresses that are between two reservations.
+const HANDOVER_ALLOWANCE: u128 = 64;
+
+/// Allocates IPs for one Service.
+pub(super) struct Allocator<'a> {
+    pub view: &'a View,
+    pub config: &'a LoadBalancerConfig,
+    /// The Service.
+    pub key: &'a WorkKey,
+}
+
+pub(super) struct Allocation {
+    /// At most one IP per family, in the Service's order.
+    pub assigned: Vec<IpAddr>,
+    /// Why an IP is missing.
+    pub missing: Option<String>,
+}
+
+fn family(ipv4: bool) -> &'static str {
+    if ipv4 { "IPv4" } else { "IPv6" }
+}
+
+impl Allocator<'_> {
+    fn holder(&self, ip: IpAddr) -> Option<Reservation> {
+        let key = Key::new(&Resource::from(RESERVATIONS), "", &ip.to_string());
+        serde_json::from_slice(&self.view.get(&key)?.json).ok()
+    }
+
+    /// The address is reserved for this Service.
+    pub fn is_own(&self, ip: IpAddr) -> bool {
+        self.holder(ip).is_some_and(|reservation| reservation.belongs_to(self.key.namespace(), self.key.name()))
+    }
+
+    /// Whether another Service has reserved the address.
+    pub fn is_foreign(&self, ip: IpAddr) -> bool {
+        self.holder(ip).is_some() && !self.is_own(ip)
+    }
+
+    /// Checks that the Service may use an IP: its own, a free one or a shared one.
+    fn check(&self, service: &Service, ip: IpAddr) -> Result<(), String> {
+        match self.holder(ip) {
+            Some(_) if self.is_own(ip) => Ok(()),
+            holder => sharing::check(self.view, service, ip, holder.as_ref()),
+        }
+    }
+
+    /// Whether the Service may go on using an address that its status names.
+    fn may_keep(&self, service: &Service, ip: IpAddr) -> bool {
+        self.is_own(ip) || (sharing::key(service).is_some() && self.check(service, ip).is_ok())
+    }
+
+    /// Chooses an IP for each of the Service's families; `current_ips` are those in its status.
+    pub fn allocate(&self, service: &Service, current_ips: &[&str]) -> Allocation {
+        let spec = service.spec.as_ref();
+        let families: Vec<bool> = spec
+            .and_then(|spec| spec.ip_families.as_ref())
+            .map_or_else(|| vec![true], |all| all.iter().map(|family| family != "IPv6").collect());
+        let both_needed = spec.and_then(|spec| spec.ip_family_policy.as_deref()) != Some("PreferDualStack");
+        let current_ips: Vec<IpAddr> = current_ips.iter().filter_map(|ip| ip.parse().ok()).collect();
+        let (mut assigned, mut reasons) = (Vec::new(), Vec::new());
+        let request = match IpRequest::from_service(service) {
+            Ok(request) => request,
+            Err(error) => return Allocation { assigned: self.retained(service, &current_ips), missing: Some(error) },
+        };
+        for ipv4 in families {
+            let current = current_ips.iter().copied().find(|ip| ip.is_ipv4() == ipv4 && self.may_keep(service, *ip));
+            match self.allocate_family(service, ipv4, &request, current) {
+                Ok(ip) => assigned.push(ip),
+                Err(error) => {
+                    // Keep the current IP until the requested one is available.
+                    assigned.extend(current);
+                    reasons.push(error);
+                }
+            }
+        }
+        let missing = (!reasons.is_empty() && (both_needed || assigned.is_empty())).then(|| reasons.join("; "));
+        Allocation { assigned, missing }
+    }
+
+    fn retained(&self, service: &Service, current_ips: &[IpAddr]) -> Vec<IpAddr> {
+        current_ips.iter().copied().filter(|ip| self.may_keep(service, *ip)).collect()
+    }
+
+    fn allocate_family(
+        &self,
+        service: &Service,
+        ipv4: bool,
+        request: &IpRequest<'_>,
+        current: Option<IpAddr>,
+    ) -> Result<IpAddr, String> {
+        let family = family(ipv4);
+        let pools: Vec<&AddressPool> = match request.pool {
+            Some(name) => self.config.pools.iter().filter(|pool| pool.name == name).collect(),
+            None => self.config.pools.iter().collect(),
+        };
+        let ranges: Vec<&AddressRange> =
+            pools.iter().flat_map(|pool| &pool.addresses).filter(|range| range.is_ipv4() == ipv4).collect();
+        let in_pool = |ip: IpAddr| ranges.iter().any(|range| range.contains(ip));
+        if let Some(ip) = request.addresses.iter().copied().find(|ip| ip.is_ipv4() == ipv4) {
+            self.check(service, ip)?;
+            return match in_pool(ip) {
+                true => Ok(ip),
+                false => Err(format!("address {ip} is not in any pool (network.loadBalancer.pools)")),
+            };
+        }
+        if let Some(current) =
+            current.filter(|current| in_pool(*current) || ranges.is_empty() && request.pool.is_none())
+        {
+            return Ok(current);
+        }
+        if ranges.is_empty() {
+            return Err(match request.pool {
+                Some(name) => format!("there is no pool {name:?} with {family} addresses (network.loadBalancer.pools)"),
+                None => format!(
+                    "no {family} load balancer addresses are configured: set network.loadBalancer.pools in the masters' configuration"
+                ),
+            });
+        }
+        let shared = sharing::addresses(self.view, service)
+            .into_iter()
+            .find(|ip| in_pool(*ip) && self.check(service, *ip).is_ok());
+        shared.or_else(|| self.find_free(service, &ranges)).ok_or_else(|| {
+            let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
+            format!("all {family} addresses of {} are taken", ranges.join(", "))
+        })
+    }
+
+    /// A free IP, the same one if the Service is recreated. The search is bounded by the number of IPs in use.
+    fn find_free(&self, service: &Service, ranges: &[&AddressRange]) -> Option<IpAddr> {
+        let nodes = self.view.list(&NODES, None).filter_map(|node| objects::decode::<Node>(node));
+        let nodes: HashSet<IpAddr> = nodes.flat_map(|node| node_addresses(&node)).collect();
+        let reserved = self.view.table(&Resource::from(RESERVATIONS)).map_or(0, Table::len);
+        let attempts =
+            u128::try_from(nodes.len().saturating_add(reserved)).ok()?.saturating_add(HANDOVER_ALLOWANCE + 1);
+        // Services with one sharing key that are planned at the same time choose the same address.
+        let start =
+            u128::from(objects::hash(&[self.key.namespace(), sharing::key(service).unwrap_or(self.key.name())]));
+        ranges.iter().find_map(|range| {
+            let size = range.size();
+            let offsets = (0..attempts.min(size)).map(|step| (start % size + step) % size);
+            offsets
+                .filter_map(|offset| range.nth(offset))
+                .find(|ip| !nodes.contains(ip) && !self.is_foreign(*ip) && self.check(service, *ip).is_ok())
+        })
+    }
+}
+
+fn node_addresses(node: &Node) -> Vec<IpAddr> {
+    let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    all.filter_map(|address| address.address.parse().ok()).collect()
+}
+
+/// The IPs and the pool that a Service requests.
+struct IpRequest<'a> {
+    addresses: Vec<IpAddr>,
+    pool: Option<&'a str>,
+}
+
+impl<'a> IpRequest<'a> {
+    fn from_service(service: &'a Service) -> Result<Self, String> {
+        let annotation = |name: &str| {
+            let found = service.metadata.annotations.as_ref().and_then(|all| all.get(name));
+            found.map(|text| text.trim()).filter(|text| !text.is_empty())
+        };
+        let field = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_deref());
+        let field = field.filter(|text| !text.is_empty());
+        let texts = annotation(ADDRESSES_ANNOTATION).or(field).into_iter().flat_map(|texts| texts.split(','));
+        let parse = |text: &str| {
+            text.trim().parse::<IpAddr>().map_err(|_| format!("{:?} is not a valid IP address", text.trim()))
+        };
+        Ok(Self { addresses: texts.map(parse).collect::<Result<_, _>>()?, pool: annotation(POOL_ANNOTATION) })
+    }
+}

@@ -1,0 +1,149 @@
+//! A local cluster's directory: the plan, locks, and each host's keys and configuration.
+
+use crate::command::ClusterLocation;
+use crate::plan::{LocalCluster, LocalHost};
+use anyhow::{Context, bail};
+use nix::fcntl::{Flock, FlockArg};
+use raftsman_cli::kubeconfig::admin_kubeconfig;
+use raftsman_pki::{CertificateAuthority, write_private, write_public};
+use std::fs::File;
+use std::path::Path;
+
+pub(super) const PLAN_FILE: &str = "cluster.yaml";
+
+/// Reads the plan in `dir`; `None` if there is none.
+pub fn read(dir: &Path) -> anyhow::Result<Option<LocalCluster>> {
+    let path = dir.join(PLAN_FILE);
+    match std::fs::read_to_string(&path) {
+        Ok(text) => {
+            let plan = serde_yaml::from_str(&text)
+                .with_context(|| format!("{}; `raftsman down` removes the cluster", path.display()))?;
+            Ok(Some(plan))
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).with_context(|| path.display().to_string()),
+    }
+}
+
+/// The clusters in the subdirectories of `root`. Unreadable plans are skipped.
+pub fn list_in(root: &Path) -> Vec<LocalCluster> {
+    let entries = std::fs::read_dir(root).into_iter().flatten().flatten();
+    entries.filter_map(|entry| read(&entry.path()).ok().flatten()).collect()
+}
+
+/// Reads the plan; fails if the cluster does not exist.
+pub fn read_existing(location: &ClusterLocation) -> anyhow::Result<LocalCluster> {
+    match read(&location.dir)? {
+        Some(cluster) => Ok(cluster),
+        None => bail!(
+            "there is no local cluster {:?} ({} is missing); `raftsman up{}` starts one",
+            location.name,
+            location.dir.join(PLAN_FILE).display(),
+            location.flags()
+        ),
+    }
+}
+
+/// Looks up a host; fails if it does not exist.
+pub fn host<'a>(cluster: &'a LocalCluster, name: &str) -> anyhow::Result<&'a LocalHost> {
+    match cluster.host(name) {
+        Some(host) => Ok(host),
+        None => {
+            let known: Vec<&str> = cluster.hosts.iter().map(|host| host.name.as_str()).collect();
+            bail!("cluster {:?} has no host {name:?}; it has {}", cluster.name, known.join(", "))
+        }
+    }
+}
+
+/// Locks the directory, so that only one command at a time changes the cluster.
+pub fn lock(dir: &Path) -> anyhow::Result<Flock<File>> {
+    raftsman_runtime::ensure_private_dir(dir).with_context(|| dir.display().to_string())?;
+    let file = File::open(dir).with_context(|| dir.display().to_string())?;
+    match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+        Ok(lock) => Ok(lock),
+        Err((_, nix::errno::Errno::EWOULDBLOCK)) => {
+            bail!("another raftsman command holds the lock on {}; wait for it to finish", dir.display())
+        }
+        Err((_, error)) => Err(error).with_context(|| dir.display().to_string()),
+    }
+}
+
+/// Takes the machine-wide lock for allocating address ranges. Calls `on_wait` before it blocks.
+pub fn lock_ranges(on_wait: impl FnOnce()) -> anyhow::Result<Flock<File>> {
+    // Lock a directory that exists on every machine, so that no lock file is left behind.
+    lock_blocking(Path::new("/var/lib"), on_wait)
+}
+
+fn lock_blocking(dir: &Path, on_wait: impl FnOnce()) -> anyhow::Result<Flock<File>> {
+    let file = File::open(dir).with_context(|| dir.display().to_string())?;
+    let lock = Flock::lock(file, FlockArg::LockExclusiveNonblock).or_else(|(file, errno)| match errno {
+        nix::errno::Errno::EWOULDBLOCK => {
+            on_wait();
+            Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno)
+        }
+        errno => Err(errno),
+    });
+    lock.with_context(|| format!("lock {}", dir.display()))
+}
+
+/// Writes the plan, keys and configuration files. Existing valid files are kept.
+pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
+    let ca = CertificateAuthority::load_or_generate(&cluster.dir.join("pki"), &cluster.name)?;
+    for host in cluster.hosts.iter().filter(|host| !host.joins) {
+        let dir = cluster.host_dir(host);
+        if !dir.join("pki/host.crt").exists() {
+            ca.write_host(&dir.join("pki"), &cluster.profile(host))?;
+        }
+        let config = serde_yaml::to_string(&cluster.config(host)).context("configuration file")?;
+        write_if_changed(&dir.join("config.yaml"), &config)?;
+    }
+    std::fs::create_dir_all(cluster.image_dir()).with_context(|| cluster.image_dir().display().to_string())?;
+    let masters = cluster.cluster_file().master_servers();
+    if !kubeconfig_lists(&cluster.kubeconfig(), &masters) {
+        let admin = ca.issue_client("kubernetes-admin", &["system:masters"])?;
+        let file = cluster.cluster_file();
+        let value =
+            admin_kubeconfig(&cluster.name, file.virtual_server().as_deref(), &masters, ca.certificate(), &admin);
+        write_private(&cluster.kubeconfig(), &serde_yaml::to_string(&value).context("kubeconfig")?)?;
+    }
+    write_if_changed(&cluster.dir.join(PLAN_FILE), &serde_yaml::to_string(cluster).context("cluster plan")?)
+}
+
+/// Whether the kubeconfig exists and lists exactly these masters.
+fn kubeconfig_lists(path: &Path, masters: &[(String, String)]) -> bool {
+    let Ok(text) = std::fs::read_to_string(path) else { return false };
+    let value: serde_json::Value = serde_yaml::from_str(&text).unwrap_or_default();
+    let servers = &value["clusters"][0]["cluster"]["extensions"][0]["extension"]["servers"];
+    let listed = servers.as_array().into_iter().flatten().filter_map(serde_json::Value::as_str);
+    listed.eq(masters.iter().map(|(_, url)| url.as_str()))
+}
+
+/// Removes the plan, after which the cluster no longer exists.
+pub fn remove_plan(cluster: &LocalCluster) -> anyhow::Result<()> {
+    let path = cluster.dir.join(PLAN_FILE);
+    std::fs::remove_file(&path).with_context(|| path.display().to_string())
+}
+
+fn write_if_changed(path: &Path, text: &str) -> anyhow::Result<()> {
+    if std::fs::read_to_string(path).is_ok_and(|old| old == text) {
+        return Ok(());
+    }
+    Ok(write_public(path, text)?)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn blocked_lock_notifies_and_then_acquires() {
+        let dir = tempfile::tempdir().unwrap();
+        let first = lock_blocking(dir.path(), || unreachable!("the lock is free")).unwrap();
+        let (path, (sender, receiver)) = (dir.path().to_owned(), std::sync::mpsc::channel());
+        let second = std::thread::spawn(move || lock_blocking(&path, || sender.send(()).unwrap()).map(drop));
+        receiver.recv().unwrap();
+        drop(first);
+        second.join().unwrap().unwrap();
+    }
+}

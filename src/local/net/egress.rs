@@ -1,0 +1,246 @@
+//! Egress for the hosts: the machine forwards and masquerades their traffic, like a NAT router.
+//!
+//! Docker and ufw make iptables drop forwarded packets, even between hosts if bridges are filtered, so rules that
+//! accept the cluster's bridge are added there. Other firewalls are left unchanged and reported.
+
+use crate::net::netfilter::{CREATE, Message, NEW_CHAIN, NEW_TABLE, attribute, commit, nested, number, request, text};
+use crate::plan::LocalCluster;
+use anyhow::Context;
+use ipnet::Ipv4Net;
+use nix::fcntl::{Flock, FlockArg};
+use raftsman_network::firewall::{ChainPolicy, Firewall, FirewallException};
+use raftsman_network::interface::IpFamily;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+/// `NFT_MSG_*`.
+const GET_TABLE: u16 = 1;
+const DELETE_TABLE: u16 = 2;
+const NEW_RULE: u16 = 6;
+/// `NLM_F_APPEND`.
+const APPEND: u16 = 0x800;
+const CHAIN: &str = "postrouting";
+/// `NF_INET_POST_ROUTING` and the source NAT priority.
+const POSTROUTING: u32 = 4;
+const SRCNAT_PRIORITY: u32 = 100;
+/// `NFT_REG_1`, 16 bytes.
+const REGISTER: u32 = 1;
+/// Maximum length of an interface name, including the NUL.
+const IFNAMSIZ: usize = 16;
+
+/// The machine's forwarding, NAT and firewall settings for local clusters.
+#[derive(Debug, Clone)]
+pub struct Egress {
+    forwarding: IpForwarding,
+}
+
+impl Default for Egress {
+    fn default() -> Self {
+        let forwarding = IpForwarding {
+            setting: PathBuf::from("/proc/sys/net/ipv4/ip_forward"),
+            users: PathBuf::from("/run/raftsman.forward"),
+        };
+        Self { forwarding }
+    }
+}
+
+impl Egress {
+    /// Enables egress for a cluster's hosts.
+    pub fn open(&self, cluster: &LocalCluster) -> anyhow::Result<()> {
+        self.forwarding.acquire(&cluster.name)?;
+        commit(&masquerade(&table(&cluster.name), cluster.subnet, &cluster.bridge_name()))
+            .with_context(|| format!("nf_tables table {}: set up masquerading", table(&cluster.name)))?;
+        let exceptions = [FirewallException::In(cluster.bridge_name()), FirewallException::Out(cluster.bridge_name())];
+        Firewall::open()?.allow(&table(&cluster.name), &exceptions)?;
+        Ok(())
+    }
+
+    /// A warning if the machine's firewall may drop the cluster's packets.
+    pub fn firewall_warning(&self, cluster: &LocalCluster) -> anyhow::Result<Option<String>> {
+        let mut firewall = Firewall::open()?;
+        let allowed = firewall.has_rules(&table(&cluster.name))?;
+        let dropping = firewall.forward_chains(|table| table.starts_with("raftsman"))?.into_iter().filter(|chain| {
+            chain.forward_policy == Some(ChainPolicy::Drop)
+                && !(allowed && IpFamily::BOTH.iter().any(|family| chain.is_iptables_filter(*family)))
+        });
+        let dropping: Vec<String> = dropping.map(|chain| chain.to_string()).collect();
+        Ok((!dropping.is_empty()).then(|| {
+            format!(
+                "this machine's firewall drops forwarded packets: {}. If pods cannot reach other networks, allow forwarding to and from {}",
+                dropping.join(", "),
+                cluster.bridge_name()
+            )
+        }))
+    }
+
+    /// Whether egress is enabled for the cluster.
+    pub fn is_open(&self, name: &str) -> bool {
+        request(&Message { kind: GET_TABLE, flags: 0, body: text(1, &table(name)) }).is_ok()
+    }
+
+    /// Disables egress. On a kernel without nf_tables there is no table to remove.
+    pub fn close(&self, name: &str) -> anyhow::Result<()> {
+        let table = table(name);
+        if self.is_open(name) {
+            Firewall::open()?.revoke(&table)?;
+            commit(&[Message { kind: DELETE_TABLE, flags: 0, body: text(1, &table) }])
+                .with_context(|| format!("remove nf_tables table {table}"))?;
+        }
+        self.forwarding.release(name)
+    }
+}
+
+fn table(name: &str) -> String {
+    format!("raftsman-{name}")
+}
+
+/// `ip saddr SUBNET oifname != BRIDGE masquerade`, in a table that replaces any existing one.
+fn masquerade(table: &str, subnet: Ipv4Net, bridge: &str) -> Vec<Message> {
+    let message =
+        |kind, flags, rest: &[Vec<u8>]| Message { kind, flags, body: [text(1, table), rest.concat()].concat() };
+    let expression = |name, data: &[Vec<u8>]| nested(1, &[text(1, name), nested(2, data)]);
+    let value = |kind, bytes: &[u8]| nested(kind, &[attribute(1, bytes)]);
+    let mut name = bridge.as_bytes().to_vec();
+    name.resize(IFNAMSIZ, 0);
+    // Network header, with offset and length of the source address. Operator 0 is `==`, 1 is `!=`.
+    let rule = [
+        expression("payload", &[number(1, REGISTER), number(2, 1), number(3, 12), number(4, 4)]),
+        expression(
+            "bitwise",
+            &[
+                number(1, REGISTER),
+                number(2, REGISTER),
+                number(3, 4),
+                value(4, &subnet.netmask().octets()),
+                value(5, &[0; 4]),
+            ],
+        ),
+        expression("cmp", &[number(1, REGISTER), number(2, 0), value(3, &subnet.network().octets())]),
+        // `NFT_META_OIFNAME`.
+        expression("meta", &[number(1, REGISTER), number(2, 7)]),
+        expression("cmp", &[number(1, REGISTER), number(2, 1), value(3, &name)]),
+        expression("masq", &[]),
+    ];
+    vec![
+        message(NEW_TABLE, CREATE, &[]),
+        message(DELETE_TABLE, 0, &[]),
+        message(NEW_TABLE, CREATE, &[]),
+        message(
+            NEW_CHAIN,
+            CREATE,
+            &[
+                text(3, CHAIN),
+                nested(4, &[number(1, POSTROUTING), number(2, SRCNAT_PRIORITY)]),
+                number(5, 1),
+                text(7, "nat"),
+            ],
+        ),
+        message(NEW_RULE, CREATE | APPEND, &[text(2, CHAIN), nested(4, &rule)]),
+    ]
+}
+
+/// Reference count for `ip_forward`: if raftsman enabled it, the last cluster disables it.
+#[derive(Debug, Clone)]
+struct IpForwarding {
+    setting: PathBuf,
+    /// One file per cluster; the directory exists only if raftsman enabled the setting.
+    users: PathBuf,
+}
+
+impl IpForwarding {
+    fn acquire(&self, name: &str) -> anyhow::Result<()> {
+        let _lock = self.lock()?;
+        let context = || format!("turn on {}", self.setting.display());
+        let is_enabled = std::fs::read_to_string(&self.setting).with_context(context)?.trim() != "0";
+        if is_enabled && !self.users.exists() {
+            return Ok(());
+        }
+        // Record the user first: a record without the setting is harmless.
+        std::fs::create_dir_all(&self.users).with_context(context)?;
+        File::create(self.users.join(name)).with_context(context)?;
+        std::fs::write(&self.setting, "1").with_context(context)
+    }
+
+    fn release(&self, name: &str) -> anyhow::Result<()> {
+        let _lock = self.lock()?;
+        let context = || format!("turn off {}", self.setting.display());
+        match std::fs::remove_file(self.users.join(name)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            result => result.with_context(context)?,
+        }
+        // Not empty: another cluster needs it.
+        if std::fs::remove_dir(&self.users).is_ok() {
+            std::fs::write(&self.setting, "0").with_context(context)?;
+        }
+        Ok(())
+    }
+
+    /// Serializes commands, across all clusters.
+    fn lock(&self) -> anyhow::Result<Flock<File>> {
+        let dir = self.users.parent().unwrap_or(Path::new("/"));
+        let context = || format!("lock {}", dir.display());
+        let file = File::open(dir).with_context(context)?;
+        Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno).with_context(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn setup(dir: &Path, before: &str) -> IpForwarding {
+        let forwarding = IpForwarding { setting: dir.join("ip_forward"), users: dir.join("users") };
+        std::fs::write(&forwarding.setting, before).unwrap();
+        forwarding
+    }
+
+    #[test]
+    fn last_cluster_restores_setting() {
+        let dir = tempfile::tempdir().unwrap();
+        let forwarding = setup(dir.path(), "0\n");
+        let current = || std::fs::read_to_string(&forwarding.setting).unwrap();
+        for name in ["a", "b", "a"] {
+            forwarding.acquire(name).unwrap();
+            assert_eq!(current(), "1");
+        }
+        forwarding.release("a").unwrap();
+        forwarding.release("a").unwrap();
+        assert_eq!(current(), "1", "b is up");
+        forwarding.release("b").unwrap();
+        assert_eq!(current(), "0");
+        assert!(!forwarding.users.exists());
+    }
+
+    #[test]
+    fn previously_enabled_setting_stays_enabled() {
+        let dir = tempfile::tempdir().unwrap();
+        let forwarding = setup(dir.path(), "1\n");
+        forwarding.acquire("a").unwrap();
+        forwarding.release("a").unwrap();
+        assert_eq!(std::fs::read_to_string(&forwarding.setting).unwrap(), "1\n");
+    }
+
+    #[test]
+    fn warns_about_dropping_firewall_and_names_bridge() {
+        let ranges = crate::plan::choose_ranges(&[]).unwrap();
+        let cluster = LocalCluster::plan("web", Path::new("/x"), "c", ranges, 1, 1).unwrap();
+        let (before, after, bridge) = std::thread::spawn(move || {
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
+            let warning = || Egress::default().firewall_warning(&cluster).unwrap();
+            let before = warning();
+            let message =
+                |kind, rest: Vec<u8>| Message { kind, flags: CREATE, body: [text(1, "company"), rest].concat() };
+            // `NF_INET_FORWARD`, with a drop policy.
+            let hook = nested(4, &[number(1, 2), number(2, 0)]);
+            let chain = [text(3, "routed"), hook, number(5, 0), text(7, "filter")].concat();
+            commit(&[message(NEW_TABLE, Vec::new()), message(NEW_CHAIN, chain)]).unwrap();
+            (before, warning(), cluster.bridge_name())
+        })
+        .join()
+        .unwrap();
+        assert_eq!(before, None);
+        let after = after.unwrap();
+        assert!(after.contains("chain routed of table ip company (policy drop)") && after.contains(&bridge), "{after}");
+    }
+}

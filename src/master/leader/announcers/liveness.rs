@@ -1,0 +1,130 @@
+//! Detects announcers and other nodes that have stopped responding, from heartbeats and TCP probes.
+
+use super::plan::Node;
+use super::tcp_probe::{ProbeResult, probe};
+use futures::future::join_all;
+use raftsman_controllers::{Clock as _, HeartbeatTable, Heartbeats as _, SystemClock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An announcer is probed after this much silence; it sends a heartbeat every 200 ms.
+const ANNOUNCER_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(450);
+/// Other nodes send one every second.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1450);
+/// How long a live machine whose agent is down keeps its IPs. A restarted agent takes them over, and the kernel serves
+/// them for longer than this without it.
+const AGENT_DOWN_TIMEOUT: Duration = Duration::from_millis(1200);
+/// The same for an agent that accepts connections but sends no heartbeats. By then its kernel has dropped the IPs.
+const AGENT_HUNG_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Node liveness during one leader term.
+pub(super) struct Liveness {
+    heartbeats: Arc<HeartbeatTable>,
+    clock: Arc<SystemClock>,
+    port: u16,
+    /// Nodes that may not announce until their next heartbeat, with their last heartbeat and probe result.
+    lost: BTreeMap<String, (Option<Duration>, ProbeResult)>,
+}
+
+fn heartbeat_timeout(node: &Node) -> Duration {
+    if node.is_announcer { ANNOUNCER_HEARTBEAT_TIMEOUT } else { HEARTBEAT_TIMEOUT }
+}
+
+impl Liveness {
+    pub fn new(heartbeats: Arc<HeartbeatTable>, clock: Arc<SystemClock>, port: u16) -> Self {
+        Self { heartbeats, clock, port, lost: BTreeMap::new() }
+    }
+
+    fn silence(&self, node: &str) -> Duration {
+        self.clock.mono().saturating_sub(self.heartbeats.last_seen(node).unwrap_or_default())
+    }
+
+    /// Whether the node has sent a heartbeat in this term.
+    pub fn has_heartbeat(&self, node: &str) -> bool {
+        self.heartbeats.last_seen(node).is_some()
+    }
+
+    /// Updates the set of lost nodes.
+    pub async fn check(&mut self, nodes: &BTreeMap<String, Node>) {
+        let heartbeats = self.heartbeats.clone();
+        self.lost.retain(|name, (last, _)| nodes.contains_key(name) && heartbeats.last_seen(name) == *last);
+        let liveness = &*self;
+        let due = |(name, node): &(&String, &Node)| {
+            liveness.silence(name) >= heartbeat_timeout(node) && !liveness.lost.contains_key(*name)
+        };
+        let probes = nodes.iter().filter(due).map(|(name, node)| async move {
+            let result = match node.address {
+                Some(address) => probe((address, liveness.port).into()).await,
+                None => ProbeResult::NoResponse,
+            };
+            let timeout = match result {
+                ProbeResult::NoResponse => heartbeat_timeout(node),
+                ProbeResult::Refused => AGENT_DOWN_TIMEOUT,
+                ProbeResult::Connected => AGENT_HUNG_TIMEOUT,
+            };
+            // A heartbeat may have arrived during the probe.
+            let (last, silence) = (liveness.heartbeats.last_seen(name), liveness.silence(name));
+            let is_lost = silence >= timeout;
+            if is_lost {
+                tracing::warn!(
+                    node = name,
+                    ?result,
+                    ?silence,
+                    "node stopped sending heartbeats; it no longer announces load balancer IPs"
+                );
+            }
+            is_lost.then(|| (name.clone(), (last, result)))
+        });
+        let found = join_all(probes).await;
+        self.lost.extend(found.into_iter().flatten());
+    }
+
+    /// Nodes that may not announce.
+    pub fn lost(&self) -> BTreeSet<String> {
+        self.lost.keys().cloned().collect()
+    }
+
+    /// Lost nodes whose machines did not respond to the probe.
+    pub fn unresponsive(&self) -> BTreeSet<String> {
+        self.lost
+            .iter()
+            .filter(|(_, (_, result))| *result == ProbeResult::NoResponse)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// Time until the next heartbeat timeout; `None` if all nodes are lost.
+    pub fn next_check(&self, nodes: &BTreeMap<String, Node>) -> Option<Duration> {
+        let others = nodes.iter().filter(|(name, _)| !self.lost.contains_key(*name));
+        others.map(|(name, node)| heartbeat_timeout(node).saturating_sub(self.silence(name))).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn reachable_machine_gets_a_longer_timeout() {
+        let agent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = agent.local_addr().unwrap().port();
+        let (heartbeats, clock) = (Arc::new(HeartbeatTable::default()), Arc::new(SystemClock::new()));
+        let mut liveness = Liveness::new(heartbeats.clone(), clock.clone(), port);
+        let node = |address: &str| Node { address: address.parse().ok(), is_announcer: true };
+        // The second node has no address, so its probe gets no response.
+        let nodes = [("lives".to_owned(), node("127.0.0.1")), ("dead".to_owned(), node(""))].into();
+        liveness.check(&nodes).await;
+        assert!(liveness.lost().is_empty(), "no timeout has passed yet");
+        while clock.mono() < ANNOUNCER_HEARTBEAT_TIMEOUT {
+            tokio::time::sleep(liveness.next_check(&nodes).unwrap()).await;
+        }
+        liveness.check(&nodes).await;
+        assert_eq!(liveness.unresponsive(), BTreeSet::from(["dead".to_owned()]));
+        assert_eq!(liveness.lost(), liveness.unresponsive());
+        heartbeats.record("dead", clock.mono());
+        liveness.check(&nodes).await;
+        assert!(liveness.lost().is_empty() && liveness.has_heartbeat("dead"));
+    }
+}

@@ -1,0 +1,120 @@
+//! Assigns each load balancer IP to the node that announces it, and detects unresponsive machines. The leader moves an
+//! IP within a second of its node's death, long before the node is marked lost.
+//!
+//! All nodes send heartbeats, announcers five per second. A node whose heartbeat is overdue gets a TCP probe, which a
+//! live machine answers at once however busy it is. A node that does not respond loses its IPs, and its pods get no
+//! traffic while other endpoints exist. It may hold the IPs briefly until it drops them itself; until then the new
+//! announcer keeps announcing them on the link.
+
+mod liveness;
+mod plan;
+mod tcp_probe;
+
+use super::{ApiExecutor, tables};
+use futures::future::join_all;
+use liveness::Liveness;
+use plan::Move;
+use raftsman_api::load_balancer::{RESERVATIONS, Reservation};
+use raftsman_controllers::{
+    Clock, EventCorrelator, EventSource, EventSpec, EventType, Executor, HeartbeatTable, ObjectRef, SystemClock,
+    record_event,
+};
+use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
+use raftsman_store::interface::Store;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CONTROLLER: &str = "load-balancer-carriers";
+/// The resources that the assignment depends on.
+const WATCHED: &[&str] = &[RESERVATIONS, "nodes", "services", "discovery.k8s.io/endpointslices"];
+/// Minimum time between checks of a silent node, and between write attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub struct AnnouncerTask {
+    pub store: Arc<dyn Store>,
+    pub executor: Arc<ApiExecutor>,
+    /// This term's heartbeats, and the clock that times them.
+    pub heartbeats: Arc<HeartbeatTable>,
+    pub clock: Arc<SystemClock>,
+    /// The node agents' port.
+    pub port: u16,
+    pub term: u64,
+}
+
+impl AnnouncerTask {
+    /// Runs until leadership ends.
+    pub async fn run(self) {
+        let mut liveness = Liveness::new(self.heartbeats.clone(), self.clock.clone(), self.port);
+        let mut events = EventCorrelator::default();
+        loop {
+            let view = self.store.view();
+            let nodes = plan::nodes(&view);
+            liveness.check(&nodes).await;
+            let moves = plan::plan(&view, &liveness.lost());
+            let unresponsive_ops =
+                plan::unresponsive_ops(&view, &liveness.unresponsive(), |node| liveness.has_heartbeat(node));
+            if !moves.is_empty() || !unresponsive_ops.is_empty() {
+                if self.commit(&moves, unresponsive_ops).await {
+                    self.emit_events(&view, moves, &mut events).await;
+                } else {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                continue;
+            }
+            let due = liveness.next_check(&nodes);
+            let next_check = async {
+                match due {
+                    Some(due) => tokio::time::sleep(due.max(RETRY_DELAY)).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                () = tables::changed(&*self.store, WATCHED, &view) => {}
+                () = next_check => {}
+            }
+        }
+    }
+
+    /// Writes all moves and the unresponsive-node records in one transaction. Returns `false` if replanning is needed.
+    async fn commit(&self, moves: &[Move], unresponsive_ops: Vec<Op>) -> bool {
+        let mut txn = Txn { compares: vec![Compare::Term(self.term)], ops: unresponsive_ops, ..Txn::default() };
+        for Move { key, revision, reservation, .. } in moves {
+            let Ok(json) = serde_json::to_vec(reservation) else { continue };
+            txn.compares.push(Compare::Revision(key.clone(), *revision));
+            txn.ops.push(Op::Put { key: key.clone(), meta: Arc::new(Meta::default()), body: Body::plain(json) });
+        }
+        match self.store.propose(txn).await {
+            Ok(Outcome::Committed(_)) => {
+                for Move { key, from, reservation, .. } in moves {
+                    let (address, node) = (key.name(), &reservation.node);
+                    tracing::info!(address, from, node, "moved a load balancer IP to another node");
+                }
+                true
+            }
+            Ok(_) => false,
+            Err(error) => {
+                tracing::debug!(%error, "failed to write load balancer IP assignments");
+                false
+            }
+        }
+    }
+
+    /// Records an Event on each Service that names its new announcer.
+    async fn emit_events(&self, view: &View, moves: Vec<Move>, events: &mut EventCorrelator) {
+        let source = EventSource::controller(CONTROLLER);
+        let mut actions = Vec::new();
+        for Move { key, reservation: Reservation { namespace, service, node }, .. } in moves {
+            let service = Key::new(&Resource::from("services"), &namespace, &service);
+            let Some(object) = view.get(&service) else { continue };
+            let regarding =
+                ObjectRef { key: service, api_version: "v1", kind: "Service", uid: object.meta.uid.clone() };
+            let message = format!("Node {node} announces address {}", key.name());
+            let event = EventSpec { regarding, kind: EventType::Normal, reason: "AddressCarried".into(), message };
+            if let Some(occurrence) = events.admit(&event, source, self.clock.mono()) {
+                actions.push(record_event(view, &event, source, &occurrence, self.clock.time()));
+            }
+        }
+        // Events are best effort; a failure does not undo a move.
+        join_all(actions.iter().map(|action| self.executor.execute(CONTROLLER, action))).await;
+    }
+}

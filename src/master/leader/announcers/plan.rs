@@ -1,0 +1,306 @@
+//! Assigns load balancer IPs to announcing nodes. Pure.
+
+use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use raftsman_api::kind::decoded;
+use raftsman_api::load_balancer::{
+    ANNOUNCER_ANNOTATION, EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES,
+};
+use raftsman_api::simulation::LABEL;
+use raftsman_state::{Body, Key, Meta, Object, Op, Resource, View};
+use std::collections::hash_map::DefaultHasher;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash as _, Hasher as _};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// The reassignment of one IP.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Move {
+    /// The key of the IP's reservation.
+    pub key: Key,
+    /// The reservation's observed revision.
+    pub revision: u64,
+    /// The previous announcer; empty if none.
+    pub from: String,
+    /// The new reservation.
+    pub reservation: Reservation,
+}
+
+/// Every reserved IP with its Service and announcer.
+fn reservations(view: &View) -> impl Iterator<Item = (&Arc<Object>, Reservation)> {
+    view.list(&Resource::from(RESERVATIONS), None)
+        .filter_map(|object| Some((object, serde_json::from_slice(&object.json).ok()?)))
+}
+
+/// A node's `InternalIP` addresses.
+fn addresses(node: &core::Node) -> Vec<IpAddr> {
+    let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    all.filter(|item| item.type_ == "InternalIP").filter_map(|item| item.address.parse().ok()).collect()
+}
+
+/// The fields of a node that liveness tracking needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Node {
+    /// The agent's address.
+    pub address: Option<IpAddr>,
+    pub is_announcer: bool,
+}
+
+/// All nodes except simulated ones.
+pub(super) fn nodes(view: &View) -> BTreeMap<String, Node> {
+    let announcers: BTreeSet<String> = reservations(view).map(|(_, reservation)| reservation.node).collect();
+    let real = view.list(&Resource::from("nodes"), None).filter(|object| object.meta.label(LABEL).is_none());
+    let all = real.filter_map(|object| {
+        let (name, node) = (object.key.name(), object.typed(decoded::<core::Node>).ok()?);
+        Some((
+            name.to_owned(),
+            Node { address: addresses(&node).first().copied(), is_announcer: announcers.contains(name) },
+        ))
+    });
+    all.collect()
+}
+
+/// The writes that update the unresponsive-node records. A record from an earlier leader is removed only once this
+/// leader has had a heartbeat from the node, or the node is deleted.
+pub(super) fn unresponsive_ops(
+    view: &View,
+    silent: &BTreeSet<String>,
+    has_heartbeat: impl Fn(&str) -> bool,
+) -> Vec<Op> {
+    let resource = Resource::from(UNRESPONSIVE_NODES);
+    let key = |name: &str| Key::new(&resource, "", name);
+    let new = silent.iter().filter(|name| view.get(&key(name)).is_none());
+    let put = |name: &String| Op::Put { key: key(name), meta: Arc::new(Meta::default()), body: Body::plain("{}") };
+    let known = view.list(&resource, None).map(|object| object.key.clone());
+    let is_node = |name: &str| view.get(&Key::new(&Resource::from("nodes"), "", name)).is_some();
+    let recovered =
+        known.filter(|key| !silent.contains(key.name()) && (has_heartbeat(key.name()) || !is_node(key.name())));
+    new.map(put).chain(recovered.map(|key| Op::Delete { key })).collect()
+}
+
+/// The IP families (`true` for IPv4) of each node that may announce: ready, capable, and neither excluded nor lost.
+fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<bool>> {
+    let fits = |object: &&Arc<Object>| {
+        !object.meta.deleting && object.meta.label(EXCLUDED_LABEL).is_none() && !lost.contains(object.key.name())
+    };
+    let nodes = view.list(&Resource::from("nodes"), None).filter(fits).filter_map(|object| {
+        let node = object.typed(decoded::<core::Node>).ok()?;
+        let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let ready = conditions.into_iter().any(|item| item.type_ == "Ready" && item.status == "True");
+        let is_capable = node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOUNCER_ANNOTATION));
+        let families = addresses(&node).iter().map(IpAddr::is_ipv4).collect();
+        (ready && is_capable).then(|| (object.key.name().to_owned(), families))
+    });
+    nodes.collect()
+}
+
+/// With `externalTrafficPolicy: Local`, the nodes that have an endpoint of the Service. `None` means any node.
+fn endpoint_nodes(view: &View, reservation: &Reservation) -> Option<BTreeSet<String>> {
+    let object = view.get(&Key::new(&Resource::from("services"), &reservation.namespace, &reservation.service))?;
+    let service = object.typed(decoded::<core::Service>).ok()?;
+    let spec = service.spec.as_ref()?;
+    if spec.external_traffic_policy.as_deref() != Some("Local") {
+        return None;
+    }
+    let slices = Resource::from("discovery.k8s.io/endpointslices");
+    let (mut ready, mut terminating) = (BTreeSet::new(), BTreeSet::new());
+    let is_of_service = |slice: &&Arc<Object>| slice.meta.label(SERVICE_NAME) == Some(reservation.service.as_str());
+    for slice in view.list(&slices, Some(&reservation.namespace)).filter(is_of_service) {
+        let Ok(slice) = slice.typed(decoded::<EndpointSlice>) else { continue };
+        for endpoint in slice.endpoints.iter().flatten() {
+            let Some(node) = endpoint.node_name.clone() else { continue };
+            let conditions = endpoint.conditions.clone().unwrap_or_default();
+            let is_ready = conditions.ready.unwrap_or(true);
+            if is_ready {
+                ready.insert(node);
+            } else if conditions.serving == Some(true) && conditions.terminating == Some(true) {
+                terminating.insert(node);
+            }
+        }
+    }
+    Some(if ready.is_empty() { terminating } else { ready }).filter(|nodes| !nodes.is_empty())
+}
+
+fn rank(node: &str, address: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (node, address).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Moves each IP whose announcer is no longer eligible to the eligible node with the fewest IPs. Other IPs stay.
+pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
+    let mut unassigned = Vec::new();
+    let mut load_by_node: BTreeMap<String, usize> = BTreeMap::new();
+    let mut eligible_cache = None;
+    for (object, current) in reservations(view) {
+        let eligible = eligible_cache.get_or_insert_with(|| eligible_nodes(view, lost));
+        let ipv4 = !object.key.name().contains(':');
+        let fits = |node: &str| eligible.get(node).is_some_and(|families| families.contains(&ipv4));
+        let local = endpoint_nodes(view, &current);
+        let local = local.filter(|local| local.iter().any(|node| fits(node)));
+        let is_allowed = |node: &str| fits(node) && local.as_ref().is_none_or(|local| local.contains(node));
+        if is_allowed(&current.node) {
+            *load_by_node.entry(current.node).or_default() += 1;
+        } else {
+            let candidates: Vec<String> = eligible.keys().filter(|node| is_allowed(node)).cloned().collect();
+            unassigned.push((object, current, candidates));
+        }
+    }
+    let mut moves = Vec::new();
+    for (object, current, candidates) in unassigned {
+        let address = object.key.name();
+        let load = |node: &String| (load_by_node.get(node).copied().unwrap_or(0), rank(node, address));
+        // Without a candidate, the IP stays where it is.
+        let Some(node) = candidates.into_iter().min_by_key(load) else { continue };
+        *load_by_node.entry(node.clone()).or_default() += 1;
+        let from = current.node.clone();
+        let reservation = Reservation { node, ..current };
+        moves.push(Move { key: object.key.clone(), revision: object.revision, from, reservation });
+    }
+    moves
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use raftsman_state::{State, Txn};
+    use serde_json::{Value, json};
+
+    #[derive(Default)]
+    struct Fixture(State);
+
+    impl Fixture {
+        fn put(&mut self, resource: &str, namespace: &str, name: &str, json: Value) {
+            let key = Key::new(&Resource::from(resource), namespace, name);
+            let labels = json["metadata"]["labels"].as_object().cloned().unwrap_or_default();
+            let labels = labels.into_iter().map(|(key, value)| (key.into(), value.as_str().unwrap().into())).collect();
+            let meta = Arc::new(Meta { labels, ..Meta::default() });
+            let op = Op::Put { key, meta, body: Body::plain(json.to_string()) };
+            self.0.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+        }
+
+        fn node(&mut self, name: &str, ready: &str, labels: Value) {
+            let annotations = json!({ ANNOUNCER_ANNOTATION: "true" });
+            let number = name.trim_start_matches('n');
+            let address = json!([{ "type": "InternalIP", "address": format!("192.0.2.{number}") }]);
+            self.put(
+                "nodes",
+                "",
+                name,
+                json!({
+                    "metadata": { "name": name, "labels": labels, "annotations": annotations },
+                    "status": { "addresses": address, "conditions": [{ "type": "Ready", "status": ready }] },
+                }),
+            );
+        }
+
+        fn address(&mut self, ip: &str, service: &str, node: &str) {
+            self.put(RESERVATIONS, "", ip, json!({ "namespace": "x", "service": service, "node": node }));
+        }
+
+        /// Applies the plan and returns each IP with its announcer.
+        fn settle(&mut self, lost: &[&str]) -> Vec<String> {
+            let lost = lost.iter().map(|node| (*node).to_owned()).collect();
+            for Move { key, reservation, .. } in plan(&self.0.view(), &lost) {
+                self.address(key.name(), &reservation.service, &reservation.node);
+            }
+            assert!(plan(&self.0.view(), &lost).is_empty(), "the plan converges");
+            let view = self.0.view();
+            reservations(&view)
+                .map(|(object, reservation)| format!("{} {}", object.key.name(), reservation.node))
+                .collect()
+        }
+    }
+
+    #[test]
+    fn addresses_are_spread_and_move_only_when_they_must() {
+        let mut fixture = Fixture::default();
+        for name in ["n1", "n2", "n3"] {
+            fixture.node(name, "True", json!({}));
+        }
+        for ip in 1..=6 {
+            fixture.address(&format!("192.0.2.20{ip}"), "web", "");
+        }
+        let first = fixture.settle(&[]);
+        for node in ["n1", "n2", "n3"] {
+            assert_eq!(first.iter().filter(|line| line.ends_with(node)).count(), 2, "{first:?}");
+        }
+        let second = fixture.settle(&["n2"]);
+        assert!(second.iter().all(|line| !line.ends_with("n2")), "{second:?}");
+        let stayed = first.iter().filter(|line| second.contains(line)).count();
+        assert_eq!(stayed, 4, "only the lost node's IPs moved");
+        // Nothing moves back when the node returns.
+        assert_eq!(fixture.settle(&[]), second);
+        // Without candidates, the IPs stay.
+        assert_eq!(fixture.settle(&["n1", "n2", "n3"]), second);
+    }
+
+    #[test]
+    fn only_eligible_nodes_announce() {
+        let mut fixture = Fixture::default();
+        fixture.node("n1", "Unknown", json!({}));
+        fixture.node("n2", "True", json!({ EXCLUDED_LABEL: "" }));
+        fixture.node("n3", "True", json!({}));
+        fixture.put("nodes", "", "old", json!({ "status": { "conditions": [{ "type": "Ready", "status": "True" }] } }));
+        fixture.address("192.0.2.200", "web", "n1");
+        fixture.address("fd00::1", "web", "");
+        assert_eq!(fixture.settle(&[]), ["192.0.2.200 n3", "fd00::1 "], "no node has an IPv6 address");
+        let own: Option<IpAddr> = "192.0.2.3".parse().ok();
+        let all = nodes(&fixture.0.view());
+        assert_eq!(all.get("n3"), Some(&Node { address: own, is_announcer: true }));
+        assert_eq!(all.values().filter(|node| node.is_announcer).count(), 1);
+    }
+
+    #[test]
+    fn local_traffic_policy_prefers_nodes_with_endpoints() {
+        let mut fixture = Fixture::default();
+        for name in ["n1", "n2", "n3"] {
+            fixture.node(name, "True", json!({}));
+        }
+        fixture.put("services", "x", "web", json!({ "spec": { "externalTrafficPolicy": "Local" } }));
+        fixture.address("192.0.2.200", "web", "n1");
+        let endpoints = |fixture: &mut Fixture, all: Value| {
+            let labels = json!({ SERVICE_NAME: "web" });
+            let slice = json!({ "metadata": { "labels": labels }, "addressType": "IPv4", "endpoints": all });
+            fixture.put("discovery.k8s.io/endpointslices", "x", "web-1", slice);
+        };
+        assert_eq!(fixture.settle(&[]), ["192.0.2.200 n1"], "the Service has no endpoints");
+        let terminating = json!({ "ready": false, "serving": true, "terminating": true });
+        endpoints(&mut fixture, json!([{ "addresses": ["10.0.0.2"], "nodeName": "n2", "conditions": terminating }]));
+        assert_eq!(fixture.settle(&[]), ["192.0.2.200 n2"], "a terminating endpoint is better than none");
+        endpoints(
+            &mut fixture,
+            json!([
+                { "addresses": ["10.0.0.2"], "nodeName": "n2", "conditions": terminating },
+                { "addresses": ["10.0.0.3"], "nodeName": "n3" },
+            ]),
+        );
+        assert_eq!(fixture.settle(&[]), ["192.0.2.200 n3"]);
+        assert!(!fixture.settle(&["n3"])[0].ends_with("n3"), "another node can at least reject connections");
+    }
+
+    #[test]
+    fn nodes_stay_unresponsive_until_a_heartbeat_arrives() {
+        let mut fixture = Fixture::default();
+        fixture.node("n1", "True", json!({}));
+        fixture.node("n2", "True", json!({}));
+        let silent = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<String>>();
+        let mut step = |names: &[&str], heard: &[&str]| {
+            let ops = unresponsive_ops(&fixture.0.view(), &silent(names), |name| heard.contains(&name));
+            fixture.0.apply(1, &Txn { ops, ..Txn::default() });
+            let view = fixture.0.view();
+            view.list(&Resource::from(UNRESPONSIVE_NODES), None)
+                .map(|object| object.key.name().to_owned())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(step(&["n1", "gone"], &[]), ["gone", "n1"]);
+        // A new leader has no heartbeat from it yet.
+        assert_eq!(step(&[], &[]), ["n1"]);
+        assert_eq!(step(&["n2"], &["n2"]), ["n1", "n2"]);
+        assert_eq!(step(&[], &["n1", "n2"]), [""; 0]);
+    }
+}

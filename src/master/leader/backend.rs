@@ -1,0 +1,134 @@
+//! Publishes the pod network backend from this master's configuration to nodes, and maintains cloud routes if the
+//! backend is `cloud`.
+
+use super::tables;
+use crate::cloud::{self, CloudRoutes, NodeRoute};
+use raftsman_api::backend::{BACKEND, Backend, SETTINGS_RESOURCE};
+use raftsman_api::config::{BackendName, NetworkConfig};
+use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
+use raftsman_store::interface::Store;
+use std::sync::Arc;
+use std::time::Duration;
+
+const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// Interval for reapplying routes that others may have changed.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+const CLOUD_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+pub struct BackendTask {
+    pub store: Arc<dyn Store>,
+    pub network: NetworkConfig,
+    pub term: u64,
+}
+
+impl BackendTask {
+    /// Returns after publishing, unless there are cloud routes to maintain.
+    pub async fn run(self) {
+        let routes = self.network.cloud.as_ref().filter(|_| self.network.backend == Some(BackendName::Cloud));
+        let Some(routes) = routes.and_then(cloud::provider) else { return self.publish().await };
+        // Set up the cloud routes before nodes rely on them.
+        while !self.sync_routes(&*routes, true).await {
+            tokio::time::sleep(CLOUD_RETRY_DELAY).await;
+        }
+        self.publish().await;
+        let mut resync = false;
+        loop {
+            let seen = self.store.view();
+            while !self.sync_routes(&*routes, resync).await {
+                tokio::time::sleep(CLOUD_RETRY_DELAY).await;
+            }
+            resync =
+                tokio::time::timeout(RESYNC_INTERVAL, tables::changed(&*self.store, &["nodes"], &seen)).await.is_err();
+        }
+    }
+
+    /// Reconciles the cloud's routes; with `resync`, also reapplies recorded ones. Returns `false` if any failed.
+    async fn sync_routes(&self, cloud: &dyn CloudRoutes, resync: bool) -> bool {
+        let view = self.store.view();
+        let (new, gone) = cloud::plan(&view);
+        let set: Vec<NodeRoute> =
+            if resync && cloud.needs_resync() { cloud::routes(&view).into_values().collect() } else { new };
+        let (mut ops, mut succeeded) = (Vec::new(), true);
+        if !gone.is_empty() {
+            for (route, result) in gone.iter().zip(cloud.remove(&gone).await) {
+                match result {
+                    Ok(()) => ops.push(Op::Delete { key: cloud::key(&route.pods) }),
+                    Err(error) => succeeded = log_failure(route, &error),
+                }
+            }
+        }
+        if !set.is_empty() {
+            for (route, result) in set.iter().zip(cloud.set(&set).await) {
+                let json = serde_json::to_vec(route).unwrap_or_default();
+                let key = cloud::key(&route.pods);
+                let recorded = view.get(&key).is_some_and(|recorded| *recorded.json == *json);
+                match result {
+                    Ok(()) if recorded => {}
+                    Ok(()) => ops.push(Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(json) }),
+                    Err(error) => succeeded = log_failure(route, &error),
+                }
+            }
+        }
+        (ops.is_empty() || self.write(ops).await) && succeeded
+    }
+
+    async fn publish(&self) {
+        while let Some(op) = plan(&self.store.view(), Backend::from_config(&self.network)) {
+            if self.write(vec![op]).await {
+                let backend = self.network.backend.unwrap_or_default();
+                tracing::info!(%backend, "switched the pod network backend");
+            } else {
+                tokio::time::sleep(WRITE_RETRY_DELAY).await;
+            }
+        }
+    }
+
+    async fn write(&self, ops: Vec<Op>) -> bool {
+        let txn = Txn { compares: vec![Compare::Term(self.term)], ops, ..Txn::default() };
+        match self.store.propose(txn).await {
+            Ok(outcome) => matches!(outcome, Outcome::Committed(_)),
+            Err(error) => {
+                tracing::debug!(%error, "failed to write the network backend state");
+                false
+            }
+        }
+    }
+}
+
+fn log_failure(route: &NodeRoute, error: &str) -> bool {
+    tracing::error!(node = route.node, pods = %route.pods, error, "failed to update the cloud route for a node's pods");
+    false
+}
+
+/// The write that publishes the backend, unless it is current. `None` keeps the existing backend.
+fn plan(view: &View, desired: Option<Backend>) -> Option<Op> {
+    let (key, desired) = (Key::new(&Resource::from(SETTINGS_RESOURCE), "", BACKEND), desired?);
+    let current =
+        view.get(&key).map_or_else(|| Some(Backend::default()), |current| serde_json::from_slice(&current.json).ok());
+    if current.as_ref() == Some(&desired) {
+        return None;
+    }
+    let json = serde_json::to_vec(&desired).ok()?;
+    Some(Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(json) })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use raftsman_store::memory::MemoryStore;
+
+    #[tokio::test]
+    async fn publishes_backend_once_and_only_if_configured() {
+        let store = Arc::new(MemoryStore::default());
+        let backend = |name| Some(Backend { name, ..Backend::default() });
+        let default = plan(&store.view(), backend(BackendName::HostGw));
+        assert!(default.is_none() && plan(&store.view(), None).is_none(), "host-gw is the default");
+        let op = plan(&store.view(), backend(BackendName::Vxlan)).unwrap();
+        store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+        assert!(plan(&store.view(), backend(BackendName::Vxlan)).is_none());
+        assert!(plan(&store.view(), None).is_none(), "a master without the setting keeps the current backend");
+        assert!(plan(&store.view(), backend(BackendName::HostGw)).is_some());
+    }
+}

@@ -1,0 +1,189 @@
+//! Asks the witnesses of silent nodes whether they have stopped vouching, and records the result for the pod garbage collector.
+
+use crate::Pems;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use k8s_openapi::api::core::v1::Node;
+use raftsman_api::config::{HostConfig, Pki};
+use raftsman_api::fencing::{Witness, WitnessSet, confirms_silence, witness_sets};
+use raftsman_controllers::fencing::declared_policy;
+use raftsman_controllers::objects::{self, NODES, POD_NODE};
+use raftsman_controllers::{Clock as _, HeartbeatTable, Heartbeats as _, Key, SystemClock};
+use raftsman_proto::v1::SilenceRequest;
+use raftsman_proto::v1::fencing_client::FencingClient;
+use raftsman_state::View;
+use raftsman_store::interface::Store;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, interval, sleep, timeout};
+use tonic::transport::Endpoint;
+
+/// How often silent nodes are looked for. A check starts up to this early and waits, so failover is not delayed.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// Bounds one request with its TLS handshake.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest pause between two checks of one node.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Why a witness gave no response; it is only logged.
+type RequestError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The leader task that confirms a node's silence with its witnesses.
+pub(super) struct SilenceChecks {
+    store: Arc<dyn Store>,
+    heartbeats: Arc<HeartbeatTable>,
+    clock: Arc<SystemClock>,
+    pki: Pki,
+    deadline: Duration,
+}
+
+impl SilenceChecks {
+    pub fn new(
+        config: &HostConfig,
+        store: Arc<dyn Store>,
+        heartbeats: Arc<HeartbeatTable>,
+        clock: Arc<SystemClock>,
+    ) -> Self {
+        let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
+        Self { store, heartbeats, clock, pki: config.pki.clone(), deadline }
+    }
+
+    /// Runs until leadership ends.
+    pub async fn run(self) {
+        let (mut checks, mut checking) = (FuturesUnordered::new(), HashSet::new());
+        let mut scans = interval(SCAN_INTERVAL);
+        loop {
+            tokio::select! {
+                Some(name) = checks.next() => drop(checking.take(&name)),
+                _ = scans.tick() => for (name, due) in self.due_soon() {
+                    if checking.insert(name.clone()) {
+                        checks.push(self.check(name, due));
+                    }
+                },
+            }
+        }
+    }
+
+    /// The node's witness sets, and the leader's wait for it.
+    fn sets_and_delay(&self, view: &View, name: &str) -> Option<(Vec<WitnessSet>, Duration)> {
+        let (_, node) = objects::get::<Node>(view, &Key::new(&NODES, "", name))?;
+        let sets = witness_sets(&node);
+        (!sets.is_empty()).then(|| (sets, declared_policy(&node, self.deadline).release_delay()))
+    }
+
+    /// Nodes with terminating pods whose release delay ends before the next scan and whose silence is unconfirmed, each
+    /// with that time.
+    fn due_soon(&self) -> Vec<(String, Duration)> {
+        let (view, horizon) = (self.store.view(), self.clock.mono() + SCAN_INTERVAL);
+        let due = |name: &str| {
+            let last_seen = self.heartbeats.last_seen(name).unwrap_or_default();
+            if last_seen + self.deadline > horizon || !view.by_index(POD_NODE, name).any(|pod| pod.meta.deleting) {
+                return None;
+            }
+            let due = last_seen + self.sets_and_delay(&view, name)?.1;
+            let is_unconfirmed = self.heartbeats.silence_confirmed(name).is_none_or(|position| position < due);
+            (is_unconfirmed && due <= horizon).then(|| (name.to_owned(), due))
+        };
+        view.list(&NODES, None).filter_map(|node| due(node.key.name())).collect()
+    }
+
+    /// Checks one node at `due`, and returns its name when it may be checked again.
+    async fn check(&self, name: String, due: Duration) -> String {
+        sleep(due.saturating_sub(self.clock.mono())).await;
+        // In this order: the view then lists every set that the node could use before `asked_at`.
+        let (started, asked_at) = (Instant::now(), self.clock.mono());
+        let Some((sets, wait)) = self.sets_and_delay(&self.store.view(), &name) else { return name };
+        let confirmed = match Pems::read(&self.pki) {
+            Ok(pems) => confirm(&sets, wait, started, |witness| silent_for(&pems, witness, &name)).await,
+            Err(error) => {
+                tracing::error!(%error, "cannot query fencing witnesses");
+                false
+            }
+        };
+        if confirmed {
+            tracing::info!(node = name, "witnesses confirm that the node has frozen its fenced pods");
+            self.heartbeats.confirm_silence(&name, asked_at);
+        } else {
+            tracing::warn!(node = name, "too few witnesses confirm that the node is cut off; keeping its fenced pods");
+            sleep((asked_at.saturating_sub(due) / 4).min(MAX_RETRY_DELAY)).await;
+        }
+        name
+    }
+}
+
+/// Whether a quorum of every set did not vouch during the `wait` before `started`. Returns as soon as that is known.
+async fn confirm<'a, F: Future<Output = Result<Duration, RequestError>>>(
+    sets: &'a [WitnessSet],
+    wait: Duration,
+    started: Instant,
+    query: impl Fn(&'a Witness) -> F,
+) -> bool {
+    let mut responses = FuturesUnordered::new();
+    for witness in sets.iter().flat_map(|set| &set.members).collect::<BTreeSet<_>>() {
+        let response = timeout(REQUEST_TIMEOUT, query(witness));
+        responses.push(async move { (witness, response.await) });
+    }
+    let mut confirming = BTreeSet::new();
+    while let Some((witness, response)) = responses.next().await {
+        match response {
+            Ok(Ok(silent_for)) if confirms_silence(silent_for, started.elapsed(), wait) => {
+                confirming.insert(witness);
+            }
+            response => tracing::debug!(witness = witness.name, ?response, "the witness does not confirm"),
+        }
+        if sets.iter().all(|set| set.is_confirmed(|member| confirming.contains(member))) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Queries one witness over a new connection: requests are rare, and a cached connection may have died with the
+/// network.
+async fn silent_for(pems: &Pems, witness: &Witness, node: &str) -> Result<Duration, RequestError> {
+    let endpoint = Endpoint::from_shared(format!("https://{}", witness.address))?;
+    let channel = endpoint.tls_config(pems.client_tls(&witness.address.ip().to_string()))?.connect().await?;
+    let request = SilenceRequest { witness: witness.name.clone(), node: node.to_owned() };
+    Ok(Duration::from_millis(FencingClient::new(channel).silence(request).await?.into_inner().silent_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WAIT: Duration = Duration::from_secs(34);
+
+    /// Members are named after their behaviour.
+    fn set(names: &[&str]) -> WitnessSet {
+        let members = names.iter().map(|name| Witness { name: (*name).to_owned(), address: ([10, 0, 0, 1], 1).into() });
+        WitnessSet { id: 1, members: members.collect() }
+    }
+
+    async fn respond(witness: &Witness) -> Result<Duration, RequestError> {
+        match witness.name.as_str() {
+            "dead" => std::future::pending().await,
+            "vouching" => Ok(Duration::from_secs(1)),
+            "slow" => {
+                sleep(Duration::from_secs(1)).await;
+                Ok(WAIT)
+            }
+            _ => Ok(Duration::from_secs(600)),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn every_listed_set_must_confirm() {
+        for (sets, expected) in [
+            (vec![set(&["a", "b"])], true),
+            (vec![set(&["a", "b", "dead"])], true),
+            (vec![set(&["a", "dead"])], false),
+            (vec![set(&["a", "vouching"])], false),
+            (vec![set(&["a", "slow"])], false),
+            (vec![set(&["a", "b"]), set(&["vouching"])], false),
+            (vec![set(&[])], false),
+        ] {
+            assert_eq!(confirm(&sets, WAIT, Instant::now(), respond).await, expected, "{sets:?}");
+        }
+    }
+}

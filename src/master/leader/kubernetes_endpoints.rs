@@ -1,0 +1,162 @@
+//! Keeps the endpoints of the `kubernetes` Service pointing at live masters, by probing each one's `/readyz`.
+
+use crate::leader::ApiExecutor;
+use crate::leader::ready::{Readiness, ReadyClient};
+use futures::future::join_all;
+use raftsman_api::config::HostConfig;
+use raftsman_controllers::{Action, Executor};
+use raftsman_state::{Key, Resource, View};
+use raftsman_store::interface::{Members, Store};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Consecutive failures after which a master is removed, if it has exited or reports that it is not ready.
+const FAILURE_THRESHOLD: u32 = 2;
+/// Consecutive failures after which a master is removed, if the last one was a timeout. With [`PROBE_TIMEOUT`], this is
+/// as long as a master without quorum still reports ready, so a brief CPU spike removes no master.
+const TIMEOUT_THRESHOLD: u32 = 3;
+const CONTROLLER: &str = "kubernetes-endpoints";
+const NAMESPACE: &str = "default";
+const NAME: &str = "kubernetes";
+
+/// Maintains the Endpoints and EndpointSlice `default/kubernetes`.
+pub struct EndpointReconciler {
+    members: watch::Receiver<Arc<Members>>,
+    port: u16,
+    client: ReadyClient,
+}
+
+impl EndpointReconciler {
+    pub fn new(config: &HostConfig, members: watch::Receiver<Arc<Members>>, client: ReadyClient) -> Self {
+        Self { members, port: config.ports.api, client }
+    }
+
+    /// Runs until leadership ends.
+    pub async fn run(self, store: Arc<dyn Store>, executor: Arc<ApiExecutor>, cancel: CancellationToken) {
+        // A new leader assumes that all masters are alive, and removes one only on its own observations.
+        let mut history: BTreeMap<IpAddr, ProbeHistory> = BTreeMap::new();
+        let mut ticks = tokio::time::interval(PROBE_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = cancel.cancelled() => return,
+                _ = ticks.tick() => {}
+            }
+            let client = &self.client;
+            // Follow the current membership, so that additions and removals apply at once.
+            let masters = addresses(&self.members.borrow());
+            history.retain(|ip, _| masters.contains(ip));
+            let probes = masters
+                .iter()
+                .map(|&ip| async move { (ip, client.probe(SocketAddr::new(ip, self.port), PROBE_TIMEOUT).await) });
+            for (ip, result) in join_all(probes).await {
+                history.entry(ip).or_default().record(result);
+            }
+            let mut alive: Vec<IpAddr> =
+                masters.iter().copied().filter(|ip| history.get(ip).is_none_or(|history| history.is_alive())).collect();
+            alive.sort_unstable();
+            for action in plan(&store.view(), &alive, self.port) {
+                if let Err(error) = executor.execute(CONTROLLER, &action).await {
+                    tracing::debug!(%error, %action, "failed to write the endpoints of the kubernetes Service");
+                }
+            }
+        }
+    }
+}
+
+/// This leader's recent probe results for one master.
+#[derive(Debug, Clone, Copy, Default)]
+struct ProbeHistory {
+    failures: u32,
+    timed_out: bool,
+}
+
+impl ProbeHistory {
+    fn record(&mut self, result: Readiness) {
+        self.failures = if result == Readiness::Ready { 0 } else { self.failures.saturating_add(1) };
+        self.timed_out = result == Readiness::TimedOut;
+    }
+
+    fn is_alive(&self) -> bool {
+        self.failures < if self.timed_out { TIMEOUT_THRESHOLD } else { FAILURE_THRESHOLD }
+    }
+}
+
+fn addresses(members: &Members) -> Vec<IpAddr> {
+    let peers = members.all.iter().filter_map(|member| member.address.parse::<SocketAddr>().ok());
+    peers.map(|peer| peer.ip()).collect()
+}
+
+/// The writes that point the Endpoints and EndpointSlice at `alive`.
+fn plan(view: &View, alive: &[IpAddr], port: u16) -> Vec<Action> {
+    let addresses: Vec<Value> = alive.iter().map(|ip| json!({ "ip": ip.to_string() })).collect();
+    let endpoints = json!({
+        "apiVersion": "v1", "kind": "Endpoints",
+        "metadata": {
+            "name": NAME, "namespace": NAMESPACE,
+            "labels": { "endpointslice.kubernetes.io/skip-mirror": "true" },
+        },
+        "subsets": [{ "addresses": addresses, "ports": [{ "name": "https", "port": port, "protocol": "TCP" }] }],
+    });
+    let family = if alive.first().is_some_and(IpAddr::is_ipv6) { "IPv6" } else { "IPv4" };
+    let slice = json!({
+        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
+        "metadata": { "name": NAME, "namespace": NAMESPACE, "labels": { "kubernetes.io/service-name": NAME } },
+        "addressType": family,
+        "endpoints": alive
+            .iter()
+            .map(|ip| json!({ "addresses": [ip.to_string()], "conditions": { "ready": true } }))
+            .collect::<Vec<Value>>(),
+        "ports": [{ "name": "https", "port": port, "protocol": "TCP" }],
+    });
+    if alive.is_empty() {
+        return Vec::new(); // No master responds, so this one is probably partitioned.
+    }
+    [("endpoints", endpoints, "subsets"), ("discovery.k8s.io/endpointslices", slice, "endpoints")]
+        .into_iter()
+        .filter_map(|(resource, desired, content)| ensure(view, resource, desired, content))
+        .collect()
+}
+
+fn ensure(view: &View, resource: &str, desired: Value, content: &str) -> Option<Action> {
+    let key = Key::new(&Resource::from(resource), NAMESPACE, NAME);
+    let Some(object) = view.get(&key) else { return Some(Action::Create { key, object: desired }) };
+    let current: Value = serde_json::from_slice(&object.json).ok()?;
+    if current[content] == desired[content] {
+        return None;
+    }
+    Some(Action::Update { key, revision: object.revision, object: desired, subresource: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn alive(probes: &[Readiness]) -> Vec<bool> {
+        let mut history = ProbeHistory::default();
+        let record = |result: &Readiness| {
+            history.record(*result);
+            history.is_alive()
+        };
+        probes.iter().map(record).collect()
+    }
+
+    #[test]
+    fn timeouts_are_tolerated_longer_than_failures() {
+        use Readiness::{NotReady, Ready, TimedOut};
+        assert_eq!(alive(&[NotReady, NotReady, NotReady, Ready]), [true, false, false, true]);
+        assert_eq!(
+            alive(&[TimedOut, TimedOut, Ready, TimedOut, TimedOut, TimedOut]),
+            [true, true, true, true, true, false]
+        );
+        assert_eq!(alive(&[TimedOut, NotReady]), [true, false]);
+        assert_eq!(alive(&[TimedOut, TimedOut, TimedOut, TimedOut, Ready]), [true, true, false, false, true]);
+    }
+}

@@ -1,0 +1,26 @@
+//! Leader tasks, which start and stop with leadership.
+
+mod announcers;
+mod api_services;
+mod backend;
+mod built_in;
+mod executor;
+mod extenders;
+mod fencing;
+mod kubernetes_endpoints;
+mod local_services;
+mod metrics_adapters;
+mod pod_metrics;
+mod ready;
+mod signing;
+mod status;
+pub(crate) mod tables;
+mod tasks;
+mod views;
+
+pub use executor::ApiExecutor;
+pub use extenders::Scheduling;
+pub use ready::ReadyClient;
+pub use status::LeaderStatus;
+pub use tasks::LeaderTasks;
+pub use views::StoreViews;

@@ -1,0 +1,25 @@
+//! Collects the resource usage of autoscaled pods from their nodes while this member is leader.
+
+use raftsman_apiserver::write::Api;
+use raftsman_apiserver::{NodeClients, pod_usage};
+use raftsman_controllers::{ContainerUsage, PodUsage, UsageTable, autoscaled_pods};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Matches the HPA sync interval.
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Refreshes the table until leadership ends.
+pub async fn run(api: Arc<Api>, nodes: Arc<NodeClients>, table: Arc<UsageTable>) {
+    let mut ticks = tokio::time::interval(SCRAPE_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let pods = autoscaled_pods(&api.store().view());
+        let measured = if pods.is_empty() { Vec::new() } else { pod_usage(&api, &nodes, &pods).await };
+        table.replace(measured.into_iter().map(|usage| {
+            let containers = usage.containers.into_iter();
+            let containers = containers.map(|(name, cpu, memory)| ContainerUsage { name, cpu, memory }).collect();
+            (usage.pod, PodUsage { time: usage.time, window: usage.window, containers })
+        }));
+    }
+}

@@ -1,0 +1,60 @@
+//! An HTTPS client that probes masters' `/readyz`.
+
+use crate::{MasterError, Pems};
+use http_body_util::Empty;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Pools its connections; clones share the pool.
+#[derive(Clone)]
+pub struct ReadyClient {
+    http: Client<HttpsConnector<HttpConnector>, Empty<bytes::Bytes>>,
+}
+
+impl ReadyClient {
+    /// A client that trusts the cluster CA.
+    ///
+    /// # Errors
+    /// The CA certificate is invalid.
+    pub fn new(pems: &Pems) -> Result<Self, MasterError> {
+        let invalid_ca = |e: String| MasterError::Server(format!("ca.crt: {e}"));
+        let mut roots = rustls::RootCertStore::empty();
+        for cert in CertificateDer::pem_slice_iter(pems.ca.as_bytes()) {
+            roots.add(cert.map_err(|e| invalid_ca(e.to_string()))?).map_err(|e| invalid_ca(e.to_string()))?;
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let tls = rustls::ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|e| invalid_ca(e.to_string()))?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
+        Ok(Self { http: Client::builder(TokioExecutor::new()).build(connector) })
+    }
+
+    pub async fn probe(&self, master: SocketAddr, timeout: Duration) -> Readiness {
+        let Ok(uri) = format!("https://{master}/readyz").parse() else { return Readiness::NotReady };
+        match tokio::time::timeout(timeout, self.http.get(uri)).await {
+            Err(_) => Readiness::TimedOut,
+            Ok(Ok(response)) if response.status().is_success() => Readiness::Ready,
+            Ok(_) => Readiness::NotReady,
+        }
+    }
+}
+
+/// The result of a readiness probe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    Ready,
+    /// The master reports that it is not ready, or the connection failed.
+    NotReady,
+    /// No response in time: the master is partitioned or busy.
+    TimedOut,
+}

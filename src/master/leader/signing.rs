@@ -1,0 +1,194 @@
+//! Signs approved CertificateSigningRequests, and deletes old ones and old PodCertificateRequests.
+
+use super::{ApiExecutor, tables};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
+use raftsman_api::certificates::POD_REQUESTS;
+use raftsman_api::kind::Subresource;
+use raftsman_api::value::At;
+use raftsman_api::{meta, time};
+use raftsman_controllers::{Action, Executor};
+use raftsman_pki::{CertificateAuthority, PkiError, Signer};
+use raftsman_state::{Object, Resource};
+use raftsman_store::interface::Store;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+const CONTROLLER: &str = "certificate-controller";
+const REQUESTS: &str = "certificates.k8s.io/certificatesigningrequests";
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
+/// After the CA could not be read or a write has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// An issued, denied or failed request is kept for an hour, as upstream.
+const FINISHED_TTL_SECONDS: i64 = 3600;
+const PENDING_TTL_SECONDS: i64 = 24 * 3600;
+/// Finished or not: by then the node has its certificate or makes a new request.
+const POD_REQUEST_TTL_SECONDS: i64 = 15 * 60;
+
+/// Signs with the cluster CA.
+pub struct CsrSigner {
+    pub store: Arc<dyn Store>,
+    pub executor: Arc<ApiExecutor>,
+    /// The directory with the CA key.
+    pub pki: PathBuf,
+}
+
+impl CsrSigner {
+    /// Runs until leadership ends.
+    pub async fn run(self) {
+        loop {
+            let view = self.store.view();
+            let now = Timestamp::now();
+            let (mut actions, mut delay) = (Vec::new(), CLEANUP_INTERVAL);
+            for object in view.list(&Resource::from(REQUESTS), None) {
+                match plan(&self.pki, object, now) {
+                    Ok(action) => actions.extend(action),
+                    Err(error) => {
+                        tracing::warn!(%error, request = object.key.name(), "cannot read the CA to sign a CSR; retrying");
+                        delay = RETRY_DELAY;
+                    }
+                }
+            }
+            let old = view
+                .list(&Resource::from(POD_REQUESTS), None)
+                .filter(|object| is_pod_request_expired(&object.json, now));
+            actions.extend(old.map(|object| delete(object)));
+            for action in actions {
+                if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
+                    tracing::debug!(%error, %action, "failed to write a certificate request; retrying");
+                    delay = RETRY_DELAY;
+                }
+            }
+            let _ = tokio::time::timeout(delay, tables::changed(&*self.store, &[REQUESTS], &view)).await;
+        }
+    }
+}
+
+/// The write for a request, if any.
+///
+/// # Errors
+/// The CA in `pki` cannot be read. This must not fail the request, because the `Failed` condition is final.
+fn plan(pki: &Path, object: &Object, now: Timestamp) -> Result<Option<Action>, PkiError> {
+    let Ok(request) = serde_json::from_slice::<Value>(&object.json) else { return Ok(None) };
+    if is_expired(&request, now) {
+        return Ok(Some(delete(object)));
+    }
+    let Some(signer) = pending_signer(&request) else { return Ok(None) };
+    let signed = sign(signer, &CertificateAuthority::load(pki)?, &request, now);
+    let (key, revision) = (object.key.clone(), object.revision);
+    let object = with_result(request, signed, &time::format_seconds(now));
+    Ok(Some(Action::Update { key, revision, object, subresource: Some(Subresource::Status) }))
+}
+
+fn delete(object: &Object) -> Action {
+    let (uid, revision) = (object.meta.uid.clone(), Some(object.revision));
+    Action::Delete { key: object.key.clone(), uid, revision, grace: None, propagation: None }
+}
+
+fn is_pod_request_expired(request: &[u8], now: Timestamp) -> bool {
+    let request: Value = serde_json::from_slice(request).unwrap_or_default();
+    let created = time::parse(request.text("metadata.creationTimestamp"));
+    created.is_some_and(|created| now.as_second() - created.as_second() > POD_REQUEST_TTL_SECONDS)
+}
+
+/// The signer of a request that is approved and not yet issued, denied or failed.
+fn pending_signer(request: &Value) -> Option<Signer> {
+    let done = !request.text("status.certificate").is_empty()
+        || ["Denied", "Failed"].iter().any(|kind| meta::condition_is_true(request, kind));
+    let approved = meta::condition_is_true(request, "Approved");
+    Signer::from_name(request.text("spec.signerName")).filter(|_| approved && !done)
+}
+
+fn is_expired(request: &Value, now: Timestamp) -> bool {
+    let older = |since: &str, seconds: i64| {
+        since.parse::<Timestamp>().is_ok_and(|since| now.as_second() - since.as_second() > seconds)
+    };
+    let conditions = request.list("status.conditions");
+    if conditions.is_empty() {
+        return older(request.text("metadata.creationTimestamp"), PENDING_TTL_SECONDS);
+    }
+    // Approved but not signed: an external signer may still handle it.
+    let is_unsigned = meta::condition_is_true(request, "Approved") && request.text("status.certificate").is_empty();
+    let ttl = if is_unsigned && !meta::condition_is_true(request, "Failed") {
+        PENDING_TTL_SECONDS
+    } else {
+        FINISHED_TTL_SECONDS
+    };
+    conditions.iter().all(|condition| older(condition.text("lastUpdateTime"), ttl))
+}
+
+fn sign(signer: Signer, ca: &CertificateAuthority, request: &Value, now: Timestamp) -> Result<String, PkiError> {
+    let pem = STANDARD.decode(request.text("spec.request")).unwrap_or_default();
+    let usages: Vec<&str> = request.list("spec.usages").iter().filter_map(Value::as_str).collect();
+    let seconds = request.int("spec.expirationSeconds").and_then(|seconds| u64::try_from(seconds).ok());
+    let now = Duration::from_secs(now.as_second().unsigned_abs());
+    signer.sign(ca, &String::from_utf8_lossy(&pem), &usages, seconds.map(Duration::from_secs), now)
+}
+
+fn with_result(mut request: Value, signed: Result<String, PkiError>, now: &str) -> Value {
+    match signed {
+        Ok(certificate) => request["status"]["certificate"] = STANDARD.encode(certificate).into(),
+        Err(error) => {
+            let mut conditions = request.list("status.conditions").to_vec();
+            conditions.push(json!({
+                "type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": error.to_string(),
+                "lastUpdateTime": now, "lastTransitionTime": now,
+            }));
+            request["status"]["conditions"] = conditions.into();
+        }
+    }
+    request
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use raftsman_state::{Body, Key};
+
+    fn request(approved: &str, certificate: &str) -> Value {
+        let conditions = match approved {
+            "" => json!([]),
+            time => json!([{ "type": "Approved", "status": "True", "lastUpdateTime": time }]),
+        };
+        json!({
+            "metadata": { "creationTimestamp": "2026-01-01T00:00:00Z" },
+            "spec": { "signerName": "kubernetes.io/kube-apiserver-client" },
+            "status": { "conditions": conditions, "certificate": certificate },
+        })
+    }
+
+    #[test]
+    fn approved_request_is_signed_once() {
+        let time = "2026-01-01T00:00:00Z";
+        assert_eq!(pending_signer(&request("", "")), None);
+        assert_eq!(pending_signer(&request(time, "")), Some(Signer::Client));
+        assert_eq!(pending_signer(&request(time, "x")), None);
+        let error = PkiError::Certificate { subject: "the request".to_owned(), reason: "no".to_owned() };
+        assert_eq!(pending_signer(&with_result(request(time, ""), Err(error), time)), None, "a failure is final");
+    }
+
+    #[test]
+    fn a_request_waits_while_the_ca_cannot_be_read() {
+        let (time, pki) = ("2026-01-01T00:00:00Z", tempfile::tempdir().unwrap());
+        let key = Key::new(&Resource::from(REQUESTS), "", "r");
+        let object = Object::new(key, Arc::default(), &Body::plain(request(time, "").to_string()), 1);
+        let now = time.parse().unwrap();
+        assert!(matches!(plan(pki.path(), &object, now), Err(PkiError::File { .. })));
+        CertificateAuthority::load_or_generate(pki.path(), "local").unwrap();
+        assert!(matches!(plan(pki.path(), &object, now), Ok(Some(Action::Update { .. }))));
+    }
+
+    #[test]
+    fn requests_expire_an_hour_after_issue_or_after_a_day() {
+        let time = "2026-01-01T00:00:00Z";
+        let old = |request: &Value, now: &str| now.parse().is_ok_and(|now| is_expired(request, now));
+        assert!(!old(&request(time, "x"), "2026-01-01T01:00:00Z") && old(&request(time, "x"), "2026-01-01T01:00:01Z"));
+        for waiting in [request("", ""), request(time, "")] {
+            assert!(!old(&waiting, "2026-01-02T00:00:00Z") && old(&waiting, "2026-01-02T00:00:01Z"));
+        }
+    }
+}

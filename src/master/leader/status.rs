@@ -1,0 +1,105 @@
+//! Health of the leader tasks, for `raftsman status` and metrics.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Controllers that have not run for this long are reported; starting them takes less.
+const START_GRACE_PERIOD: Duration = Duration::from_secs(5);
+
+/// Shared between the leader tasks and status reporting.
+#[derive(Debug, Default)]
+pub struct LeaderStatus(Mutex<Inner>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// Since when this master has led without running controllers.
+    stopped: Option<Instant>,
+    leading: bool,
+    failures: BTreeMap<&'static str, String>,
+}
+
+/// Held while scheduler and controllers run.
+pub struct ControllersRunning<'a>(&'a LeaderStatus);
+
+impl Drop for ControllersRunning<'_> {
+    fn drop(&mut self) {
+        let mut inner = self.0.0.lock();
+        inner.stopped = inner.leading.then(Instant::now);
+    }
+}
+
+impl LeaderStatus {
+    /// Records whether this master leads. A change forgets all failures.
+    pub fn set_leading(&self, leading: bool) {
+        let mut inner = self.0.lock();
+        if inner.leading != leading {
+            *inner = Inner { leading, stopped: leading.then(Instant::now), failures: BTreeMap::new() };
+        }
+    }
+
+    /// Counts the controllers as running until the guard is dropped.
+    pub fn controllers_running(&self) -> ControllersRunning<'_> {
+        self.0.lock().stopped = None;
+        ControllersRunning(self)
+    }
+
+    /// Records why a task last failed; `None` after a success.
+    pub fn report(&self, task: &'static str, failure: Option<String>) {
+        let mut inner = self.0.lock();
+        match failure {
+            Some(failure) => inner.failures.insert(task, failure),
+            None => inner.failures.remove(task),
+        };
+    }
+
+    /// This master leads, and its scheduler and controllers do not run.
+    pub fn controllers_down(&self) -> bool {
+        self.0.lock().stopped.is_some_and(|since| since.elapsed() >= START_GRACE_PERIOD)
+    }
+
+    /// One line for each task that fails.
+    pub fn warnings(&self) -> Vec<String> {
+        self.0.lock().failures.iter().map(|(task, failure)| format!("{task} failed: {failure}")).collect()
+    }
+
+    /// In Prometheus' text format.
+    pub fn metrics(&self) -> String {
+        let gauge = |name: &str, help: &str, value: usize| {
+            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n")
+        };
+        let down = usize::from(self.controllers_down());
+        gauge("raftsman_leader_controllers_down", "1 while this master leads and its controllers do not run.", down)
+            + gauge(
+                "raftsman_leader_failing_tasks",
+                "Tasks of the leader whose last attempt failed.",
+                self.warnings().len(),
+            )
+            .as_str()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_leader_whose_controllers_stay_stopped_is_reported() {
+        let status = LeaderStatus::default();
+        let down_later = async || {
+            tokio::time::sleep(START_GRACE_PERIOD).await;
+            status.controllers_down()
+        };
+        assert!(!down_later().await, "a follower runs none");
+        status.set_leading(true);
+        assert!(!status.controllers_down() && down_later().await);
+        assert!(status.metrics().contains("\nraftsman_leader_controllers_down 1\n"));
+        let running = status.controllers_running();
+        assert!(!down_later().await);
+        drop(running);
+        assert!(down_later().await);
+        status.set_leading(false);
+        assert!(!down_later().await);
+    }
+}

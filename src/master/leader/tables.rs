@@ -1,0 +1,19 @@
+//! Waits for changes to a set of resources.
+
+use raftsman_state::{Resource, Table, View};
+use raftsman_store::interface::Store;
+
+/// Returns when one of the resources has changed since `seen`, or the store stops.
+pub async fn changed(store: &dyn Store, resources: &[&str], seen: &View) {
+    let resources: Vec<Resource> = resources.iter().map(|name| Resource::from(*name)).collect();
+    let newest = |view: &View| -> Vec<u64> {
+        resources.iter().map(|resource| view.table(resource).map_or(0, Table::newest_revision)).collect()
+    };
+    let mut revisions = store.revisions();
+    let seen = newest(seen);
+    while newest(&store.view()) == seen {
+        if revisions.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Starts the leader tasks when this member becomes leader, and stops them when it loses leadership.
+
+use crate::backups::ScheduledBackups;
+use crate::leader::announcers::AnnouncerTask;
+use crate::leader::api_services::ApiServices;
+use crate::leader::backend::BackendTask;
+use crate::leader::fencing::SilenceChecks;
+use crate::leader::metrics_adapters::MetricsAdapters;
+use crate::leader::ready::ReadyClient;
+use crate::leader::signing::CsrSigner;
+use crate::leader::{
+    ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, pod_metrics, views::StoreViews,
+};
+use crate::nodes::LeaderMemory;
+use raftsman_api::config::HostConfig;
+use raftsman_apiserver::write::Api;
+use raftsman_apiserver::{NodeClients, bootstrap_objects};
+use raftsman_controllers::{HeartbeatTable, Limits, Runner, Settings, SignToken, SystemClock, UsageTable, panic_guard};
+use raftsman_scheduler::SchedulerDriver;
+use raftsman_store::interface::Members;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+/// How long Events are kept (upstream: `--event-ttl`).
+const EVENT_TTL: Duration = Duration::from_secs(3600);
+/// How many terminated pods are kept (upstream: `--terminated-pod-gc-threshold`).
+const TERMINATED_POD_THRESHOLD: usize = 12_500;
+
+/// Before restarting tasks that stopped unexpectedly.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// The dependencies of the leader tasks, shared across terms.
+pub struct LeaderTasks {
+    /// The write path.
+    pub api: Arc<Api>,
+    /// Connections to nodes, and through them to servers in pods.
+    pub nodes: Arc<NodeClients>,
+    /// Receives node heartbeats.
+    pub memory: Arc<LeaderMemory>,
+    pub config: HostConfig,
+    /// The CA certificate, published in every namespace.
+    pub ca: String,
+    pub members: watch::Receiver<Arc<Members>>,
+    /// Probes the masters' readiness.
+    pub ready: ReadyClient,
+    pub scheduling: Arc<Scheduling>,
+    /// Scheduled backups, if configured.
+    pub backups: Option<ScheduledBackups>,
+    /// Where failures are reported.
+    pub status: Arc<LeaderStatus>,
+}
+
+impl LeaderTasks {
+    /// Follows the leadership until `shutdown` fires.
+    pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
+        let mut leadership = self.api.store().leadership();
+        loop {
+            let leading = leadership.borrow_and_update().leading;
+            self.status.set_leading(leading.is_some());
+            let cancel = shutdown.child_token();
+            let mut work = JoinSet::new();
+            if let Some(term) = leading {
+                tracing::info!(term, "became leader; starting scheduler and controllers");
+                // Only this task begins and ends the table: one that outlived its term would swallow heartbeats.
+                let (heartbeats, clock) = self.memory.begin(term);
+                work.spawn(self.clone().lead(term, clock, heartbeats, cancel.clone()));
+            }
+            let keep_running = loop {
+                tokio::select! {
+                    biased; // A shutdown also ends the tasks, which is not a failure.
+                    () = shutdown.cancelled() => break false,
+                    changed = leadership.changed() => if changed.is_err() { break false },
+                    Some(ended) = work.join_next() => {
+                        tracing::error!(?ended, "scheduler and controllers stopped while this member is leader; restarting them");
+                        self.memory.end();
+                        break tokio::time::timeout(RESTART_DELAY, shutdown.cancelled()).await.is_err();
+                    }
+                }
+                if leadership.borrow().leading != leading {
+                    break true;
+                }
+            };
+            cancel.cancel();
+            self.memory.end();
+            work.shutdown().await;
+            if let Some(term) = leading {
+                tracing::info!(term, "no longer leader; stopped scheduler and controllers");
+            }
+            if !keep_running {
+                return;
+            }
+        }
+    }
+
+    async fn lead(
+        self: Arc<Self>,
+        term: u64,
+        clock: Arc<SystemClock>,
+        heartbeats: Arc<HeartbeatTable>,
+        cancel: CancellationToken,
+    ) {
+        built_in::create(self.api.clone(), term, self.status.clone(), cancel.clone()).await;
+        let initial_objects = bootstrap_objects(self.api.config()).unwrap_or_default(); // `built_in` reports the error.
+        let usage = Arc::new(UsageTable::default());
+        let adapters =
+            Arc::new(MetricsAdapters { api: self.api.clone(), nodes: self.nodes.clone(), results: Arc::default() });
+        let signer = self.api.clone();
+        let sign_token: SignToken = Arc::new(move |account, secret| signer.secret_token(account, secret));
+        let settings = || Settings {
+            bootstrap_objects: initial_objects.clone(),
+            ca_pem: self.ca.clone(),
+            sign_token: sign_token.clone(),
+            heartbeats: heartbeats.clone(),
+            usage: usage.clone(),
+            adapter_metrics: adapters.results.clone(),
+            node_grace_period: Duration::from_secs(self.config.timing.node_grace_seconds.into()),
+            cluster_cidrs: self.config.network.pod_ranges(),
+            fencing_deadline: Duration::from_secs(self.config.timing.fencing_deadline_seconds.into()),
+            load_balancer: self.config.network.load_balancer.clone(),
+            event_ttl: EVENT_TTL,
+            terminated_pod_threshold: TERMINATED_POD_THRESHOLD,
+        };
+        let store = self.api.store();
+        let executor = Arc::new(
+            ApiExecutor::new(self.api.clone(), Some(term))
+                .with_query_handlers(self.scheduling.clone(), adapters.clone()),
+        );
+        let controllers = || async {
+            let mut controllers = raftsman_controllers::all(settings());
+            controllers.push(Arc::new(SchedulerDriver::new(
+                &self.scheduling.config,
+                self.scheduling.extender_results.clone(),
+            )));
+            let views = Arc::new(StoreViews(store.clone()));
+            let runner = Runner::new(controllers, views, executor.clone(), clock.clone(), Limits::default());
+            let _running = self.status.controllers_running();
+            runner.run(cancel.clone()).await;
+        };
+        let masters = || {
+            let masters =
+                kubernetes_endpoints::EndpointReconciler::new(&self.config, self.members.clone(), self.ready.clone());
+            masters.run(store.clone(), executor.clone(), cancel.clone())
+        };
+        let backups = || async {
+            if let Some(backups) = self.backups.clone() {
+                backups.reporting_to(self.status.clone()).run(store.clone(), clock.clone(), cancel.clone()).await;
+            }
+        };
+        let services = || {
+            let services = ApiServices {
+                api: self.api.clone(),
+                nodes: self.nodes.clone(),
+                members: self.members.clone(),
+                ca: self.ca.clone(),
+                executor: executor.clone(),
+            };
+            cancel.clone().run_until_cancelled_owned(services.run())
+        };
+        let signing = || {
+            let (store, pki) = (store.clone(), self.config.pki.dir.clone());
+            cancel.clone().run_until_cancelled_owned(CsrSigner { store, executor: executor.clone(), pki }.run())
+        };
+        let announcing = || {
+            let announcers = AnnouncerTask {
+                store: store.clone(),
+                executor: executor.clone(),
+                heartbeats: heartbeats.clone(),
+                clock: clock.clone(),
+                port: self.config.ports.node,
+                term,
+            };
+            cancel.clone().run_until_cancelled_owned(announcers.run())
+        };
+        let fencing = || {
+            let checks = SilenceChecks::new(&self.config, store.clone(), heartbeats.clone(), clock.clone());
+            cancel.clone().run_until_cancelled_owned(checks.run())
+        };
+        let backend = || {
+            let task = BackendTask { store: store.clone(), network: self.config.network.clone(), term };
+            cancel.clone().run_until_cancelled_owned(task.run())
+        };
+        let pod_metrics = || {
+            let (api, nodes, usage) = (self.api.clone(), self.nodes.clone(), usage.clone());
+            cancel.clone().run_until_cancelled_owned(pod_metrics::run(api, nodes, usage))
+        };
+        tokio::join!(
+            panic_guard::restart_on_panic("load-balancer-carriers", announcing),
+            panic_guard::restart_on_panic("fencing-witnesses", fencing),
+            panic_guard::restart_on_panic("network-backend", backend),
+            panic_guard::restart_on_panic("usages", pod_metrics),
+            panic_guard::restart_on_panic("certificates", signing),
+            panic_guard::restart_on_panic("api-services", services),
+            panic_guard::restart_on_panic("controllers", controllers),
+            panic_guard::restart_on_panic("kubernetes-endpoints", masters),
+            panic_guard::restart_on_panic("scheduled-backups", backups),
+        );
+    }
+}

@@ -1,0 +1,135 @@
+//! Member status: this master's own, and the combined report for the cluster.
+
+use crate::Pems;
+use crate::leader::LeaderStatus;
+use crate::members::keys::has_keys;
+use crate::members::service::request_with_timeout;
+use crate::peers::Peers;
+use crate::quota::QuotaStore;
+use futures::future::join_all;
+use raftsman_pki::days_left;
+use raftsman_proto::v1::membership_client::MembershipClient;
+use raftsman_proto::v1::{DescribeRequest, DescribeResponse};
+use raftsman_state::level;
+use raftsman_store::RaftStore;
+use raftsman_store::interface::{Store, StoreStatus};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A master that does not respond in time is listed without details.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The sources of member status.
+pub struct MemberStatus {
+    pub store: Arc<RaftStore>,
+    pub peers: Arc<Peers>,
+    pub pems: Pems,
+    /// The PKI directory.
+    pub pki: PathBuf,
+    /// The data directory.
+    pub data_dir: PathBuf,
+    pub quota: Arc<QuotaStore>,
+    pub leader_status: Arc<LeaderStatus>,
+}
+
+impl MemberStatus {
+    pub fn describe_local(&self) -> DescribeResponse {
+        let health = self.store.health().borrow().clone();
+        let now = jiff::Timestamp::now().as_second();
+        let days = |certificate: &str| days_left(certificate, now).unwrap_or_default();
+        let disk = nix::sys::statvfs::statvfs(&self.data_dir).ok();
+        let bytes = |blocks: u64| disk.map_or(0, |disk| blocks.saturating_mul(disk.fragment_size()));
+        DescribeResponse {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            store: serde_json::to_vec(&self.store.status()).unwrap_or_default().into(),
+            ready: health.ready,
+            reason: health.reason,
+            certificate_days: days(&self.pems.cert),
+            authority_days: days(&self.pems.ca),
+            disk_free: bytes(disk.map_or(0, |disk| disk.blocks_available())),
+            disk_total: bytes(disk.map_or(0, |disk| disk.blocks())),
+            signs: has_keys(&self.pki),
+            warnings: self.leader_status.warnings(),
+            controllers_down: self.leader_status.controllers_down(),
+        }
+    }
+
+    async fn describe(&self, member: u64) -> Result<DescribeResponse, String> {
+        if member == self.store.status().member {
+            return Ok(self.describe_local());
+        }
+        let channel = self.peers.channel_without_timeout(member).ok_or("the master is unreachable")?;
+        let mut client = MembershipClient::new(channel);
+        let call = client.describe(request_with_timeout(DescribeRequest {}, DESCRIBE_TIMEOUT));
+        match tokio::time::timeout(DESCRIBE_TIMEOUT, call).await {
+            Ok(Ok(response)) => Ok(response.into_inner()),
+            Ok(Err(status)) => Err(status.message().to_owned()),
+            Err(_) => Err(format!("no response within {} s", DESCRIBE_TIMEOUT.as_secs())),
+        }
+    }
+
+    /// All masters, combining the leader's view of each with its own report.
+    pub async fn describe_all(&self) -> Value {
+        // A linearizable read catches up with acknowledged changes; without quorum, local state is used.
+        let _ = tokio::time::timeout(DESCRIBE_TIMEOUT, self.store.read()).await;
+        let own = self.store.status();
+        let members = self.store.members().borrow().clone();
+        let view = self.store.view();
+        let response = join_all(members.all.iter().map(|member| self.describe(member.id))).await;
+        let statuses: Vec<Option<StoreStatus>> =
+            response.iter().map(|response| serde_json::from_slice(&response.as_ref().ok()?.store).ok()).collect();
+        // Use the newest term that any master reports, because this one may be behind.
+        let newest =
+            statuses.iter().flatten().max_by_key(|status| (status.term, status.leader.is_some())).unwrap_or(&own);
+        let (term, leader) = (newest.term, newest.leader);
+        let is_leader = |status: &&StoreStatus| Some(status.member) == leader && status.term == term;
+        let leading = statuses.iter().flatten().find(is_leader);
+        // The leader knows best why leadership changed; a master that restarted since has no record of it.
+        let changes =
+            leading.into_iter().chain(statuses.iter().flatten()).filter_map(|status| status.leader_change.as_ref());
+        let change = changes.filter(|change| change.term == term).max_by_key(|change| change.ago_ms);
+        let rows: Vec<Value> = members
+            .all
+            .iter()
+            .zip(response.iter().zip(&statuses))
+            .map(|(member, (response, status))| {
+                let role = match (member.voter, Some(member.id) == leader) {
+                    (_, true) => "leader",
+                    (true, _) => "voter",
+                    (false, _) => "learner",
+                };
+                let replication = leading.and_then(|leading| leading.members.iter().find(|replication| replication.id == member.id));
+                let lag = replication.and_then(|replication| Some(leading?.last_log.saturating_sub(replication.matched?)));
+                let mut row = json!({
+                    "id": member.id, "name": member.name, "address": member.address, "role": role, "voter": member.voter,
+                    "lag": lag, "lastSeenMillis": replication.and_then(|replication| replication.silent_ms), "level": level::member_level(&view, member.id),
+                });
+                match response {
+                    Ok(response) => {
+                        row["version"] = response.version.as_str().into();
+                        row["ready"] = response.ready.into();
+                        row["reason"] = response.reason.as_str().into();
+                        row["certificateDays"] = response.certificate_days.into();
+                        row["authorityDays"] = response.authority_days.into();
+                        row["diskFree"] = response.disk_free.into();
+                        row["diskTotal"] = response.disk_total.into();
+                        row["signs"] = response.signs.into();
+                        row["warnings"] = response.warnings.clone().into();
+                        row["controllersDown"] = response.controllers_down.into();
+                    }
+                    Err(reason) => row["error"] = reason.as_str().into(),
+                }
+                if let Some(status) = status {
+                    row["term"] = status.term.into();
+                    row["applied"] = status.applied.into();
+                    row["revision"] = status.revision.into();
+                }
+                row
+            })
+            .collect();
+        let change = change.map(|change| json!({ "why": change.why, "agoMillis": change.ago_ms }));
+        json!({ "leader": leader, "term": term, "leaderChange": change, "members": rows, "store": self.quota.usage() })
+    }
+}

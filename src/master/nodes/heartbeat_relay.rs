@@ -1,0 +1,49 @@
+//! Runs the heartbeat relay on a dedicated thread, so that API load cannot delay heartbeats.
+
+use crate::nodes::{LeaderMemory, Relay};
+use crate::peers::Peers;
+use crate::{MasterError, Pems};
+use raftsman_store::interface::{Members, Store};
+use std::sync::Arc;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::watch;
+
+/// The heartbeat relay and its runtime.
+pub struct HeartbeatRelay {
+    pub relay: Relay,
+    runtime: Option<Runtime>,
+}
+
+impl HeartbeatRelay {
+    /// Starts the relay thread.
+    ///
+    /// # Errors
+    /// The thread cannot be spawned.
+    pub fn start(
+        pems: &Pems,
+        memory: Arc<LeaderMemory>,
+        store: Arc<dyn Store>,
+        members: watch::Receiver<Arc<Members>>,
+    ) -> Result<Self, MasterError> {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("signs-of-life")
+            .on_thread_start(raftsman_store::raise_priority)
+            .enable_all()
+            .build()
+            .map_err(|e| MasterError::Server(format!("failed to start the heartbeat relay thread: {e}")))?;
+        let relay = {
+            // The relay has its own channels to the other masters; a channel runs on the runtime that first uses it.
+            let _guard = runtime.enter();
+            Relay::start(memory, Arc::new(Peers::new(pems, members)), store)
+        };
+        Ok(Self { relay, runtime: Some(runtime) })
+    }
+}
+
+impl Drop for HeartbeatRelay {
+    fn drop(&mut self) {
+        // Do not block: this may be dropped in an async context.
+        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}

@@ -1,0 +1,285 @@
+//! Pure lookup of cluster DNS names, following the Kubernetes DNS specification 1.1.0.
+
+use crate::dns::table::{Table, is_headless};
+use crate::interface::{Endpoint, Protocol, ServiceEntry, ServicePort};
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV, TXT};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// TTL of cluster records, in seconds.
+pub const TTL: u32 = 5;
+const SCHEMA_VERSION: &str = "1.1.0";
+/// Maximum number of CNAMEs followed within the cluster domain.
+const MAX_CNAME_CHAIN: usize = 8;
+
+/// The result of resolving a query against the cluster's records.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Resolution {
+    /// An authoritative response.
+    Local {
+        /// `NoError` or `NXDomain`.
+        code: ResponseCode,
+        /// The answer section.
+        records: Vec<Record>,
+        /// The additional section.
+        additionals: Vec<Record>,
+        /// For a response without records: sets the negative caching TTL.
+        soa: Option<Box<Record>>,
+    },
+    /// An external name: respond with `records`, followed by the upstream's answer for `target`.
+    Forward {
+        /// The CNAME chain to `target`. Empty if `target` is the queried name.
+        records: Vec<Record>,
+        target: Name,
+    },
+}
+
+enum NameLookup {
+    NxDomain,
+    /// The name exists; these are all its records.
+    Records(Vec<RData>),
+}
+
+/// Resolves a query of class IN.
+pub fn resolve(table: &Table, name: &Name, record_type: RecordType) -> Resolution {
+    let mut records: Vec<Record> = Vec::new();
+    let mut current = name.clone();
+    for _ in 0..MAX_CNAME_CHAIN {
+        let Some(found) = look_up(table, &current, record_type) else {
+            return Resolution::Forward { records, target: current };
+        };
+        let NameLookup::Records(all) = found else {
+            // The CNAME exists, so the first name does.
+            let code = if records.is_empty() { ResponseCode::NXDomain } else { ResponseCode::NoError };
+            return local_resolution(table, code, records, Vec::new());
+        };
+        let alias =
+            all.iter().find_map(|data| if let RData::CNAME(CNAME(to)) = data { Some(to.clone()) } else { None });
+        if let (Some(to), true) = (alias, record_type != RecordType::CNAME) {
+            records.push(Record::from_rdata(current, TTL, RData::CNAME(CNAME(to.clone()))));
+            current = to;
+            continue;
+        }
+        let matching =
+            all.into_iter().filter(|data| record_type == RecordType::ANY || data.record_type() == record_type);
+        let found: Vec<Record> = matching.map(|data| Record::from_rdata(current.clone(), TTL, data)).collect();
+        let additionals = srv_additionals(table, &found);
+        records.extend(found);
+        return local_resolution(table, ResponseCode::NoError, records, additionals);
+    }
+    local_resolution(table, ResponseCode::ServFail, Vec::new(), Vec::new())
+}
+
+fn local_resolution(table: &Table, code: ResponseCode, records: Vec<Record>, additionals: Vec<Record>) -> Resolution {
+    let soa = if records.is_empty() { soa(table).map(Box::new) } else { None };
+    Resolution::Local { code, records, additionals, soa }
+}
+
+/// Returns the address records of the SRV targets, which saves the client further queries.
+fn srv_additionals(table: &Table, records: &[Record]) -> Vec<Record> {
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    for record in records {
+        let RData::SRV(srv) = &record.data else {
+            continue;
+        };
+        if !seen.insert(srv.target.to_string()) {
+            continue;
+        }
+        if let Some(NameLookup::Records(all)) = look_up(table, &srv.target, RecordType::A) {
+            let addresses = all.into_iter().filter(|d| matches!(d, RData::A(_) | RData::AAAA(_)));
+            found.extend(addresses.map(|data| Record::from_rdata(srv.target.clone(), TTL, data)));
+        }
+    }
+    found
+}
+
+fn soa(table: &Table) -> Option<Record> {
+    let zone = in_zone(table, &[])?;
+    Some(Record::from_rdata(zone, TTL, soa_data(table)?))
+}
+
+fn soa_data(table: &Table) -> Option<RData> {
+    let (ns, mail) = (in_zone(table, &["ns", "dns"])?, in_zone(table, &["hostmaster"])?);
+    Some(RData::SOA(SOA::new(ns, mail, 1, 7200, 1800, 86_400, TTL)))
+}
+
+fn in_zone(table: &Table, labels: &[&str]) -> Option<Name> {
+    let domain = table.domain().split('.').filter(|label| !label.is_empty());
+    let mut name = Name::from_labels(labels.iter().copied().chain(domain).map(str::as_bytes)).ok()?;
+    name.set_fqdn(true);
+    Some(name)
+}
+
+/// Returns the records of a name, or `None` if this resolver is not authoritative for it. A Service's SRV records are
+/// included only if requested.
+fn look_up(table: &Table, name: &Name, record_type: RecordType) -> Option<NameLookup> {
+    let labels: Vec<String> = name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect();
+    let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
+    if let [.., "in-addr" | "ip6", "arpa"] = labels[..] {
+        return reverse_lookup(table, name);
+    }
+    let domain: Vec<&str> = table.domain().split('.').filter(|label| !label.is_empty()).collect();
+    let Some(inner) = labels.strip_suffix(domain.as_slice()).filter(|_| !domain.is_empty()) else {
+        return table
+            .host(&labels)
+            .map(|addresses| NameLookup::Records(addresses.iter().copied().map(address_record).collect()));
+    };
+    Some(forward_records(table, inner, record_type).map_or(NameLookup::NxDomain, NameLookup::Records))
+}
+
+fn forward_records(table: &Table, labels: &[&str], record_type: RecordType) -> Option<Vec<RData>> {
+    match *labels {
+        [] => {
+            Some(soa_data(table).into_iter().chain(in_zone(table, &["ns", "dns"]).map(|n| RData::NS(NS(n)))).collect())
+        }
+        ["dns-version"] => Some(vec![RData::TXT(TXT::new(vec![SCHEMA_VERSION.to_owned()]))]),
+        ["dns"] => Some(Vec::new()),
+        ["ns", "dns"] => Some(table.address().map(address_record).into_iter().collect()),
+        ["svc" | "pod"] => Some(Vec::new()),
+        [namespace, "svc" | "pod"] => table.has_namespace(namespace).then(Vec::new),
+        [dashed, namespace, "pod"] => {
+            // A namespace without Services is unknown here, but its pods still have names.
+            let is_known = |found: &IpAddr| table.has_namespace(namespace) || table.is_cluster_address(*found);
+            dashed_ip(dashed).filter(is_known).map(|found| vec![address_record(found)])
+        }
+        [service, namespace, "svc"] => {
+            let entry = table.service(namespace, service)?;
+            let mut records = service_records(entry);
+            // SRV records of all ports, for clients that do not know a port name.
+            if record_type == RecordType::SRV {
+                records.extend(srv_records(table, entry, |_| true));
+            }
+            Some(records)
+        }
+        [first, second, service, namespace, "svc"] => {
+            let entry = table.service(namespace, service)?;
+            port_records(table, entry, first.strip_prefix('_')?, second.strip_prefix('_')?)
+        }
+        [first, service, namespace, "svc"] => {
+            let entry = table.service(namespace, service)?;
+            match first.strip_prefix('_') {
+                // `_tcp` is an empty non-terminal: it has no records, but names exist below it.
+                Some(protocol) => entry.ports.iter().any(|p| protocol_name(p) == protocol).then(Vec::new),
+                None => host_records(entry, first),
+            }
+        }
+        _ => None,
+    }
+}
+
+/// Parses `10-244-1-2` or, for IPv6, `fd00--1`.
+fn dashed_ip(label: &str) -> Option<IpAddr> {
+    let v4 = label.replace('-', ".").parse().ok().map(IpAddr::V4);
+    v4.or_else(|| label.replace('-', ":").parse().ok().map(IpAddr::V6))
+}
+
+fn service_records(entry: &ServiceEntry) -> Vec<RData> {
+    if let Some(external) = &entry.external_name {
+        // Validation rejects invalid names. If one was stored anyway, there is no record.
+        let alias = Name::from_ascii(external).ok().map(|mut name| {
+            name.set_fqdn(true);
+            RData::CNAME(CNAME(name))
+        });
+        return alias.into_iter().collect();
+    }
+    if is_headless(entry) {
+        return published_endpoints(entry)
+            .map(|(_, endpoint)| endpoint.ip)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(address_record)
+            .collect();
+    }
+    entry.cluster_ips.iter().copied().map(address_record).collect()
+}
+
+fn address_record(ip: IpAddr) -> RData {
+    match ip {
+        IpAddr::V4(ip) => RData::A(A(ip)),
+        IpAddr::V6(ip) => RData::AAAA(AAAA(ip)),
+    }
+}
+
+fn published_endpoints(entry: &ServiceEntry) -> impl Iterator<Item = (&ServicePort, &Endpoint)> {
+    let all = entry.ports.iter().flat_map(|port| port.endpoints.iter().map(move |endpoint| (port, endpoint)));
+    all.filter(|(_, endpoint)| endpoint.ready || entry.publish_not_ready)
+}
+
+/// An endpoint's own label: its hostname, or its address with dashes.
+fn host_label(endpoint: &Endpoint) -> String {
+    match &endpoint.hostname {
+        Some(hostname) if !hostname.is_empty() => hostname.to_ascii_lowercase(),
+        _ => endpoint.ip.to_string().replace(['.', ':'], "-"),
+    }
+}
+
+fn host_records(entry: &ServiceEntry, host: &str) -> Option<Vec<RData>> {
+    if !is_headless(entry) {
+        return None;
+    }
+    let hosts = published_endpoints(entry).filter(|(_, endpoint)| host_label(endpoint) == host);
+    let ips: BTreeSet<IpAddr> = hosts.map(|(_, endpoint)| endpoint.ip).collect();
+    (!ips.is_empty()).then(|| ips.into_iter().map(address_record).collect())
+}
+
+fn protocol_name(port: &ServicePort) -> &'static str {
+    match port.protocol {
+        Protocol::Tcp => "tcp",
+        Protocol::Udp => "udp",
+        Protocol::Sctp => "sctp",
+    }
+}
+
+fn port_records(table: &Table, entry: &ServiceEntry, port: &str, protocol: &str) -> Option<Vec<RData>> {
+    let named = |p: &ServicePort| p.name.eq_ignore_ascii_case(port) && protocol_name(p) == protocol;
+    let exists = !port.is_empty() && entry.ports.iter().any(named);
+    exists.then(|| srv_records(table, entry, named))
+}
+
+/// Returns the SRV records of the Service's matching ports.
+fn srv_records(table: &Table, entry: &ServiceEntry, matches_port: impl Fn(&ServicePort) -> bool) -> Vec<RData> {
+    let (namespace, name) = (entry.namespace.as_str(), entry.name.as_str());
+    let srv = |port, target| RData::SRV(SRV::new(0, 100, port, target));
+    if is_headless(entry) {
+        // A Service without ports is represented by port 0.
+        let found = published_endpoints(entry).filter(|(port, endpoint)| matches_port(port) && endpoint.port != 0);
+        let hosts: BTreeSet<(String, u16)> = found.map(|(_, endpoint)| (host_label(endpoint), endpoint.port)).collect();
+        let target = |host: &str| in_zone(table, &[host, name, namespace, "svc"]);
+        return hosts.iter().filter_map(|(host, port)| Some(srv(*port, target(host)?))).collect();
+    }
+    let Some(target) = in_zone(table, &[name, namespace, "svc"]).filter(|_| entry.external_name.is_none()) else {
+        return Vec::new();
+    };
+    entry.ports.iter().filter(|port| matches_port(port)).map(|port| srv(port.port, target.clone())).collect()
+}
+
+fn reverse_lookup(table: &Table, name: &Name) -> Option<NameLookup> {
+    let net = name.parse_arpa_name().ok()?;
+    let ip = net.addr();
+    if net.prefix_len() != net.max_prefix_len() {
+        return table.is_cluster_address(ip).then_some(NameLookup::NxDomain);
+    }
+    let mut names = Vec::new();
+    for entry in table.owners(ip) {
+        let (namespace, name) = (entry.namespace.as_str(), entry.name.as_str());
+        if is_headless(entry) {
+            let hosts: BTreeSet<String> =
+                published_endpoints(entry).filter(|(_, e)| e.ip == ip).map(|(_, e)| host_label(e)).collect();
+            names.extend(hosts.iter().filter_map(|host| in_zone(table, &[host, name, namespace, "svc"])));
+        } else {
+            names.extend(in_zone(table, &[name, namespace, "svc"]));
+        }
+    }
+    let static_hosts = table.hosts_at(ip).into_iter().filter_map(|host| Name::from_ascii(host).ok());
+    names.extend(static_hosts.map(|mut name| {
+        name.set_fqdn(true);
+        name
+    }));
+    if !names.is_empty() {
+        return Some(NameLookup::Records(names.into_iter().map(|name| RData::PTR(PTR(name))).collect()));
+    }
+    table.is_cluster_address(ip).then_some(NameLookup::NxDomain)
+}

@@ -1,0 +1,20 @@
+//! Public interface of the network crate: the traits and values that the node agent uses.
+
+mod desired;
+mod error;
+mod external_dns;
+mod family;
+mod network;
+pub mod policy;
+mod vip;
+
+pub use desired::{
+    Affinity, Endpoint, FamilyNetwork, HostPort, NodeNetwork, PeerNode, PodInterface, Protocol, ServiceEntry,
+    ServiceKey, ServicePort, ServiceUpdate,
+};
+pub use error::NetworkError;
+pub use external_dns::{CacheLimits, ExternalDnsConfig};
+pub use family::{IpFamily, octets};
+pub use network::Network;
+pub use policy::PolicyUpdate;
+pub use vip::{ConnectionEvent, ExchangeFrames, SendFrame, SharedAddresses, TcpConnection, VirtualAddress};

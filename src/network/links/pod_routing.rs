@@ -1,0 +1,250 @@
+//! Inter-node pod routing: applies the plan of the [`backends`](crate::links::backends) to the kernel.
+
+use crate::interface::{NetworkError, PeerNode};
+use crate::links::backends::{BackendContext, DEVICE_PREFIX, Device, DeviceKind, PeerRoute, Plan, by_name, plan};
+use crate::links::conn::{Link, Route, RouteConn};
+use crate::links::devices::Devices;
+use crate::links::host::join_errors;
+use crate::links::namespace::Namespace;
+use crate::links::{routing_rules, sysctl};
+use crate::rules::FamilyConfig;
+use ipnet::IpNet;
+use raftsman_api::backend::{Backend, Reachability};
+use raftsman_api::config::BackendName;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+/// The desired and the active backends of this node.
+#[derive(Default)]
+pub struct PodRouting {
+    desired: Backend,
+    devices: Devices,
+    /// The backends on which this node accepts packets. `None` until they have been read from the kernel.
+    active: Option<BTreeSet<BackendName>>,
+    sends: BTreeSet<BackendName>,
+    /// Why the desired backend is not active.
+    problem: Option<String>,
+    /// The link between the nodes.
+    underlay: Option<Link>,
+    /// The path MTU to all other nodes.
+    mtu: u32,
+    /// The underlay's `rp_filter` value from before a backend migration began.
+    saved_rp_filter: Option<String>,
+}
+
+impl PodRouting {
+    pub fn new(key_file: Option<PathBuf>) -> Self {
+        Self { devices: Devices::new(key_file), ..Self::default() }
+    }
+
+    pub fn set_backend(&mut self, backend: &Backend) {
+        self.desired = backend.clone();
+    }
+
+    /// Returns what other nodes need in order to reach this node's pods.
+    pub fn reach(&self) -> Reachability {
+        let accepts = self.active.clone().unwrap_or_default();
+        Reachability {
+            accepts,
+            sends: self.sends.clone(),
+            key: self.devices.public_key(),
+            problem: self.problem.clone(),
+        }
+    }
+
+    /// The path MTU to all other nodes.
+    pub fn mtu(&self) -> u32 {
+        self.mtu
+    }
+
+    fn context<'a>(&self, configs: &'a [FamilyConfig]) -> BackendContext<'a> {
+        let mtu = self.underlay.as_ref().map_or(1500, |link| link.mtu);
+        BackendContext { families: configs, mtu, overlay: self.desired.overlay }
+    }
+
+    /// Starts accepting packets on the desired backend and on those already in use. Does not change routes.
+    pub async fn prepare(
+        &mut self,
+        host: &RouteConn,
+        namespace: &Namespace,
+        underlay: &Link,
+        configs: &[FamilyConfig],
+    ) -> Result<(), NetworkError> {
+        self.underlay = Some(underlay.clone());
+        let context = self.context(configs);
+        let links = host.links().await?;
+        let mut active = match &self.active {
+            Some(active) => active.clone(),
+            None => {
+                self.sends = backends_in_use(&links, &host.routes().await?, configs);
+                self.sends.clone()
+            }
+        };
+        let name = self.desired.name;
+        let result = match by_name(name) {
+            Some(backend) => match backend.device(&context) {
+                Some(device) => self.devices.ensure(host, namespace, &links, &device).await,
+                None => Ok(()),
+            },
+            None => Err(NetworkError::Invalid(format!("this version has no backend {name}: upgrade raftsman"))),
+        };
+        let problem = result.err().map(|error| error.to_string());
+        if problem.is_none() {
+            active.insert(name);
+        } else {
+            active.remove(&name);
+        }
+        if let Some(problem) = problem.as_ref().filter(|problem| self.problem.as_ref() != Some(*problem)) {
+            tracing::error!(backend = %name, problem, "failed to set up the configured network backend");
+        }
+        self.problem = problem;
+        let devices: Vec<Device> = active.iter().filter_map(|name| by_name(*name)?.device(&context)).collect();
+        for device in devices.iter().filter(|device| device.backend != name) {
+            self.devices.ensure(host, namespace, &links, device).await?;
+        }
+        self.mtu = devices.iter().map(|device| device.mtu).min().unwrap_or(context.mtu);
+        self.active = Some(active);
+        Ok(())
+    }
+
+    /// Programs the routes to other nodes' pods and removes stale state. One bad peer does not stop the others.
+    pub async fn sync_peers(
+        &mut self,
+        host: &RouteConn,
+        namespace: &Namespace,
+        configs: &[FamilyConfig],
+        peers: &[PeerNode],
+    ) -> Result<(), NetworkError> {
+        let Some(active) = &self.active else { return Ok(()) };
+        let plan = plan(&self.context(configs), self.desired.name, active, peers);
+        self.set_loose_rp_filter(namespace, plan.accepts.len() > 1).await?;
+        let links = host.links().await?;
+        let index = |name: BackendName| {
+            let device = plan.devices.iter().find(|device| device.backend == name)?.name();
+            links.iter().find(|link| link.name == device).map(|link| link.index)
+        };
+        let mut errors = plan.problems.clone();
+        for device in &plan.devices {
+            let paths = plan.paths.values().filter(|(name, _)| *name == device.backend);
+            let neighbours: Vec<_> = paths.filter_map(|(_, path)| path.neighbour).collect();
+            if let (DeviceKind::Vxlan { .. }, Some(index)) = (&device.kind, index(device.backend)) {
+                errors.extend(host.set_neighbours(index, &neighbours).await.err().map(|e| e.to_string()));
+            }
+            let encrypted_peers = plan.encrypted_peers.get(&device.backend).cloned().unwrap_or_default();
+            errors
+                .extend(self.devices.set_peers(namespace, device, encrypted_peers).await.err().map(|e| e.to_string()));
+        }
+        errors.extend(sync_routes(host, configs, &plan, index).await?);
+        let pod_traffic_only = plan.paths.values().any(|(_, path)| path.routes.iter().any(|hop| hop.pod_traffic_only));
+        let pods: Vec<IpNet> = configs.iter().filter(|_| pod_traffic_only).map(|config| config.pod_cidr).collect();
+        errors.extend(routing_rules::set(host, &pods).await.err().map(|e| e.to_string()));
+        let unused = |link: &&Link| {
+            link.name.starts_with(DEVICE_PREFIX) && !plan.devices.iter().any(|device| device.name() == link.name)
+        };
+        for name in BackendName::ALL.into_iter().filter(|name| !plan.accepts.contains(name)) {
+            self.devices.stop(name);
+        }
+        for link in links.iter().filter(unused) {
+            errors.extend(host.delete_link(link.index, &link.name).await.err().map(|e| e.to_string()));
+        }
+        (self.mtu, self.sends, self.active) = (plan.mtu, plan.sends, Some(plan.accepts));
+        join_errors(errors, "routes to other nodes")
+    }
+
+    /// During a backend migration, routing is asymmetric: packets arrive on one interface and replies leave on another.
+    async fn set_loose_rp_filter(&mut self, namespace: &Namespace, loose: bool) -> Result<(), NetworkError> {
+        let Some(name) = self.underlay.as_ref().map(|link| link.name.clone()) else { return Ok(()) };
+        match (loose, self.saved_rp_filter.take()) {
+            (true, None) => {
+                self.saved_rp_filter = namespace.run(move || sysctl::loosen_rp_filter(&name)).await?;
+                Ok(())
+            }
+            (true, before) => {
+                self.saved_rp_filter = before;
+                Ok(())
+            }
+            (false, Some(before)) => {
+                let setting = format!("net/ipv4/conf/{name}/rp_filter");
+                namespace.run(move || sysctl::set_best_effort(&setting, &before)).await
+            }
+            (false, None) => Ok(()),
+        }
+    }
+
+    /// Removes everything except the routes.
+    pub async fn teardown(&mut self, host: &RouteConn, namespace: &Namespace) -> Result<(), NetworkError> {
+        let mut errors = Vec::new();
+        errors.extend(self.set_loose_rp_filter(namespace, false).await.err().map(|e| e.to_string()));
+        errors.extend(routing_rules::set(host, &[]).await.err().map(|e| e.to_string()));
+        for link in host.links().await?.iter().filter(|link| link.name.starts_with(DEVICE_PREFIX)) {
+            errors.extend(host.delete_link(link.index, &link.name).await.err().map(|e| e.to_string()));
+        }
+        BackendName::ALL.into_iter().for_each(|name| self.devices.stop(name));
+        let devices = std::mem::take(&mut self.devices);
+        *self = Self { desired: self.desired.clone(), devices, ..Self::default() };
+        join_errors(errors, "teardown of the network backends")
+    }
+}
+
+/// Detects the backends that an earlier process used.
+fn backends_in_use(links: &[Link], routes: &[Route], configs: &[FamilyConfig]) -> BTreeSet<BackendName> {
+    let device = |name: BackendName| {
+        let link = crate::links::backends::device_name(name);
+        links.iter().find(|l| l.name == link).map(|l| l.index)
+    };
+    let devices: BTreeMap<BackendName, u32> =
+        BackendName::ALL.into_iter().filter_map(|name| Some((name, device(name)?))).collect();
+    let uses_host_gw = routes.iter().any(|route| {
+        is_peer_route(route, configs) && !route.pod_traffic_only && !devices.values().any(|index| *index == route.link)
+    });
+    devices.keys().copied().chain(uses_host_gw.then_some(BackendName::HostGw)).collect()
+}
+
+/// Whether the route leads to another node or its pods.
+fn is_peer_route(route: &Route, configs: &[FamilyConfig]) -> bool {
+    let is_subnet = route.destination.prefix_len() < route.destination.max_prefix_len();
+    route.pod_traffic_only
+        || route.gateway.is_some()
+        || (is_subnet && configs.iter().any(|config| config.cluster_cidr.contains(&route.destination)))
+}
+
+/// Reconciles the routes with the plan. Returns the errors of individual routes.
+async fn sync_routes(
+    host: &RouteConn,
+    configs: &[FamilyConfig],
+    plan: &Plan,
+    index: impl Fn(BackendName) -> Option<u32>,
+) -> Result<Vec<String>, NetworkError> {
+    let mut errors = Vec::new();
+    let mut desired = Vec::new();
+    for (name, path) in plan.paths.values() {
+        let link = index(*name).unwrap_or(0);
+        desired.extend(path.routes.iter().map(|hop| (*name, route(hop, link))));
+    }
+    let existing = host.routes().await?;
+    let exists = |new: &Route| {
+        let same = |old: &&Route| (old.destination, old.pod_traffic_only) == (new.destination, new.pod_traffic_only);
+        existing.iter().filter(same).any(|old| old.gateway == new.gateway && (new.link == 0 || new.link == old.link))
+    };
+    for (name, route) in desired.iter().filter(|(_, route)| !exists(route)) {
+        if let Err(error) = host.replace_route(route).await {
+            let hint = if *name == BackendName::HostGw { "; host-gw needs the nodes on one link" } else { "" };
+            errors.push(format!("{error}{hint}"));
+        }
+    }
+    let is_desired = |old: &Route| {
+        desired
+            .iter()
+            .any(|(_, new)| (old.destination, old.pod_traffic_only) == (new.destination, new.pod_traffic_only))
+    };
+    for stale in existing.iter().filter(|route| is_peer_route(route, configs) && !is_desired(route)) {
+        errors.extend(host.delete_route(stale).await.err().map(|error| error.to_string()));
+    }
+    Ok(errors)
+}
+
+fn route(hop: &PeerRoute, link: u32) -> Route {
+    let PeerRoute { destination, gateway, source, pod_traffic_only } = *hop;
+    let on_link = gateway.is_some() && link != 0;
+    Route { destination, gateway, link, source: Some(source), pod_traffic_only, on_link }
+}

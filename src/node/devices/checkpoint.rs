@@ -1,0 +1,117 @@
+//! Claim checkpoints: one file per pod, written before the drivers are called.
+
+use super::DeviceError;
+use super::claim::Claim;
+use crate::panic_guard::run_blocking;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+
+/// The boot ID changes on every reboot.
+const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
+
+#[derive(Serialize, Deserialize)]
+struct Checkpoint {
+    /// Boot ID. Claims prepared before the last reboot are prepared again.
+    boot: String,
+    claims: Vec<Claim>,
+}
+
+/// The claims of all pods, by pod UID. Callers must serialize changes for each pod.
+pub(super) struct CheckpointStore {
+    dir: PathBuf,
+    boot: String,
+    by_pod: Mutex<BTreeMap<String, Vec<Claim>>>,
+}
+
+fn write_or_remove(path: &Path, json: Option<&[u8]>) -> io::Result<()> {
+    let Some(json) = json else {
+        return fs::remove_file(path)
+            .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) });
+    };
+    let (dir, new) = (path.parent().unwrap_or(path), path.with_extension("new"));
+    fs::create_dir_all(dir)?;
+    let mut file = fs::File::create(&new)?;
+    file.write_all(json)?;
+    file.sync_all()?;
+    fs::rename(&new, path)?;
+    fs::File::open(dir)?.sync_all()
+}
+
+impl CheckpointStore {
+    /// Loads the checkpoints in `dir`. An unreadable file is logged and left in place. Blocks.
+    pub fn load(dir: PathBuf) -> Self {
+        let boot = fs::read_to_string(BOOT_ID_PATH).unwrap_or_default().trim().to_owned();
+        let mut by_pod = BTreeMap::new();
+        for path in fs::read_dir(&dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
+            let Some(uid) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".json")) else { continue };
+            match fs::read(&path).and_then(|json| Ok(serde_json::from_slice::<Checkpoint>(&json)?)) {
+                Ok(mut checkpoint) => {
+                    checkpoint
+                        .claims
+                        .iter_mut()
+                        .filter(|_| checkpoint.boot != boot)
+                        .for_each(|claim| claim.prepared = None);
+                    by_pod.insert(uid.to_owned(), checkpoint.claims);
+                }
+                Err(error) => tracing::warn!(path = %path.display(), %error, "failed to read DRA checkpoint"),
+            }
+        }
+        Self { dir, boot, by_pod: Mutex::new(by_pod) }
+    }
+
+    pub fn claims(&self, pod: &str) -> Vec<Claim> {
+        self.by_pod.lock().get(pod).cloned().unwrap_or_default()
+    }
+
+    /// Returns the UIDs of the pods that have claims.
+    pub fn pods(&self) -> Vec<String> {
+        self.by_pod.lock().keys().cloned().collect()
+    }
+
+    pub fn find_in_other_pods(&self, pod: &str, predicate: impl Fn(&Claim) -> bool) -> Option<Claim> {
+        self.by_pod
+            .lock()
+            .iter()
+            .filter(|(other, _)| *other != pod)
+            .flat_map(|(_, claims)| claims)
+            .find(|claim| predicate(claim))
+            .cloned()
+    }
+
+    /// Saves one of a pod's claims. It is durable when this returns.
+    pub async fn save(&self, pod: &str, claim: &Claim) -> Result<(), DeviceError> {
+        let mut claims = self.claims(pod);
+        claims.retain(|other| other.uid != claim.uid);
+        claims.push(claim.clone());
+        self.put(pod, claims).await
+    }
+
+    /// Removes a claim, and the pod's file with its last claim.
+    pub async fn remove(&self, pod: &str, claim: &Claim) -> Result<(), DeviceError> {
+        let mut claims = self.claims(pod);
+        claims.retain(|other| other.uid != claim.uid);
+        self.put(pod, claims).await
+    }
+
+    async fn put(&self, pod: &str, claims: Vec<Claim>) -> Result<(), DeviceError> {
+        if self.claims(pod) == claims {
+            return Ok(());
+        }
+        let (path, checkpoint) = (self.dir.join(format!("{pod}.json")), Checkpoint { boot: self.boot.clone(), claims });
+        let json = serde_json::to_vec(&checkpoint).map_err(|error| DeviceError::io(&path, error))?;
+        let (json, to) = ((!checkpoint.claims.is_empty()).then_some(json), path.clone());
+        let written = run_blocking(move || write_or_remove(&to, json.as_deref()))
+            .await
+            .map_err(|panic| DeviceError::io(&path, panic))?;
+        written.map_err(|error| DeviceError::io(&path, error))?;
+        match checkpoint.claims.is_empty() {
+            true => self.by_pod.lock().remove(pod),
+            false => self.by_pod.lock().insert(pod.to_owned(), checkpoint.claims),
+        };
+        Ok(())
+    }
+}

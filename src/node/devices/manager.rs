@@ -1,0 +1,240 @@
+//! Prepares and unprepares the ResourceClaims of pods. A slow driver blocks only the pods that use its claim.
+
+use super::DeviceError;
+use super::cdi::{self, Edits};
+use super::checkpoint::CheckpointStore;
+use super::claim::{Claim, cdi_ids};
+use super::registry::PluginRegistry;
+use crate::object_cache::ObjectCache;
+use crate::panic_guard::{catch_panic, run_blocking};
+use crate::plan::retry_delay;
+use k8s_openapi::api::core::v1::{Container, Pod};
+use parking_lot::Mutex;
+use raftsman_api::devices;
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::sync::OwnedMutexGuard;
+
+/// The operation in progress for a pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    /// `retry`: preparation was requested again in the meantime, perhaps because a missing dependency has appeared.
+    Preparing { retry: bool },
+    /// The claims are being unprepared, with retries until that succeeds.
+    Unpreparing,
+}
+
+/// Manages the DRA devices of this node's pods.
+pub struct DeviceManager {
+    pub plugins: PluginRegistry,
+    checkpoints: CheckpointStore,
+    /// CDI spec directories; later ones take precedence.
+    spec_dirs: Vec<PathBuf>,
+    operations: Mutex<HashMap<String, Operation>>,
+    /// Locks by pod or claim UID. Lock order: a pod before its claims.
+    locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+impl DeviceManager {
+    /// Creates the manager and loads the checkpoints under the kubelet directory. Blocks.
+    pub fn new(kubelet: &Path) -> Self {
+        Self::with_spec_dirs(kubelet, cdi::SPEC_DIRS.map(PathBuf::from).into())
+    }
+
+    pub(super) fn with_spec_dirs(kubelet: &Path, spec_dirs: Vec<PathBuf>) -> Self {
+        let (plugins, operations, locks) = Default::default();
+        Self {
+            plugins,
+            checkpoints: CheckpointStore::load(kubelet.join("device_claims")),
+            spec_dirs,
+            operations,
+            locks,
+        }
+    }
+
+    async fn lock_uid(&self, uid: &str) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.locks.lock();
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            Arc::clone(locks.entry(uid.to_owned()).or_default())
+        };
+        lock.lock_owned().await
+    }
+
+    /// Returns whether the pod's claims are prepared. If not, prepares them in the background and passes the result to
+    /// `done`. `has_started`: some part of the pod runs or has run on this node.
+    ///
+    /// # Errors
+    /// A claim does not exist or is not reserved for this pod.
+    pub fn ensure_prepared(
+        self: &Arc<Self>,
+        pod: &Pod,
+        has_started: bool,
+        cache: &ObjectCache,
+        done: impl Fn(Result<(), DeviceError>) + Send + 'static,
+    ) -> Result<bool, DeviceError> {
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let stored = self.checkpoints.claims(&uid);
+        let is_ready = |entry: &str| {
+            stored.iter().any(|claim| claim.prepared.is_some() && claim.entries.iter().any(|name| name == entry))
+        };
+        if devices::pod_claims(pod).all(|(entry, _)| is_ready(entry)) {
+            return Ok(true);
+        }
+        let claims = match Claim::claims(pod, cache) {
+            Ok(claims) => claims,
+            // The pod was started by a version without DRA and continues without devices. Current versions write the
+            // checkpoint before starting a pod.
+            Err(_) if has_started && stored.is_empty() => return Ok(true),
+            Err(error) => return Err(error),
+        };
+        let mut operations = self.operations.lock();
+        match operations.get_mut(&uid) {
+            Some(Operation::Preparing { retry }) => *retry = true,
+            Some(Operation::Unpreparing) => {}
+            None => {
+                operations.insert(uid.clone(), Operation::Preparing { retry: false });
+                let devices = Arc::clone(self);
+                tokio::spawn(async move {
+                    let outcome = devices.prepare_with_retry(&uid, &claims).await;
+                    done(outcome);
+                });
+            }
+        }
+        Ok(false)
+    }
+
+    async fn prepare_with_retry(&self, pod: &str, claims: &[Claim]) -> Result<(), DeviceError> {
+        loop {
+            let result = catch_panic(self.prepare(pod, claims)).await;
+            let result =
+                result.unwrap_or_else(|panic| Err(DeviceError(panic.log(pod, "preparing its devices").to_string())));
+            let mut operations = self.operations.lock();
+            match operations.get_mut(pod) {
+                Some(Operation::Preparing { retry }) if *retry && result.is_err() => *retry = false,
+                Some(Operation::Preparing { .. }) => {
+                    operations.remove(pod);
+                    return result;
+                }
+                _ => return result,
+            }
+        }
+    }
+
+    async fn prepare(&self, pod: &str, claims: &[Claim]) -> Result<(), DeviceError> {
+        let _pod = self.lock_uid(pod).await;
+        for claim in claims {
+            if !matches!(self.operations.lock().get(pod), Some(Operation::Preparing { .. })) {
+                return Err(DeviceError("the pod has terminated".to_owned()));
+            }
+            let _claim = self.lock_uid(&claim.uid).await;
+            if self.checkpoints.claims(pod).iter().any(|stored| stored.uid == claim.uid && stored.prepared.is_some()) {
+                continue;
+            }
+            if let Some(other) = self.checkpoints.find_in_other_pods(pod, |other| other.conflicts_with(claim)) {
+                let (name, other) = (&claim.name, format!("{}/{}", other.namespace, other.name));
+                return Err(DeviceError(format!(
+                    "ResourceClaim {name}: its devices are not yet unprepared for {other}"
+                )));
+            }
+            let shared = self
+                .checkpoints
+                .find_in_other_pods(pod, |other| other.is_same_allocation(claim) && other.prepared.is_some());
+            let prepared = match shared.and_then(|other| other.prepared) {
+                Some(prepared) => prepared,
+                None => {
+                    let plugins =
+                        claim.drivers.iter().map(|name| self.plugins.get(name)).collect::<Result<Vec<_>, _>>()?;
+                    self.checkpoints.save(pod, claim).await?;
+                    let mut devices = Vec::new();
+                    for plugin in plugins {
+                        devices.extend(plugin.prepare(claim).await?);
+                    }
+                    devices
+                }
+            };
+            self.checkpoints.save(pod, &Claim { prepared: Some(prepared), ..claim.clone() }).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the CDI edits for a container's devices.
+    ///
+    /// # Errors
+    /// No CDI spec defines one of the devices, or a spec refers to something that does not exist.
+    pub async fn edits(&self, pod: &str, container: &Container) -> Result<Edits, DeviceError> {
+        let ids = cdi_ids(&self.checkpoints.claims(pod), container);
+        if ids.is_empty() {
+            return Ok(Edits::default());
+        }
+        let spec_dirs = self.spec_dirs.clone();
+        run_blocking(move || cdi::resolve(&spec_dirs, &ids)).await.map_err(|panic| DeviceError(panic.to_string()))?
+    }
+
+    /// Whether the pod has or is preparing devices, and unpreparing has not started.
+    pub fn needs_unprepare(&self, pod: &str) -> bool {
+        let operations = self.operations.lock().get(pod).copied();
+        operations
+            .map_or_else(|| !self.checkpoints.claims(pod).is_empty(), |operations| operations != Operation::Unpreparing)
+    }
+
+    /// Unprepares the claims of a pod whose containers have exited.
+    ///
+    /// # Errors
+    /// A driver failed. The call is retried in the background until it succeeds, whether or not the caller retries too.
+    pub async fn release(self: &Arc<Self>, pod: &str) -> Result<(), DeviceError> {
+        if self.operations.lock().insert(pod.to_owned(), Operation::Unpreparing) == Some(Operation::Unpreparing) {
+            return self.unprepare(pod).await;
+        }
+        let result = self.unprepare(pod).await;
+        if result.is_ok() {
+            self.operations.lock().remove(pod);
+        } else {
+            tokio::spawn(Arc::clone(self).retry_unprepare(pod.to_owned()));
+        }
+        result
+    }
+
+    /// Unprepares the claims of pods that no longer exist on this node.
+    pub fn release_orphans(self: &Arc<Self>, pod_exists: impl Fn(&str) -> bool) {
+        for pod in self.checkpoints.pods().into_iter().filter(|pod| !pod_exists(pod)) {
+            if self.operations.lock().insert(pod.clone(), Operation::Unpreparing) != Some(Operation::Unpreparing) {
+                tokio::spawn(Arc::clone(self).retry_unprepare(pod));
+            }
+        }
+    }
+
+    async fn retry_unprepare(self: Arc<Self>, pod: String) {
+        for failures in 1..u32::MAX {
+            let registered = self.plugins.registered.notified();
+            let Err(error) = self.unprepare(&pod).await else { break };
+            tracing::warn!(uid = pod, %error, "failed to unprepare devices of terminated pod; retrying");
+            let _ = tokio::time::timeout(retry_delay(failures), registered).await;
+        }
+        self.operations.lock().remove(&pod);
+    }
+
+    /// Continues after a failed claim, since its driver may be the only one that is unavailable.
+    async fn unprepare(&self, pod: &str) -> Result<(), DeviceError> {
+        let _pod = self.lock_uid(pod).await;
+        let mut result = Ok(());
+        for claim in self.checkpoints.claims(pod) {
+            result = result.and(self.unprepare_claim(pod, claim).await);
+        }
+        result
+    }
+
+    async fn unprepare_claim(&self, pod: &str, claim: Claim) -> Result<(), DeviceError> {
+        let _claim = self.lock_uid(&claim.uid).await;
+        if self.checkpoints.find_in_other_pods(pod, |other| other.uid == claim.uid).is_none() {
+            // Whatever the calls return, no other pod may treat the claim as prepared.
+            let claim = Claim { prepared: None, ..claim.clone() };
+            self.checkpoints.save(pod, &claim).await?;
+            for driver in &claim.drivers {
+                self.plugins.get(driver)?.unprepare(&claim).await?;
+            }
+        }
+        self.checkpoints.remove(pod, &claim).await
+    }
+}

@@ -1,0 +1,197 @@
+//! Eviction manager: polls the eviction signals, publishes the node conditions and evicts pods.
+
+use super::is_critical;
+use super::observe::observe;
+use super::rank::{Candidate, eviction_message, select_victim};
+use super::signal::{Condition, Signal};
+use super::thresholds::{Shortage, ThresholdTracker};
+use crate::fencing::has_started;
+use crate::panic_guard::run_blocking;
+use crate::plan::{EVICTED, Termination, is_terminal};
+use crate::reconcile::Shared;
+use crate::stream::SyncEvent;
+use crate::volumes::usage;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_runtime::interface::{ContainerPhase, PodUsage};
+use std::collections::{BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Same as the kubelet's.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Used while a signal is close to its threshold.
+const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long to wait for an evicted pod to stop before evicting another.
+const POD_CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of files counted per directory of a pod.
+const MAX_ENTRIES: usize = 200_000;
+
+pub struct EvictionManager {
+    pub shared: Arc<Shared>,
+    /// Channel to the agent's main loop.
+    pub sender: mpsc::UnboundedSender<SyncEvent>,
+}
+
+impl EvictionManager {
+    /// Runs until the channel closes.
+    pub async fn run(&self) {
+        let mut tracker = ThresholdTracker::new(&self.shared.config.kubelet);
+        let start = Instant::now();
+        while !tracker.is_empty() && !self.sender.is_closed() {
+            let evaluation = self.poll(&mut tracker, start).await;
+            let Some(shortage) = evaluation.shortage else {
+                sleep(if evaluation.near_threshold { FAST_POLL_INTERVAL } else { POLL_INTERVAL }).await;
+                continue;
+            };
+            if self.reclaim_node_resources(shortage.signal).await
+                && self.poll(&mut tracker, start).await.shortage.is_none()
+            {
+                continue;
+            }
+            if !self.evict(&shortage).await {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    async fn poll(&self, tracker: &mut ThresholdTracker, start: Instant) -> super::thresholds::Evaluation {
+        let config = &self.shared.config;
+        let pods = config.data_dir.join("node");
+        let images = config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"));
+        // Signals that cannot be observed are not evaluated.
+        let observations = run_blocking(move || observe(&pods, &images)).await.unwrap_or_default();
+        let evaluation = tracker.evaluate(&observations, start.elapsed());
+        self.publish_conditions(&evaluation.conditions);
+        evaluation
+    }
+
+    fn publish_conditions(&self, conditions: &BTreeSet<Condition>) {
+        self.shared.pressure.send_if_modified(|current| {
+            let changed = !current.keys().eq(conditions);
+            if changed {
+                tracing::warn!(?conditions, "node pressure conditions changed");
+                current.retain(|condition, _| conditions.contains(condition));
+                for condition in conditions {
+                    current.entry(*condition).or_insert_with(Timestamp::now);
+                }
+            }
+            changed
+        });
+    }
+
+    /// Removes unused images before any pod is evicted. Returns true if any were removed.
+    async fn reclaim_node_resources(&self, signal: Signal) -> bool {
+        let text = format!("Attempting to reclaim {}", signal.resource());
+        self.shared.emit_node_warning("EvictionThresholdMet", text);
+        if signal.condition() != Condition::DiskPressure {
+            return false;
+        }
+        match self.shared.images.prune().await {
+            Ok(removed) => removed > 0,
+            Err(error) => {
+                tracing::warn!(%error, "failed to remove unused images");
+                false
+            }
+        }
+    }
+
+    /// Evicts one pod and waits for it to stop. Returns false if no pod can be evicted.
+    async fn evict(&self, shortage: &Shortage) -> bool {
+        let Some(candidate) = select_victim(self.candidates(shortage.signal).await, shortage.signal) else {
+            tracing::error!(resource = shortage.signal.resource(), "eviction threshold met, but no pod can be evicted");
+            return false;
+        };
+        let uid = candidate.pod.metadata.uid.clone().unwrap_or_default();
+        let max_grace = Duration::from_secs(self.shared.config.kubelet.eviction_max_pod_grace_period.into());
+        let termination = Termination {
+            reason: EVICTED,
+            message: eviction_message(&candidate, shortage),
+            grace: if shortage.soft { max_grace } else { Duration::from_secs(1) },
+            is_disruption: true,
+        };
+        if self.sender.send(SyncEvent::Terminate(uid.clone(), termination)).is_err() {
+            return false;
+        }
+        // If the pod does not stop in time, the next one is evicted.
+        let _ = timeout(POD_CLEANUP_TIMEOUT.saturating_add(max_grace), wait_for_exit(&self.shared, &[uid])).await;
+        true
+    }
+
+    async fn candidates(&self, signal: Signal) -> Vec<Candidate> {
+        let mut pods: Vec<Arc<Pod>> = Vec::new();
+        for (_, pod) in self.shared.cache.read().pods() {
+            let finished = pod.status.as_ref().is_some_and(is_terminal) || pod.metadata.deletion_timestamp.is_some();
+            if has_started(pod) && !finished && !is_critical(pod) {
+                pods.push(Arc::clone(pod));
+            }
+        }
+        let measured = match signal.condition() {
+            Condition::DiskPressure => HashMap::new(),
+            _ => self
+                .shared
+                .pods
+                .usage()
+                .await
+                .map(|usage| usage.pods)
+                .unwrap_or_default()
+                .into_iter()
+                .map(|pod| (pod.uid.clone(), pod))
+                .collect(),
+        };
+        let mut candidates = Vec::new();
+        for pod in pods {
+            let uid = pod.metadata.uid.clone().unwrap_or_default();
+            let (used, containers) = match signal.condition() {
+                Condition::DiskPressure => self.disk_usage(&uid, signal).await,
+                _ => memory_or_pid_usage(measured.get(&uid), signal),
+            };
+            candidates.push(Candidate { pod, used, containers });
+        }
+        candidates
+    }
+
+    /// A pod's disk usage in bytes or inodes: the total, and by container.
+    async fn disk_usage(&self, uid: &str, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
+        let written = self.shared.pods.writable_paths(uid).await.unwrap_or_default();
+        let volumes = crate::volumes::volume_roots(&self.shared.pods.pod_dir(uid));
+        let work = move || {
+            let count = |dirs: &[PathBuf]| -> u64 {
+                let found = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());
+                found.map(|found| if signal.is_bytes() { found.bytes } else { found.entries }).sum()
+            };
+            let containers: Vec<(String, u64)> = written.into_iter().map(|(name, dirs)| (name, count(&dirs))).collect();
+            let total = containers.iter().map(|(_, used)| used).sum::<u64>();
+            (Some(total.saturating_add(count(&volumes))), containers)
+        };
+        run_blocking(work).await.unwrap_or_default()
+    }
+}
+
+fn memory_or_pid_usage(pod: Option<&PodUsage>, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
+    let Some(pod) = pod else { return (None, Vec::new()) };
+    if signal == Signal::Pids {
+        return (Some(pod.processes), Vec::new());
+    }
+    let containers = pod.containers.iter().map(|container| (container.name.clone(), container.usage.memory)).collect();
+    (Some(pod.usage.memory), containers)
+}
+
+/// Waits until no container of these pods is running.
+pub(super) async fn wait_for_exit(shared: &Shared, uids: &[String]) {
+    let mut events = shared.pods.events();
+    for uid in uids {
+        loop {
+            let found = shared.pods.pod(uid).await;
+            let is_running = |phase: &ContainerPhase| matches!(phase, ContainerPhase::Running { .. });
+            if !found.is_ok_and(|pod| pod.containers.iter().any(|container| is_running(&container.phase))) {
+                break;
+            }
+            // Wake on any pod's event, and poll in case none arrives.
+            let _ = timeout(FAST_POLL_INTERVAL, events.recv()).await;
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Node-pressure eviction (memory, disk, inodes, PIDs), like the kubelet's eviction manager, and graceful node
+//! shutdown.
+//!
+//! [`ThresholdTracker`] compares observations with the thresholds over time and does no I/O. [`select_victim`] chooses
+//! the pod to evict.
+
+mod admission;
+mod graceful_shutdown;
+mod manager;
+mod observe;
+mod rank;
+mod signal;
+mod thresholds;
+
+pub use admission::{is_critical, pressure_rejection};
+pub use graceful_shutdown::{is_system_stopping, shut_down_pods};
+pub use manager::EvictionManager;
+pub use signal::{Condition, PressureConditions};
+
+#[cfg(test)]
+mod pressure_tests;

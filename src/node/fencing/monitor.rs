@@ -1,0 +1,128 @@
+//! The part of fencing that may block on the disk: adopts witness sets, reports frozen pods and handles `raftsman
+//! thaw`.
+
+use super::LeaseState;
+use super::state::replace_file;
+use crate::object_cache::internal_ips;
+use crate::reconcile::Shared;
+use raftsman_api::fencing::{FrozenReport, has_grant, thaw_request_path, witness_sets};
+use raftsman_runtime::interface::PodStatus;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Leases expire and thaw requests arrive without a notification.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The agent's fencing monitor task.
+#[derive(Clone)]
+pub struct FencingMonitor {
+    pub shared: Arc<Shared>,
+    pub lease: Arc<LeaseState>,
+    /// `Some` once a master has sent this agent everything. Until then its Node may be an outdated copy from the disk.
+    pub synced: watch::Receiver<Option<Instant>>,
+}
+
+impl FencingMonitor {
+    /// Waits for the masters to accept this host if the cached state was written at another address. A cloned disk must not
+    /// start the pods that its original runs.
+    pub async fn wait_unless_own_cache(mut self) {
+        let config = &self.shared.config;
+        let cached: Vec<_> =
+            self.shared.cache.read().node(&config.name).iter().flat_map(|node| internal_ips(node)).collect();
+        if !cached.is_empty() && !cached.contains(&config.address) {
+            tracing::warn!(?cached, address = %config.address, "this node had another address; starting no pods until a master accepts it");
+            // It fails only when the agent stops.
+            let _ = self.synced.wait_for(Option::is_some).await;
+        }
+    }
+
+    /// Runs for as long as the agent does.
+    pub async fn run(self) {
+        let request = thaw_request_path(&self.shared.config.data_dir);
+        let mut published: Option<FrozenReport> = None;
+        loop {
+            // First, so that an agent that has just started has had time to reach a leader.
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let requested = tokio::fs::remove_file(&request).await.is_ok();
+            // A request counts only in response to this agent's report: one that was left behind thaws nothing.
+            if requested && published.as_ref().is_some_and(|report| !report.pods.is_empty()) {
+                tracing::warn!(
+                    "thawing pods at an administrator's request; fencing is suspended until a leader responds"
+                );
+                self.lease.update(|tracker, now| tracker.thaw(now));
+            }
+            let lease_epoch = *self.shared.lease_epoch.borrow();
+            if lease_epoch.thawed {
+                // No master will complete a sync in this epoch; this wakes the workers in its place.
+                self.shared
+                    .synced_epoch
+                    .send_if_modified(|synced| std::mem::replace(synced, lease_epoch.epoch) != lease_epoch.epoch);
+            }
+            self.adopt_witnesses().await;
+            let report = FrozenReport { pods: self.frozen_pods().await, thawed: lease_epoch.thawed };
+            if published.as_ref() != Some(&report) {
+                self.publish(&report).await;
+                published = Some(report);
+            }
+        }
+    }
+
+    async fn adopt_witnesses(&self) {
+        if self.synced.borrow().is_some() {
+            let node = self.shared.cache.read().node(&self.shared.config.name).cloned();
+            let newest = node.and_then(|node| witness_sets(&node).pop());
+            self.lease.update(|tracker, now| tracker.adopt(newest, now));
+        }
+        // The leader forgets the previous set when it learns of this one, so the disk comes first.
+        match self.lease.save().await {
+            Ok(id) if self.shared.fencing.set_witnesses_in_use(id) => self.shared.node_changed.notify_one(),
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%error, "cannot save the fencing state; retrying"),
+        }
+    }
+
+    /// Pods that once had a grant and are frozen because no leader responds.
+    async fn frozen_pods(&self) -> Vec<String> {
+        if self.lease.has_leader() {
+            return Vec::new();
+        }
+        let pods = self.shared.pods.pods().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot list pods to find the frozen ones");
+            Vec::new()
+        });
+        let (lease, now) = (self.shared.pods.lease(), raftsman_runtime::boottime());
+        let cache = self.shared.cache.read();
+        let is_frozen = |pod: &&PodStatus| {
+            let desired = cache.pod(&(pod.spec.namespace.clone(), pod.spec.name.clone()));
+            let admitted = desired.is_some_and(|desired_pod| {
+                desired_pod.metadata.uid.as_ref() == Some(&pod.spec.uid) && has_grant(desired_pod)
+            });
+            admitted && !pod.released && pod.fence.is_some_and(|fence| !lease.admits(fence.epoch, now))
+        };
+        let mut names: Vec<String> =
+            pods.iter().filter(is_frozen).map(|pod| format!("{}/{}", pod.spec.namespace, pod.spec.name)).collect();
+        names.sort();
+        names
+    }
+
+    async fn publish(&self, report: &FrozenReport) {
+        if !report.pods.is_empty() && !report.thawed {
+            tracing::warn!(
+                pods = report.pods.join(", "),
+                "fenced pods are frozen until a leader responds: this node cannot tell whether they were replaced elsewhere; \
+                 if the masters are down, run `raftsman thaw` on this host"
+            );
+        }
+        let path = FrozenReport::path(&self.shared.config.data_dir);
+        let written = if *report == FrozenReport::default() {
+            tokio::fs::remove_file(&path).await
+        } else {
+            replace_file(&path, serde_json::to_vec(report).unwrap_or_default()).await
+        };
+        if let Some(error) = written.err().filter(|error| error.kind() != std::io::ErrorKind::NotFound) {
+            tracing::warn!(%error, path = %path.display(), "cannot write the report on frozen pods");
+        }
+    }
+}

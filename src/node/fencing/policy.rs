@@ -1,0 +1,122 @@
+//! Decides which pods this node fences and what its Node declares. The policy changes with the number of masters while
+//! pods run.
+//!
+//! If the Node declares fencing, the leader assumes that a fenceable pod which is not known to have started is waiting
+//! for its grant. While such a pod exists, the Node therefore must not begin to declare fencing, because the pod may be
+//! running unfenced; and the agent must not stop fencing, because a grant for the pod may be in flight.
+
+use crate::object_cache::ObjectCache;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use parking_lot::RwLock;
+use raftsman_api::config::{HostConfig, Timing};
+use raftsman_api::fencing::{
+    ANNOTATION, FREEZE, FencingPolicy, Mobility, WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, has_grant,
+};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tokio::sync::watch;
+
+/// This node's fencing policy, derived from the current number of masters.
+pub struct NodeFencing {
+    timing: Timing,
+    node: String,
+    /// Number of masters in the configuration, used until a master reports the actual count.
+    configured_masters: usize,
+    masters: watch::Receiver<usize>,
+    cache: Arc<RwLock<ObjectCache>>,
+    /// Fencing was activated and is still in effect.
+    active: AtomicBool,
+    /// The id of the witness set in use, once a restarted agent would use it too.
+    witnesses_in_use: AtomicU64,
+}
+
+impl NodeFencing {
+    /// `masters`: the number of voters, or 0 if unknown. Learners do not count, because they cannot take over when the
+    /// only voter is down.
+    pub fn new(config: &HostConfig, masters: watch::Receiver<usize>, cache: Arc<RwLock<ObjectCache>>) -> Self {
+        let (node, configured_masters) = (config.name.clone(), config.masters.len());
+        Self {
+            timing: config.timing,
+            node,
+            configured_masters,
+            masters,
+            cache,
+            active: AtomicBool::new(false),
+            witnesses_in_use: AtomicU64::new(0),
+        }
+    }
+
+    /// Notifies when the number of masters changes.
+    pub fn masters(&self) -> watch::Receiver<usize> {
+        self.masters.clone()
+    }
+
+    fn desired_policy(&self) -> FencingPolicy {
+        let voters = Some(*self.masters.borrow()).filter(|voters| *voters > 0);
+        FencingPolicy::from_timing(&self.timing, voters.unwrap_or(self.configured_masters))
+    }
+
+    /// Whether the stored Node declares that this node fences pods.
+    fn is_declared(&self, cache: &ObjectCache) -> bool {
+        let annotations = cache.node(&self.node).and_then(|node| node.metadata.annotations.as_ref());
+        annotations.and_then(|all| all.get(ANNOTATION)).is_some_and(|value| value == FREEZE)
+    }
+
+    /// Whether this pod would be fenced if it were created now.
+    pub fn fences(&self, pod: &Pod) -> bool {
+        let policy = self.desired_policy();
+        let activates = policy.freeze || self.is_declared(&self.cache.read());
+        let freeze = self.active.fetch_or(activates, Ordering::SeqCst) || activates;
+        FencingPolicy { freeze, ..policy }.fences(pod) && self.mobility(pod) != Mobility::Pinned
+    }
+
+    /// Whether the pod can move to another node. An older leader may reassign any pod, so all count as movable until
+    /// the Node has witnesses; no such leader can take over after that.
+    pub fn mobility(&self, pod: &Pod) -> Mobility {
+        let cache = self.cache.read();
+        let annotations = cache.node(&self.node).and_then(|node| node.metadata.annotations.as_ref());
+        if !annotations.is_some_and(|all| all.contains_key(WITNESSES_ANNOTATION)) {
+            return Mobility::Movable;
+        }
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        Mobility::for_pod(pod, |claim| {
+            let volume = cache.claim(namespace, claim)?.spec.as_ref()?.volume_name.as_deref()?;
+            cache.volume(volume).map(|volume| Mobility::for_volume(volume))
+        })
+    }
+
+    /// Sets the id that [`Self::report_witnesses`] reports. True if it has changed.
+    pub fn set_witnesses_in_use(&self, id: u64) -> bool {
+        self.witnesses_in_use.swap(id, Ordering::SeqCst) != id
+    }
+
+    /// Adds the witness set in use to the node's report.
+    pub fn report_witnesses(&self, node: &mut Node) {
+        let id = self.witnesses_in_use.load(Ordering::SeqCst).to_string();
+        node.metadata.annotations.get_or_insert_default().insert(WITNESSES_IN_USE_ANNOTATION.to_owned(), id);
+    }
+
+    /// The policy that the Node should declare now, and whether it is settled. If not, it will change soon without any
+    /// other event.
+    pub fn declare(&self) -> (FencingPolicy, bool) {
+        let policy = self.desired_policy();
+        let cache = self.cache.read();
+        let declared = self.is_declared(&cache);
+        let all = FencingPolicy { freeze: true, ..policy };
+        let all_started = cache.pods().all(|(_, pod)| !all.fences(pod) || has_started(pod));
+        if policy.freeze || declared {
+            self.active.store(true, Ordering::SeqCst);
+        } else if all_started {
+            self.active.store(false, Ordering::SeqCst);
+        }
+        let freeze = policy.freeze && (declared || all_started);
+        (FencingPolicy { freeze, ..policy }, freeze == self.active.load(Ordering::SeqCst))
+    }
+}
+
+/// Whether the pod has started, as far as the masters know.
+pub fn has_started(pod: &Pod) -> bool {
+    let status = pod.status.as_ref();
+    let past_pending = status.and_then(|status| status.phase.as_deref()).is_some_and(|phase| phase != "Pending");
+    past_pending || has_grant(pod) || status.is_some_and(|status| status.start_time.is_some())
+}

@@ -1,0 +1,119 @@
+//! Shared wrapper around the [`LeaseTracker`]: publishes every change to the supervisors' shared page, and persists
+//! what a restarted agent needs.
+
+use super::{LeaseTracker, VouchLedger};
+use parking_lot::Mutex;
+use raftsman_api::config::HostConfig;
+use raftsman_api::fencing::WitnessSet;
+use raftsman_runtime::boottime;
+use raftsman_runtime::interface::Pods;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The current epoch of the fencing lease.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LeaseEpoch {
+    /// [`raftsman_runtime::set_up_interface::FencingLease::epoch`].
+    pub epoch: u32,
+    /// Term of the leader that began the epoch; 0 if no leader did since this agent started.
+    pub term: u64,
+    /// An administrator began it with `raftsman thaw`.
+    pub thawed: bool,
+}
+
+/// State that survives an agent restart. Like the lease it is void after a reboot, so it needs no fsync.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PersistedState {
+    boot_id: String,
+    witnesses: Option<WitnessSet>,
+    thawed_epoch: Option<u32>,
+    granted: Option<Duration>,
+}
+
+/// The node's fencing lease.
+pub struct LeaseState {
+    tracker: Mutex<LeaseTracker>,
+    ledger: Arc<Mutex<VouchLedger>>,
+    pods: Arc<dyn Pods>,
+    lease_epoch: watch::Sender<LeaseEpoch>,
+    path: PathBuf,
+    saved: Mutex<PersistedState>,
+}
+
+impl LeaseState {
+    /// Continues where an earlier agent of this boot left off.
+    pub fn open(config: &HostConfig, pods: Arc<dyn Pods>, ledger: Arc<Mutex<VouchLedger>>) -> Self {
+        let path = config.data_dir.join("node/fencing.json");
+        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
+        let found = std::fs::read(&path).ok().and_then(|json| serde_json::from_slice::<PersistedState>(&json).ok());
+        let found = found.filter(|record| !boot_id.is_empty() && record.boot_id == boot_id);
+        let saved = found.unwrap_or(PersistedState { boot_id, ..PersistedState::default() });
+        let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
+        let tracker = LeaseTracker::new(pods.lease(), deadline).resuming(saved.witnesses.clone(), saved.thawed_epoch);
+        let tracker = tracker.with_granted_ttl(saved.granted);
+        let lease_epoch =
+            watch::Sender::new(LeaseEpoch { epoch: tracker.lease().epoch, term: 0, thawed: tracker.is_thawed() });
+        Self { tracker: Mutex::new(tracker), ledger, pods, lease_epoch, path, saved: Mutex::new(saved) }
+    }
+
+    /// Changes when an epoch begins.
+    pub fn lease_epoch(&self) -> watch::Receiver<LeaseEpoch> {
+        self.lease_epoch.subscribe()
+    }
+
+    /// Whether a leader has responded lately.
+    pub(super) fn has_leader(&self) -> bool {
+        self.ledger.lock().has_leader(boottime())
+    }
+
+    /// Runs `step` with the current time, and publishes what it changed.
+    pub(super) fn update<T>(&self, step: impl FnOnce(&mut LeaseTracker, Duration) -> T) -> T {
+        self.update_in_term(0, step)
+    }
+
+    fn update_in_term<T>(&self, term: u64, step: impl FnOnce(&mut LeaseTracker, Duration) -> T) -> T {
+        let mut tracker = self.tracker.lock();
+        let before = tracker.lease();
+        let result = step(&mut tracker, boottime());
+        let lease = tracker.lease();
+        if lease != before {
+            self.pods.set_lease(lease);
+        }
+        if lease.epoch != before.epoch {
+            self.lease_epoch.send_replace(LeaseEpoch { epoch: lease.epoch, term, thawed: tracker.is_thawed() });
+        }
+        result
+    }
+
+    /// The leader of `term` acknowledged a renewal.
+    pub(super) fn renewed(&self, sent: Duration, ttl: Duration, term: u64) {
+        self.ledger.lock().leader_responded(sent);
+        self.update_in_term(term, |tracker, now| tracker.renewed(sent, ttl, now));
+    }
+
+    /// Persists any changes, and returns the ID of the witness set that a restarted agent would use.
+    pub(super) async fn save(&self) -> std::io::Result<u64> {
+        let (witnesses, thawed_epoch) = self
+            .update(|tracker, _| (tracker.witnesses().cloned(), tracker.is_thawed().then_some(tracker.lease().epoch)));
+        let id = witnesses.as_ref().map_or(0, |set| set.id);
+        let saved = self.saved.lock().clone();
+        let granted = Some(self.tracker.lock().granted_ttl());
+        let record = PersistedState { boot_id: saved.boot_id.clone(), witnesses, thawed_epoch, granted };
+        if record != saved {
+            replace_file(&self.path, serde_json::to_vec(&record)?).await?;
+            *self.saved.lock() = record;
+        }
+        Ok(id)
+    }
+}
+
+/// Replaces a file so that readers see the old content or the new.
+pub(super) async fn replace_file(path: &Path, content: Vec<u8>) -> std::io::Result<()> {
+    let temporary = path.with_extension("new");
+    tokio::fs::write(&temporary, content).await?;
+    tokio::fs::rename(&temporary, path).await
+}

@@ -1,0 +1,55 @@
+//! Network conditions and annotations of the Node.
+
+use crate::time::to_meta_time;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, NodeCondition};
+use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
+
+/// Adds the `NetworkUnavailable` condition. It is true when `blocked` names something that drops pod traffic, so that
+/// no pod is scheduled here. `since` is the last transition time.
+pub fn set_network_unavailable(node: &mut Node, blocked: Option<&str>, since: Timestamp) {
+    let (status, reason, message) = match blocked {
+        Some(blocker) => ("True", "ForwardingBlocked", blocker),
+        None => ("False", "RaftsmanIsUp", "this host forwards pod traffic"),
+    };
+    let conditions = node.status.get_or_insert_default().conditions.get_or_insert_default();
+    conditions.push(NodeCondition {
+        last_heartbeat_time: Some(to_meta_time(since)),
+        last_transition_time: Some(to_meta_time(since)),
+        message: Some(message.to_owned()),
+        reason: Some(reason.to_owned()),
+        status: status.to_owned(),
+        type_: "NetworkUnavailable".to_owned(),
+    });
+}
+
+/// Adds the annotation that other nodes need to reach this node's pods.
+pub fn set_reachability(node: &mut Node, reachability: &Reachability) {
+    node.metadata
+        .annotations
+        .get_or_insert_default()
+        .insert(REACHABILITY_ANNOTATION.to_owned(), reachability.to_string());
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    #[test]
+    fn condition_names_blocking_firewall() {
+        let condition_for = |blocked| {
+            let mut node = Node::default();
+            set_network_unavailable(&mut node, blocked, Timestamp::UNIX_EPOCH);
+            let condition = node.status.unwrap().conditions.unwrap().remove(0);
+            (condition.type_, condition.status, condition.reason.unwrap(), condition.message.unwrap())
+        };
+        let (kind, status, reason, message) = condition_for(Some("chain forward of table inet filter drops"));
+        assert_eq!(
+            (kind.as_str(), status.as_str(), reason.as_str()),
+            ("NetworkUnavailable", "True", "ForwardingBlocked")
+        );
+        assert!(message.contains("inet filter"));
+        assert_eq!(condition_for(None).1, "False");
+    }
+}

@@ -1,0 +1,267 @@
+//! Builds the Node object that the agent reports at startup and on changes. No I/O.
+
+use super::MachineInfo;
+use crate::time::to_meta_time;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{
+    ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures,
+    NodeRuntimeHandler, NodeRuntimeHandlerFeatures, NodeStatus, NodeSystemInfo,
+};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_api::config::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, KubeletConfig, Threshold};
+use raftsman_api::fencing::{ANNOTATION, DEADLINE_ANNOTATION, FencingPolicy};
+use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
+use raftsman_api::quantity::Quantity as Amount;
+use raftsman_api::version::GIT_VERSION as VERSION;
+use raftsman_runtime::interface::ImageInfo;
+use std::collections::BTreeMap;
+
+const DEFAULT_MAX_PODS: u32 = 110;
+const MAX_IMAGES: usize = 50;
+const MAX_NAMES_PER_IMAGE: usize = 5;
+
+fn node_capacity(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
+    let quantity = |text: String| Quantity(text);
+    BTreeMap::from([
+        ("cpu".to_owned(), quantity(machine.cpus.to_string())),
+        ("memory".to_owned(), quantity(format!("{}Ki", machine.memory / 1024))),
+        ("ephemeral-storage".to_owned(), quantity(format!("{}Ki", machine.disk / 1024))),
+        ("pods".to_owned(), quantity(kubelet.max_pods.unwrap_or(DEFAULT_MAX_PODS).to_string())),
+    ])
+}
+
+/// Allocatable resources: capacity minus system and kube reservations and hard eviction thresholds.
+pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
+    let hard = kubelet.hard_thresholds();
+    let eviction_threshold = |signal: &str, capacity: u64| {
+        let threshold = hard.get(signal).and_then(|text| Threshold::parse(text));
+        Amount::from_bytes(
+            i64::try_from(threshold.map_or(0, |threshold| threshold.resolve(capacity))).unwrap_or(i64::MAX),
+        )
+    };
+    let mut resources = node_capacity(machine, kubelet);
+    for (name, amount) in &mut resources {
+        let reserved =
+            [&kubelet.system_reserved, &kubelet.kube_reserved].into_iter().filter_map(|reserved| reserved.get(name));
+        let mut reserved =
+            reserved.filter_map(|text| text.parse().ok()).fold(Amount::default(), |sum, more| sum + more);
+        match name.as_str() {
+            "memory" => reserved += eviction_threshold("memory.available", machine.memory),
+            "ephemeral-storage" => reserved += eviction_threshold("nodefs.available", machine.disk),
+            _ => {}
+        }
+        if let Ok(capacity) = amount.0.parse::<Amount>()
+            && !reserved.is_zero()
+        {
+            let remaining = capacity - reserved;
+            *amount = Quantity(if remaining.is_negative() { "0".to_owned() } else { remaining.to_string() });
+        }
+    }
+    resources
+}
+
+/// All handlers map to the same runtime. The unnamed one is for pods without a RuntimeClass.
+fn handlers(machine: &MachineInfo, kubelet: &KubeletConfig) -> Vec<NodeRuntimeHandler> {
+    let features = NodeRuntimeHandlerFeatures {
+        recursive_read_only_mounts: Some(true),
+        user_namespaces: Some(machine.user_namespaces),
+    };
+    let handler = |name: &str| NodeRuntimeHandler { features: Some(features.clone()), name: Some(name.to_owned()) };
+    [""].into_iter().chain(kubelet.handlers()).map(handler).collect()
+}
+
+fn condition(kind: &str, is_true: bool, reason: &str, message: &str, since: Timestamp) -> NodeCondition {
+    NodeCondition {
+        last_heartbeat_time: Some(to_meta_time(since)),
+        last_transition_time: Some(to_meta_time(since)),
+        message: Some(message.to_owned()),
+        reason: Some(reason.to_owned()),
+        status: if is_true { "True" } else { "False" }.to_owned(),
+        type_: kind.to_owned(),
+    }
+}
+
+fn ready_condition(network: Result<(), Option<&str>>, since: Timestamp) -> NodeCondition {
+    let Err(problem) = network else {
+        return condition("Ready", true, "KubeletReady", "the agent is posting ready status", since);
+    };
+    let problem = problem.unwrap_or("the node has no podCIDR yet");
+    let message = format!("container runtime network not ready: {problem}");
+    condition("Ready", false, "KubeletNotReady", &message, since)
+}
+
+/// Builds the Node object.
+/// - `fencing`: the agent's fencing policy.
+/// - `network`: `Ok` once the network is configured, otherwise the error, if there is one.
+/// - `since`: when `network` last changed.
+/// - `certificate_expiry`: when the host certificate expires.
+pub fn build_node(
+    config: &HostConfig,
+    machine: &MachineInfo,
+    fencing: FencingPolicy,
+    images: &[ImageInfo],
+    network: Result<(), Option<&str>>,
+    since: Timestamp,
+    certificate_expiry: Option<Timestamp>,
+) -> Node {
+    let mut annotations = BTreeMap::from([
+        (ANNOTATION.to_owned(), fencing.annotation_value().to_owned()),
+        (DEADLINE_ANNOTATION.to_owned(), fencing.deadline.as_secs().to_string()),
+        (ANNOUNCER_ANNOTATION.to_owned(), "true".to_owned()),
+    ]);
+    annotations.extend(certificate_expiry.map(|end| (CERTIFICATE_EXPIRY_ANNOTATION.to_owned(), end.to_string())));
+    let mut labels = config.node_labels.clone();
+    for (key, value) in [
+        ("kubernetes.io/hostname", config.name.as_str()),
+        ("kubernetes.io/os", "linux"),
+        ("kubernetes.io/arch", machine.arch.as_str()),
+        ("beta.kubernetes.io/os", "linux"),
+        ("beta.kubernetes.io/arch", machine.arch.as_str()),
+    ] {
+        labels.insert(key.to_owned(), value.to_owned());
+    }
+    let mut images: Vec<&ImageInfo> = images.iter().collect();
+    images.sort_by_key(|image| (std::cmp::Reverse(image.size), image.id.clone()));
+    let images = images.into_iter().take(MAX_IMAGES).map(|image| ContainerImage {
+        names: Some(image.names.iter().take(MAX_NAMES_PER_IMAGE).cloned().collect()),
+        size_bytes: Some(i64::try_from(image.size).unwrap_or(i64::MAX)),
+    });
+    let address = |kind: &str, address: String| NodeAddress { address, type_: kind.to_owned() };
+    let status = NodeStatus {
+        addresses: Some(
+            config
+                .addresses()
+                .iter()
+                .map(|ip| address("InternalIP", ip.to_string()))
+                .chain([address("Hostname", config.name.clone())])
+                .collect(),
+        ),
+        allocatable: Some(allocatable(machine, &config.kubelet)),
+        capacity: Some(node_capacity(machine, &config.kubelet)),
+        conditions: Some(vec![
+            condition(
+                "MemoryPressure",
+                false,
+                "KubeletHasSufficientMemory",
+                "the node has sufficient memory available",
+                since,
+            ),
+            condition("DiskPressure", false, "KubeletHasNoDiskPressure", "the node has no disk pressure", since),
+            condition("PIDPressure", false, "KubeletHasSufficientPID", "the node has sufficient PID available", since),
+            ready_condition(network, since),
+        ]),
+        daemon_endpoints: Some(NodeDaemonEndpoints {
+            kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.ports.node) }),
+        }),
+        features: Some(NodeFeatures { supplemental_groups_policy: Some(true) }),
+        images: Some(images.collect()),
+        node_info: Some(NodeSystemInfo {
+            architecture: machine.arch.clone(),
+            boot_id: machine.boot_id.clone(),
+            container_runtime_version: concat!("raftsman://", env!("CARGO_PKG_VERSION")).to_owned(),
+            kernel_version: machine.kernel.clone(),
+            kube_proxy_version: VERSION.to_owned(),
+            kubelet_version: VERSION.to_owned(),
+            machine_id: machine.machine_id.clone(),
+            operating_system: "linux".to_owned(),
+            os_image: machine.os_image.clone(),
+            system_uuid: machine.system_uuid.clone(),
+            ..NodeSystemInfo::default()
+        }),
+        runtime_handlers: Some(handlers(machine, &config.kubelet)),
+        ..NodeStatus::default()
+    };
+    Node {
+        metadata: ObjectMeta {
+            name: Some(config.name.clone()),
+            labels: Some(labels),
+            annotations: Some(annotations),
+            ..ObjectMeta::default()
+        },
+        spec: None,
+        status: Some(status),
+    }
+}
+
+/// Masters drop most labels in Kubernetes' own domains from a node's report, and sending it again would not change that.
+fn is_reserved_label(key: &str) -> bool {
+    let Some((prefix, _)) = key.split_once('/') else { return false };
+    let is_within = |domain: &str| prefix.strip_suffix(domain).is_some_and(|sub| sub.is_empty() || sub.ends_with('.'));
+    is_within("kubernetes.io") || is_within("k8s.io")
+}
+
+/// Whether the stored Node still matches the report. Another writer may have changed it since.
+pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
+    let (Some(old), Some(new)) = (&stored.status, &reported.status) else {
+        return false;
+    };
+    let has_label = |(key, value): (&String, &String)| {
+        is_reserved_label(key) || stored.metadata.labels.as_ref().and_then(|all| all.get(key)) == Some(value)
+    };
+    let has_annotation = |(key, value): (&String, &String)| {
+        let stored = stored.metadata.annotations.as_ref().and_then(|all| all.get(key));
+        stored.map_or("", String::as_str) == value
+    };
+    let has_condition = |new: &NodeCondition| {
+        let all = old.conditions.as_deref().unwrap_or_default();
+        all.iter().any(|old| (&old.type_, &old.status, &old.reason) == (&new.type_, &new.status, &new.reason))
+    };
+    old.addresses == new.addresses
+        && old.capacity == new.capacity
+        && old.allocatable == new.allocatable
+        && old.features == new.features
+        && old.node_info == new.node_info
+        && old.images == new.images
+        && old.volumes_in_use == new.volumes_in_use
+        && reported.metadata.annotations.iter().flatten().all(has_annotation)
+        && reported.metadata.labels.iter().flatten().all(has_label)
+        && new.conditions.as_deref().unwrap_or_default().iter().all(has_condition)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn allocatable_excludes_reservations_and_eviction_thresholds() {
+        let machine =
+            MachineInfo { cpus: 4, memory: 8 << 30, disk: 100 << 30, ..MachineInfo::detect(std::path::Path::new("/")) };
+        let allocatable_for = |kubelet: &KubeletConfig| {
+            let all = allocatable(&machine, kubelet);
+            ["cpu", "memory", "ephemeral-storage", "pods"]
+                .map(|name| all.get(name).map(|amount| amount.0.clone()).unwrap_or_default())
+        };
+        assert_eq!(allocatable_for(&KubeletConfig::for_new_host()), ["4", "8092Mi", "95Gi", "110"]);
+        let text = |amount: &str| [("cpu".to_owned(), amount.to_owned())].into();
+        let reserved = KubeletConfig {
+            system_reserved: text("500m"),
+            kube_reserved: text("1"),
+            eviction_hard: Some(Default::default()),
+            ..KubeletConfig::for_new_host()
+        };
+        assert_eq!(allocatable_for(&reserved), ["2500m", "8388608Ki", "104857600Ki", "110"]);
+        assert_eq!(allocatable_for(&KubeletConfig { max_pods: Some(250), ..KubeletConfig::for_new_host() })[3], "250");
+        assert_eq!(allocatable_for(&KubeletConfig { kube_reserved: text("9"), ..reserved })[0], "0");
+    }
+
+    #[test]
+    fn reserved_labels_are_ignored_when_comparing() {
+        let stored = Node { status: Some(Default::default()), ..Node::default() };
+        let settled = |key: &str| {
+            let mut reported = stored.clone();
+            reported.metadata.labels = Some([(key.to_owned(), "x".to_owned())].into());
+            is_up_to_date(&stored, &reported)
+        };
+        assert!(settled("node-role.kubernetes.io/control-plane") && settled("k8s.io/x"));
+        assert!(!settled("disk") && !settled("notkubernetes.io/x"));
+    }
+
+    #[test]
+    fn ready_condition_explains_network_problem() {
+        let message = |network| ready_condition(network, Timestamp::UNIX_EPOCH).message.unwrap_or_default();
+        assert!(message(Ok(())).contains("ready status"));
+        assert!(message(Err(None)).ends_with("not ready: the node has no podCIDR yet"));
+        assert!(message(Err(Some("no nf_tables"))).ends_with("not ready: no nf_tables"));
+    }
+}

@@ -1,0 +1,32 @@
+//! Change notifications from the object cache.
+
+use std::net::IpAddr;
+
+/// Namespace (empty if cluster-scoped) and name.
+pub type Name = (String, String);
+
+/// What one message from the masters affected.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Change {
+    Pod(Name),
+    Secret(Name),
+    ConfigMap(Name),
+    TrustBundle,
+    /// A Service or one of its EndpointSlices.
+    Service(Name),
+    /// A ResourceClaim; or a PersistentVolumeClaim, its bound volume, or that volume's attachment.
+    Claim(Name),
+    /// A PersistentVolume, which may carry an order to recycle it or to delete its directory.
+    Volume(String),
+    /// A CSI or device driver registered or deregistered, or its CSIDriver object changed.
+    Driver(String),
+    Node(String),
+    /// The announcer of a load balancer address changed.
+    Address(IpAddr),
+    /// A node became unresponsive or recovered.
+    UnresponsiveNodes,
+    /// The pod network backend.
+    Backend,
+    /// A network policy, or an address set that one refers to.
+    Policies,
+}

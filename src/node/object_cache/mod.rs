@@ -1,0 +1,465 @@
+//! The node's cache of objects from the masters: its pods, the Secrets, ConfigMaps and claims that they reference,
+//! Services, EndpointSlices and Nodes.
+
+mod change;
+mod freshness;
+mod mirror_pods;
+mod network_policies;
+mod policy_tracker;
+mod references;
+
+pub use change::{Change, Name};
+pub use freshness::Freshness;
+use mirror_pods::MirrorPods;
+pub use network_policies::{NetworkPolicies, PolicyChanges};
+pub use policy_tracker::PolicyTracker;
+pub use references::{api_references, claim_name, is_affected_by};
+
+use crate::plan::normalize_pod;
+use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
+use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::node::v1::RuntimeClass;
+use k8s_openapi::api::resource::v1::ResourceClaim;
+use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
+use raftsman_api::backend::{Backend, SETTINGS_RESOURCE};
+use raftsman_api::certificates::TRUST_BUNDLES;
+use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
+use raftsman_api::isolation::{ADDRESSES, POLICIES};
+use raftsman_api::load_balancer::{RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
+use raftsman_api::volumes::{SCRUBBED_BY, recycle_epoch};
+use raftsman_pki::{MEMBER_RECORDS, REVOCATIONS, RevocationList};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+/// The label that ties an endpoint slice to its service.
+pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+
+const RUNTIME_CLASSES: &str = "node.k8s.io/runtimeclasses";
+const CSI_DRIVERS: &str = "storage.k8s.io/csidrivers";
+const VOLUME_ATTACHMENTS: &str = "storage.k8s.io/volumeattachments";
+
+/// Decoded objects, by name.
+#[derive(Debug, Default)]
+pub struct ObjectCache {
+    /// Which objects are known to be current.
+    pub freshness: Freshness,
+    pods: BTreeMap<Name, Arc<Pod>>,
+    static_pods: MirrorPods,
+    secrets: BTreeMap<Name, Arc<Secret>>,
+    config_maps: BTreeMap<Name, Arc<ConfigMap>>,
+    trust_bundles: BTreeMap<String, Arc<ClusterTrustBundle>>,
+    runtime_classes: BTreeMap<String, Arc<RuntimeClass>>,
+    services: BTreeMap<Name, Arc<Service>>,
+    slices: BTreeMap<Name, Arc<EndpointSlice>>,
+    slices_by_service: BTreeMap<Name, BTreeSet<String>>,
+    nodes: BTreeMap<String, Arc<Node>>,
+    claims: BTreeMap<Name, Arc<PersistentVolumeClaim>>,
+    device_claims: BTreeMap<Name, Arc<ResourceClaim>>,
+    volumes: BTreeMap<String, Arc<PersistentVolume>>,
+    drivers: BTreeMap<String, Arc<CSIDriver>>,
+    attachments: BTreeMap<String, Arc<VolumeAttachment>>,
+    announcers: Announcers,
+    unresponsive_nodes: UnresponsiveNodes,
+    network_policies: NetworkPolicies,
+    /// The pod network backend.
+    backend: Backend,
+    /// Hosts whose certificates are revoked.
+    pub revocations: RevocationList,
+}
+
+/// The node that announces each load balancer address.
+pub type Announcers = BTreeMap<IpAddr, String>;
+
+/// The names of nodes whose hosts do not respond.
+pub type UnresponsiveNodes = BTreeSet<String>;
+
+/// Returns a node's `InternalIP` addresses.
+pub fn internal_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
+    let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    all.filter(|entry| entry.type_ == "InternalIP").filter_map(|entry| entry.address.parse().ok())
+}
+
+/// Returns the address of a node's agent, if the node is ready.
+pub fn ready_agent_address(node: &Node) -> Option<SocketAddr> {
+    let status = node.status.as_ref()?;
+    status.conditions.iter().flatten().find(|entry| entry.type_ == "Ready" && entry.status == "True")?;
+    let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
+    Some(SocketAddr::new(internal_ips(node).next()?, u16::try_from(port).ok()?))
+}
+
+fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<Arc<T>, serde_json::Error> {
+    serde_json::from_slice(json).map(Arc::new)
+}
+
+/// Returns the volume's `claimRef`.
+fn bound_claim(volume: &PersistentVolume) -> Option<Name> {
+    let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
+    Some((claim.namespace.clone()?, claim.name.clone()?))
+}
+
+/// Returns the node that is assigned to recycle a released volume.
+pub fn recycler_node(volume: &PersistentVolume) -> Option<&String> {
+    let spec = volume.spec.as_ref()?;
+    let released = volume.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Released");
+    // The policy may have been changed since, to keep the data.
+    let is_recyclable = spec.persistent_volume_reclaim_policy.as_deref() == Some("Recycle") && spec.claim_ref.is_some();
+    volume.metadata.annotations.as_ref()?.get(SCRUBBED_BY).filter(|_| released && is_recyclable)
+}
+
+impl ObjectCache {
+    /// Adds or replaces an object and returns the resulting changes. Resources that the agent does not need are
+    /// ignored.
+    ///
+    /// # Errors
+    ///
+    /// The JSON cannot be decoded as that resource.
+    pub fn put(&mut self, resource: &str, name: &Name, json: &[u8]) -> Result<Vec<Change>, serde_json::Error> {
+        let key = name.clone();
+        Ok(match resource {
+            "pods" => {
+                self.network_policies.touch_pod(name);
+                let mut pod: Pod = serde_json::from_slice(json)?;
+                normalize_pod(&mut pod);
+                let pod = Arc::new(pod);
+                if self.static_pods.put_api_pod(&key, &pod) {
+                    self.pods.remove(&key);
+                } else {
+                    self.pods.insert(key.clone(), pod);
+                }
+                vec![Change::Pod(key)]
+            }
+            "secrets" => {
+                self.secrets.insert(key.clone(), decode(json)?);
+                vec![Change::Secret(key)]
+            }
+            "configmaps" => {
+                self.config_maps.insert(key.clone(), decode(json)?);
+                vec![Change::ConfigMap(key)]
+            }
+            TRUST_BUNDLES => {
+                self.trust_bundles.insert(key.1, decode(json)?);
+                vec![Change::TrustBundle]
+            }
+            RUNTIME_CLASSES => {
+                self.runtime_classes.insert(key.1, decode(json)?);
+                Vec::new()
+            }
+            "services" => {
+                self.services.insert(key.clone(), decode(json)?);
+                vec![Change::Service(key)]
+            }
+            "persistentvolumeclaims" => {
+                self.claims.insert(key.clone(), decode(json)?);
+                vec![Change::Claim(key)]
+            }
+            DEVICE_CLAIMS => {
+                self.device_claims.insert(key.clone(), decode(json)?);
+                vec![Change::Claim(key)]
+            }
+            "persistentvolumes" => {
+                let volume: Arc<PersistentVolume> = decode(json)?;
+                let claim = bound_claim(&volume);
+                self.volumes.insert(key.1.clone(), volume);
+                claim.map(Change::Claim).into_iter().chain([Change::Volume(key.1)]).collect()
+            }
+            CSI_DRIVERS => {
+                self.drivers.insert(key.1.clone(), decode(json)?);
+                vec![Change::Driver(key.1)]
+            }
+            VOLUME_ATTACHMENTS => {
+                let attachment: Arc<VolumeAttachment> = decode(json)?;
+                let claim = self.claim_of_attachment(&attachment);
+                self.attachments.insert(key.1, attachment);
+                claim.map(Change::Claim).into_iter().collect()
+            }
+            "nodes" => {
+                self.nodes.insert(key.1.clone(), decode(json)?);
+                vec![Change::Node(key.1)]
+            }
+            REVOCATIONS | MEMBER_RECORDS => {
+                self.revocations.put(resource, &key.1, json);
+                Vec::new()
+            }
+            UNRESPONSIVE_NODES => {
+                self.unresponsive_nodes.insert(key.1).then_some(Change::UnresponsiveNodes).into_iter().collect()
+            }
+            RESERVATIONS => {
+                let Ok(address) = key.1.parse() else { return Ok(Vec::new()) };
+                let Reservation { node, .. } = serde_json::from_slice(json)?;
+                let before = self.announcers.insert(address, node.clone());
+                (before != Some(node)).then_some(Change::Address(address)).into_iter().collect()
+            }
+            "discovery.k8s.io/endpointslices" => {
+                let slice: Arc<EndpointSlice> = decode(json)?;
+                let mut changes = self.remove_slice(&key);
+                let service = slice.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
+                self.slices.insert(key.clone(), slice);
+                if let Some(service) = service {
+                    let service = (key.0.clone(), service);
+                    self.slices_by_service.entry(service.clone()).or_default().insert(key.1);
+                    changes.push(Change::Service(service));
+                }
+                changes.dedup();
+                changes
+            }
+            POLICIES => {
+                self.network_policies.put_policy(name, serde_json::from_slice(json)?);
+                vec![Change::Policies]
+            }
+            SETTINGS_RESOURCE => {
+                let before = std::mem::replace(&mut self.backend, serde_json::from_slice(json)?);
+                (before != self.backend).then_some(Change::Backend).into_iter().collect()
+            }
+            ADDRESSES => {
+                self.network_policies.put_addresses(&name.1, serde_json::from_slice(json)?);
+                vec![Change::Policies]
+            }
+            _ => Vec::new(),
+        })
+    }
+
+    pub fn delete(&mut self, resource: &str, name: &Name) -> Vec<Change> {
+        let key = || name.clone();
+        match resource {
+            "pods" => {
+                self.network_policies.touch_pod(name);
+                let existed = self.pods.remove(name).is_some() | self.static_pods.remove_api_pod(name);
+                existed.then(|| Change::Pod(key())).into_iter().collect()
+            }
+            "secrets" => self.secrets.remove(name).map(|_| Change::Secret(key())).into_iter().collect(),
+            "configmaps" => self.config_maps.remove(name).map(|_| Change::ConfigMap(key())).into_iter().collect(),
+            TRUST_BUNDLES => self.trust_bundles.remove(&name.1).map(|_| Change::TrustBundle).into_iter().collect(),
+            RUNTIME_CLASSES => {
+                self.runtime_classes.remove(&name.1);
+                Vec::new()
+            }
+            "services" => self.services.remove(name).map(|_| Change::Service(key())).into_iter().collect(),
+            "nodes" => self.nodes.remove(&name.1).map(|_| Change::Node(name.1.clone())).into_iter().collect(),
+            "persistentvolumeclaims" => self.claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
+            DEVICE_CLAIMS => self.device_claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
+            "persistentvolumes" => {
+                self.volumes.remove(&name.1).map(|_| Change::Volume(name.1.clone())).into_iter().collect()
+            }
+            CSI_DRIVERS => self.drivers.remove(&name.1).map(|_| Change::Driver(name.1.clone())).into_iter().collect(),
+            VOLUME_ATTACHMENTS => {
+                let removed = self.attachments.remove(&name.1);
+                let claim = removed.and_then(|attachment| self.claim_of_attachment(&attachment));
+                claim.map(Change::Claim).into_iter().collect()
+            }
+            "discovery.k8s.io/endpointslices" => self.remove_slice(name),
+            REVOCATIONS | MEMBER_RECORDS => {
+                self.revocations.delete(resource, &name.1);
+                Vec::new()
+            }
+            UNRESPONSIVE_NODES => {
+                self.unresponsive_nodes.remove(&name.1).then_some(Change::UnresponsiveNodes).into_iter().collect()
+            }
+            RESERVATIONS => {
+                let address = name.1.parse().ok().filter(|address| self.announcers.remove(address).is_some());
+                address.map(Change::Address).into_iter().collect()
+            }
+            SETTINGS_RESOURCE => {
+                let before = std::mem::take(&mut self.backend);
+                (before != self.backend).then_some(Change::Backend).into_iter().collect()
+            }
+            POLICIES => self.network_policies.delete_policy(name).then_some(Change::Policies).into_iter().collect(),
+            ADDRESSES => {
+                self.network_policies.delete_addresses(&name.1).then_some(Change::Policies).into_iter().collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn remove_slice(&mut self, name: &Name) -> Vec<Change> {
+        let Some(old) = self.slices.remove(name) else {
+            return Vec::new();
+        };
+        let service = old.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
+        let Some(service) = service.map(|service| (name.0.clone(), service)) else {
+            return Vec::new();
+        };
+        if let Some(slices) = self.slices_by_service.get_mut(&service) {
+            slices.remove(&name.1);
+            if slices.is_empty() {
+                self.slices_by_service.remove(&service);
+            }
+        }
+        vec![Change::Service(service)]
+    }
+
+    /// Returns an API pod or static pod of this node. A static pod takes precedence: no API user may stop it.
+    pub fn pod(&self, name: &Name) -> Option<&Arc<Pod>> {
+        self.static_pods.pod(name).or_else(|| self.pods.get(name))
+    }
+
+    /// The API pod that cannot run because a static pod has its name.
+    pub fn displaced_pod(&self, name: &Name) -> Option<&Arc<Pod>> {
+        self.pods.get(name).filter(|_| self.is_static(name))
+    }
+
+    pub fn pods(&self) -> impl Iterator<Item = (&Name, &Arc<Pod>)> {
+        self.pods.iter().filter(|(name, _)| !self.is_static(name)).chain(self.static_pods.pods())
+    }
+
+    /// Replaces the static pods and returns those that changed.
+    pub fn set_static_pods(&mut self, pods: Vec<Pod>) -> Vec<Change> {
+        let changed = self.static_pods.set(pods);
+        changed.iter().for_each(|name| self.network_policies.touch_pod(name));
+        changed.into_iter().map(Change::Pod).collect()
+    }
+
+    pub fn is_static(&self, name: &Name) -> bool {
+        self.static_pods.pod(name).is_some()
+    }
+
+    /// Whether this static pod's mirror is in a terminal phase that does not apply to the pod.
+    pub fn has_terminated_mirror(&self, name: &Name) -> bool {
+        self.static_pods.has_terminated_mirror(name)
+    }
+
+    /// Returns the update that a static pod's mirror needs, if any: `Some(pod)` to create or replace it, `None` to
+    /// delete it.
+    pub fn pending_mirror_update(&self, name: &Name) -> Option<Option<Pod>> {
+        if self.pods.contains_key(name) { None } else { self.static_pods.pending_mirror_update(name) }
+    }
+
+    /// Maps a runtime UID to the UID in the API. `None` if a static pod has no mirror yet.
+    pub fn api_uid(&self, name: &Name, uid: &str) -> Option<String> {
+        if self.is_static(name) { self.static_pods.mirror_uid(name, uid) } else { Some(uid.to_owned()) }
+    }
+
+    /// Maps a UID in the API to the runtime UID, which differs for mirror pods.
+    pub fn runtime_uid(&self, uid: String) -> String {
+        self.static_pods.static_pod_uid(&uid).cloned().unwrap_or(uid)
+    }
+
+    /// Returns the names of all mirror pods and static pods.
+    pub fn mirror_names(&self) -> impl Iterator<Item = &Name> {
+        self.static_pods.names()
+    }
+
+    pub fn network_policies(&self) -> &NetworkPolicies {
+        &self.network_policies
+    }
+
+    /// Returns what may have changed for network policies since the last call.
+    pub fn take_policy_changes(&mut self) -> PolicyChanges {
+        self.network_policies.take_changes()
+    }
+
+    /// The pod network backend.
+    pub fn backend(&self) -> &Backend {
+        &self.backend
+    }
+
+    pub fn runtime_class(&self, name: &str) -> Option<&Arc<RuntimeClass>> {
+        self.runtime_classes.get(name)
+    }
+
+    pub fn secret(&self, namespace: &str, name: &str) -> Option<&Arc<Secret>> {
+        self.secrets.get(&(namespace.to_owned(), name.to_owned()))
+    }
+
+    pub fn config_map(&self, namespace: &str, name: &str) -> Option<&Arc<ConfigMap>> {
+        self.config_maps.get(&(namespace.to_owned(), name.to_owned()))
+    }
+
+    pub fn claim(&self, namespace: &str, name: &str) -> Option<&Arc<PersistentVolumeClaim>> {
+        self.claims.get(&(namespace.to_owned(), name.to_owned()))
+    }
+
+    pub fn device_claim(&self, namespace: &str, name: &str) -> Option<&Arc<ResourceClaim>> {
+        self.device_claims.get(&(namespace.to_owned(), name.to_owned()))
+    }
+
+    pub fn volume(&self, name: &str) -> Option<&Arc<PersistentVolume>> {
+        self.volumes.get(name)
+    }
+
+    /// Returns the volumes received on the current stream, excluding those only cached.
+    pub fn current_volumes(&self) -> impl Iterator<Item = &Arc<PersistentVolume>> {
+        self.freshness.volumes.iter().filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Whether this volume's recycle order was received in a complete sync of the current stream and is from the
+    /// masters' current epoch.
+    pub fn has_current_recycle_order(&self, name: &str) -> bool {
+        let epoch = self.volume(name).and_then(|volume| recycle_epoch(volume));
+        epoch.is_some() && epoch == self.freshness.epoch && self.freshness.volumes.contains(name)
+    }
+
+    /// Whether a pod needs this object to set up its volumes or to start a container.
+    pub fn is_needed_by(&self, pod: &Pod, resource: &str, name: &Name) -> bool {
+        let change = match resource {
+            "secrets" => Some(Change::Secret(name.clone())),
+            "configmaps" => Some(Change::ConfigMap(name.clone())),
+            "persistentvolumeclaims" => Some(Change::Claim(name.clone())),
+            "persistentvolumes" => self.volume(&name.1).and_then(|volume| bound_claim(volume)).map(Change::Claim),
+            _ => None,
+        };
+        change.is_some_and(|change| is_affected_by(pod, &change))
+    }
+
+    /// Returns the CSIDriver object, if there is one.
+    pub fn driver(&self, name: &str) -> Option<&Arc<CSIDriver>> {
+        self.drivers.get(name)
+    }
+
+    /// Returns the VolumeAttachment of a volume to this node.
+    pub fn attachment(&self, volume: &str) -> Option<&Arc<VolumeAttachment>> {
+        let is_for_volume =
+            |entry: &&Arc<VolumeAttachment>| entry.spec.source.persistent_volume_name.as_deref() == Some(volume);
+        // Ignore attachments that are being deleted.
+        self.attachments.values().filter(is_for_volume).find(|entry| entry.metadata.deletion_timestamp.is_none())
+    }
+
+    fn claim_of_attachment(&self, attachment: &VolumeAttachment) -> Option<Name> {
+        bound_claim(self.volumes.get(attachment.spec.source.persistent_volume_name.as_deref()?)?)
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &Service> {
+        self.services.values().map(Arc::as_ref)
+    }
+
+    pub fn service_names(&self) -> impl Iterator<Item = &Name> {
+        self.services.keys()
+    }
+
+    pub fn service(&self, name: &Name) -> Option<&Arc<Service>> {
+        self.services.get(name)
+    }
+
+    /// Returns the EndpointSlices of a Service.
+    pub fn slices(&self, service: &Name) -> impl Iterator<Item = &Arc<EndpointSlice>> {
+        let names = self.slices_by_service.get(service).into_iter().flatten();
+        let namespace = service.0.clone();
+        names.filter_map(move |name| self.slices.get(&(namespace.clone(), name.clone())))
+    }
+
+    pub fn trust_bundles(&self) -> impl Iterator<Item = (&String, &Arc<ClusterTrustBundle>)> {
+        self.trust_bundles.iter()
+    }
+
+    /// Whether the node's host does not respond.
+    pub fn is_unresponsive(&self, node: &str) -> bool {
+        self.unresponsive_nodes.contains(node)
+    }
+
+    pub fn unresponsive_nodes(&self) -> &UnresponsiveNodes {
+        &self.unresponsive_nodes
+    }
+
+    pub fn announcers(&self) -> &Announcers {
+        &self.announcers
+    }
+
+    pub fn node(&self, name: &str) -> Option<&Arc<Node>> {
+        self.nodes.get(name)
+    }
+
+    pub fn nodes(&self) -> impl Iterator<Item = (&String, &Arc<Node>)> {
+        self.nodes.iter()
+    }
+}

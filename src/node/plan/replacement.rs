@@ -1,0 +1,45 @@
+//! Holds back status updates while a container is replaced after an image change or resize.
+
+use super::container::Containers;
+use super::restart::RestartAll;
+use super::{InstanceState, PlanInput, instances};
+use crate::time::saturating_add;
+use jiff::Timestamp;
+use std::time::Duration;
+
+/// A longer gap is reported, so that Services do not route to a container that is waiting for its image.
+const MAX_STATUS_DELAY: Duration = Duration::from_secs(1);
+
+/// Until when the pod's status is held back. The kubelet stops and starts in one step, and clients expect the pod to stay ready.
+pub fn status_deferred_until(input: &PlanInput<'_>) -> Option<Timestamp> {
+    if input.is_terminating() || RestartAll::latest(input).is_some() {
+        return None;
+    }
+    let gaps = Containers::iter(input.pod).filter_map(|(_, container)| {
+        let replaced = input.state.container(&container.name)?.replaced?;
+        let newest = instances(input.observed, input.state, &container.name).into_iter().next()?;
+        let InstanceState::Exited { finished, .. } = newest.state else { return None };
+        (newest.attempt == replaced).then(|| saturating_add(finished, MAX_STATUS_DELAY))
+    });
+    gaps.min().filter(|until| *until > input.now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::fixture::{at, exited, input, prepared, sandbox, simple_pod};
+
+    #[test]
+    fn status_is_deferred_briefly_during_replacement() {
+        let (pod, observed) = (simple_pod("Always"), sandbox(vec![exited("c", 0, 0, 5, 0)]));
+        let mut state = prepared(&["c"]);
+        assert_eq!(
+            status_deferred_until(&input(&pod, Some(&observed), &state, 5)),
+            None,
+            "the container exited on its own"
+        );
+        state.container_mut("c").replaced = Some(0);
+        assert_eq!(status_deferred_until(&input(&pod, Some(&observed), &state, 5)), Some(at(6)));
+        assert_eq!(status_deferred_until(&input(&pod, Some(&observed), &state, 6)), None);
+    }
+}

@@ -1,0 +1,69 @@
+//! CSI volumes in the pod worker: maintained while the pod runs, and unpublished when it ends.
+
+use super::shared::Shared;
+use super::worker::{DesiredPod, Worker};
+use crate::tokens::PodTokens;
+use crate::volumes::{self, VolumeContext, VolumeError};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_runtime::interface::PodStatus as ObservedPod;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
+
+/// Interval for drivers with `requiresRepublish`, as in the kubelet.
+const REPUBLISH_INTERVAL: Duration = Duration::from_secs(90);
+
+impl Worker {
+    /// Keeps a task that maintains the pod's CSI volumes for as long as the pod runs.
+    pub(super) fn reconcile_csi_volumes(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>) {
+        if !self.uses_volumes(desired, observed) {
+            self.csi_task = None;
+            return;
+        }
+        if self.csi_task.is_none() && volumes::has_csi_volumes(&desired.pod, &self.shared.cache.read()) {
+            let (shared, tokens, changed) =
+                (Arc::clone(&self.shared), Arc::clone(&self.tokens), Arc::clone(&self.content_notify));
+            let pod = Arc::clone(&desired.pod);
+            let task = move || {
+                maintain_volumes(Arc::clone(&shared), Arc::clone(&pod), Arc::clone(&tokens), Arc::clone(&changed))
+            };
+            let task = crate::panic_guard::restart_on_panic(
+                crate::plan::full_name(&desired.pod),
+                "maintaining CSI volumes",
+                task,
+            );
+            self.csi_task = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+        }
+    }
+
+    /// Unprepares the pod's devices and unpublishes its CSI volumes. Its containers must be gone.
+    pub(super) async fn release_driver_resources(&self) -> Result<(), VolumeError> {
+        let drivers = &self.shared.volumes.drivers;
+        let devices = drivers.devices.release(&self.uid).await.map_err(|error| VolumeError(error.0));
+        drivers.tear_down_pod(&self.uid).await.and(devices)
+    }
+}
+
+async fn maintain_volumes(shared: Arc<Shared>, pod: Arc<Pod>, tokens: Arc<PodTokens>, changed: Arc<Notify>) {
+    let uid = pod.metadata.uid.clone().unwrap_or_default();
+    let (dir, group) = (shared.pods.pod_dir(&uid), VolumeContext::fs_group_of(&pod));
+    loop {
+        tokens.add_requests(volumes::token_requests(&pod, &shared.cache.read()));
+        let issued = tokens.refresh(&pod, &dir, Timestamp::now()).await;
+        let drivers = &shared.volumes.drivers;
+        let (reports, republish) = volumes::maintain_volumes(drivers, &pod, group, &shared.cache, &issued).await;
+        reports.into_iter().for_each(|report| shared.outbox.volume(report));
+        let pause = async {
+            match republish {
+                true => tokio::time::sleep(REPUBLISH_INTERVAL).await,
+                false => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = changed.notified() => {}
+            () = pause => {}
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Upstream DNS configuration for names outside the cluster: from the cluster's ConfigMap, or else from this host.
+
+use super::network::host_resolvers;
+use super::shared::host_resolv_conf;
+use crate::object_cache::{Change, ObjectCache};
+use k8s_openapi::api::core::v1::ConfigMap;
+use raftsman_api::config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsConfig, NameServer, NetworkConfig};
+use raftsman_network::interface::{CacheLimits, ExternalDnsConfig};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The last valid DNS configuration of the cluster.
+#[derive(Default)]
+pub struct UpstreamDns {
+    last_seen: Option<Arc<ConfigMap>>,
+    config: DnsConfig,
+}
+
+/// Whether the change is to the DNS ConfigMap.
+pub fn is_dns_config(change: &Change) -> bool {
+    matches!(change, Change::ConfigMap((namespace, name)) if (namespace.as_str(), name.as_str()) == DNS_CONFIG_MAP)
+}
+
+impl UpstreamDns {
+    /// Reads the DNS ConfigMap. An invalid one changes nothing and is returned with the reason.
+    pub fn update(&mut self, cache: &ObjectCache) -> Result<(), (Arc<ConfigMap>, String)> {
+        let (namespace, name) = DNS_CONFIG_MAP;
+        let map = cache.config_map(namespace, name).cloned();
+        if self.last_seen == map {
+            return Ok(());
+        }
+        self.last_seen.clone_from(&map);
+        let Some(map) = map else {
+            self.config = DnsConfig::default();
+            return Ok(());
+        };
+        let text = map.data.as_ref().and_then(|data| data.get(DNS_CONFIG_KEY)).map(String::as_str);
+        match DnsConfig::from_yaml(text.unwrap_or_default()) {
+            Ok(config) => {
+                self.config = config;
+                Ok(())
+            }
+            Err(problem) => Err((map, format!("{DNS_CONFIG_KEY}: {problem}; keeping the previous configuration"))),
+        }
+    }
+
+    /// The resolver's configuration. Upstream servers come from the cluster, else the host configuration, else the
+    /// host's resolv.conf.
+    pub fn resolver_config(&self, host: &NetworkConfig) -> ExternalDnsConfig {
+        let DnsConfig { upstreams, race, stub_domains, hosts, cache } = self.config.clone();
+        let addresses =
+            |servers: Vec<NameServer>| servers.into_iter().map(|server| server.0).collect::<Vec<SocketAddr>>();
+        let mut upstreams = addresses(upstreams);
+        if upstreams.is_empty() {
+            upstreams.clone_from(&host.upstream_dns);
+        }
+        if upstreams.is_empty() {
+            upstreams = host_resolvers(&host_resolv_conf());
+        }
+        ExternalDnsConfig {
+            upstreams,
+            race,
+            stub_domains: stub_domains.into_iter().map(|(domain, servers)| (domain, addresses(servers))).collect(),
+            hosts,
+            cache: CacheLimits {
+                min: cache.min_seconds,
+                max: cache.max_seconds,
+                max_negative: cache.max_negative_seconds,
+                stale: Duration::from_secs(cache.stale_seconds.into()),
+                bytes: usize::from(cache.megabytes) << 20,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use serde_json::json;
+
+    fn put_config(cache: &mut ObjectCache, text: &str) {
+        let (namespace, name) = DNS_CONFIG_MAP;
+        let map = json!({ "metadata": { "namespace": namespace, "name": name }, "data": { DNS_CONFIG_KEY: text } });
+        let name = (namespace.to_owned(), name.to_owned());
+        let changes = cache.put("configmaps", &name, map.to_string().as_bytes()).unwrap();
+        assert!(changes.iter().all(is_dns_config));
+    }
+
+    #[test]
+    fn cluster_config_overrides_host_config() {
+        let host = NetworkConfig { upstream_dns: vec!["10.9.9.9:53".parse().unwrap()], ..NetworkConfig::default() };
+        let (mut cache, mut dns) = (ObjectCache::default(), UpstreamDns::default());
+        dns.update(&cache).unwrap();
+        assert_eq!(dns.resolver_config(&host).upstreams, host.upstream_dns);
+        put_config(
+            &mut cache,
+            "{ upstreams: [10.0.0.1], stubDomains: { corp.example: [10.1.0.1] }, cache: { megabytes: 1 } }",
+        );
+        dns.update(&cache).unwrap();
+        let config = dns.resolver_config(&host);
+        assert_eq!(config.upstreams, ["10.0.0.1:53".parse::<SocketAddr>().unwrap()]);
+        assert_eq!(config.stub_domains["corp.example"], ["10.1.0.1:53".parse::<SocketAddr>().unwrap()]);
+        assert_eq!(config.cache.bytes, 1 << 20);
+        put_config(&mut cache, "upstreams: nobody");
+        let (_, problem) = dns.update(&cache).unwrap_err();
+        assert!(problem.starts_with("dns.yaml: upstreams"), "{problem}");
+        assert_eq!(dns.resolver_config(&host), config, "the previous configuration is kept");
+        dns.update(&cache).unwrap();
+        let name = (DNS_CONFIG_MAP.0.to_owned(), DNS_CONFIG_MAP.1.to_owned());
+        cache.delete("configmaps", &name);
+        dns.update(&cache).unwrap();
+        assert_eq!(dns.resolver_config(&host).upstreams, host.upstream_dns);
+    }
+}

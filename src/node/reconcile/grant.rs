@@ -1,0 +1,56 @@
+//! Fencing grants: requests the leader's permission to run a fenced pod and passes it to the pod's supervisor.
+
+use super::worker::Worker;
+use crate::plan::{EventMessage, Retry};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::fencing::has_grant;
+use raftsman_proto::v1::PodAdmission;
+
+impl Worker {
+    pub(super) fn request_grant(&mut self, pod: &Pod, epoch: u32) {
+        let lease = *self.shared.lease_epoch.borrow();
+        if lease.thawed && lease.epoch == epoch && has_grant(pod) {
+            // A forced thaw by an administrator replaces the grant for pods that a leader admitted earlier.
+            self.state.granted_epoch = Some(epoch);
+            return;
+        }
+        let metadata = &pod.metadata;
+        let text = |part: &Option<String>| part.clone().unwrap_or_default();
+        // The text must be unique, so that every request is a write and is ordered with all other writes.
+        let until = self.shared.pods.lease().until.as_secs_f64();
+        let term = lease.term;
+        let promise = format!("term {term}, row {epoch} of renewals, {until:.3} s of boot time");
+        self.state.grant_request = Some((epoch, promise.clone()));
+        let (namespace, name, uid) = (text(&metadata.namespace), text(&metadata.name), text(&metadata.uid));
+        self.shared.outbox.admission(PodAdmission { namespace, name, uid, promise, sequence: 0 });
+    }
+
+    /// Accepts a grant if it answers the pending request.
+    pub(super) fn on_grant(&mut self, request: &str) {
+        if let Some((epoch, requested)) = &self.state.grant_request
+            && requested == request
+        {
+            self.state.granted_epoch = Some(*epoch);
+        }
+    }
+
+    pub(super) async fn admit(&mut self, pod: &Pod, epoch: u32) {
+        match self.shared.pods.admit_pod(&self.uid, epoch).await {
+            Ok(true) => self.state.grant_error = None,
+            Ok(false) => {
+                // The lease has expired in the meantime, so a new grant is needed.
+                (self.state.grant_request, self.state.granted_epoch) = (None, None);
+                let last = self.state.grant_error.as_ref();
+                let message = "the node's fencing lease has expired".to_owned();
+                self.state.grant_error = Some(Retry::next(last, Timestamp::now(), "Frozen", message));
+            }
+            Err(error) => {
+                let (last, message) = (self.state.grant_error.as_ref(), error.to_string());
+                let retry = Retry::next(last, Timestamp::now(), "FailedAdmission", message.clone());
+                self.state.grant_error = Some(retry);
+                self.emit_event(pod, None, EventMessage::grant_failed(&message));
+            }
+        }
+    }
+}

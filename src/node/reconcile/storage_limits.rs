@@ -1,0 +1,212 @@
+//! Enforces local ephemeral storage limits: periodically measures a pod's disk usage and evicts it if a limit is
+//! exceeded.
+
+use super::worker::{DesiredPod, Worker, WorkerEvent};
+use crate::panic_guard::run_blocking;
+use crate::plan::{EVICTED, EventMessage, Termination, VolumeState, main_containers};
+use crate::volumes::{self, Usage};
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::quantity::Quantity;
+use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+/// Same as the kubelet's.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause between measurements is at least this many times as long as the last one took.
+const MIN_IDLE_RATIO: u32 = 20;
+/// Measuring a directory stops after this many entries.
+const MAX_ENTRIES: usize = 500_000;
+/// The kubelet also stops evicted pods almost at once.
+const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
+const EPHEMERAL_STORAGE: &str = "ephemeral-storage";
+
+/// The scope of a storage limit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum LimitScope {
+    /// An emptyDir.
+    Volume(String),
+    /// A container's writable layer and logs.
+    Container(String),
+    /// The pod's total.
+    Pod,
+}
+
+impl LimitScope {
+    fn describe(&self) -> String {
+        match self {
+            Self::Volume(volume) => format!("EmptyDir volume {volume:?}"),
+            Self::Container(container) => format!("the local storage of container {container}"),
+            Self::Pod => "the pod's local storage".to_owned(),
+        }
+    }
+
+    fn exceeded_message(&self, limit: &str) -> String {
+        match self {
+            Self::Volume(volume) => format!("Usage of EmptyDir volume {volume:?} exceeds the limit {limit:?}. "),
+            Self::Container(name) => format!("Container {name} exceeded its local ephemeral storage limit {limit:?}. "),
+            Self::Pod => {
+                format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. ")
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+struct StorageLimit {
+    scope: LimitScope,
+    /// Directories to measure, except those that containers write to, which change with each instance.
+    dirs: Vec<PathBuf>,
+    bytes: u64,
+    declared: String,
+}
+
+/// A measurement result that the worker must act on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StorageFinding {
+    /// A limit is exceeded; holds the eviction message.
+    Exceeds(String),
+    /// The named scope has too many files to measure.
+    Unmeasured(String),
+}
+
+impl Worker {
+    /// Keeps a task that measures the pod's disk usage while it runs.
+    pub(super) fn reconcile_storage_limits(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>) {
+        if !self.uses_volumes(desired, observed) {
+            self.storage_limit_task = None;
+            return;
+        }
+        if self.storage_limit_task.is_some() {
+            return;
+        }
+        let limits = self.storage_limits(&desired.pod);
+        if !limits.is_empty() {
+            let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
+            let task = move || monitor_usage(Arc::clone(&pods), uid.clone(), limits.clone(), waker.clone());
+            let task = crate::panic_guard::restart_on_panic(
+                crate::plan::full_name(&desired.pod),
+                "monitoring ephemeral storage",
+                task,
+            );
+            self.storage_limit_task = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+        }
+    }
+
+    fn storage_limits(&self, pod: &Pod) -> Vec<StorageLimit> {
+        let volumes = volumes::empty_dir_limits(pod).into_iter().filter_map(|(name, bytes, declared)| {
+            let dirs = vec![self.volume_paths.get(&name)?.clone()];
+            Some(StorageLimit { scope: LimitScope::Volume(name), dirs, bytes, declared })
+        });
+        let mut all: Vec<StorageLimit> = volumes.collect();
+        for container in pod.spec.iter().flat_map(main_containers) {
+            let limits = container.resources.as_ref().and_then(|resources| resources.limits.as_ref());
+            if let Some((bytes, declared)) = limits.and_then(|limits| parse_limit(&limits.get(EPHEMERAL_STORAGE)?.0)) {
+                let scope = LimitScope::Container(container.name.clone());
+                all.push(StorageLimit { scope, dirs: Vec::new(), bytes, declared });
+            }
+        }
+        let json = pod.spec.as_ref().map(serde_json::to_value).and_then(Result::ok).unwrap_or_default();
+        let pod_limit = raftsman_api::pod::limits(&json)
+            .get(EPHEMERAL_STORAGE)
+            .and_then(|pod_limit| parse_limit(&pod_limit.to_string()));
+        if let Some((bytes, declared)) = pod_limit {
+            let dirs = volumes::volume_roots(&self.shared.pods.pod_dir(&self.uid));
+            all.push(StorageLimit { scope: LimitScope::Pod, dirs, bytes, declared });
+        }
+        all
+    }
+
+    /// Whether the pod's volumes are set up and it is not terminating.
+    pub(super) fn uses_volumes(&self, desired: &DesiredPod, observed: Option<&ObservedPod>) -> bool {
+        let is_terminating =
+            desired.orphan || self.state.terminal.is_some() || desired.pod.metadata.deletion_timestamp.is_some();
+        !is_terminating
+            && observed.is_some_and(|observed| !observed.released)
+            && self.state.volumes == VolumeState::Ready
+    }
+
+    pub(super) fn on_storage_finding(&mut self, finding: StorageFinding) {
+        match finding {
+            StorageFinding::Exceeds(message) => {
+                self.terminate(Termination {
+                    reason: EVICTED,
+                    message,
+                    grace: EVICTION_GRACE_PERIOD,
+                    is_disruption: false,
+                });
+            }
+            StorageFinding::Unmeasured(scope) => {
+                let key = (scope.clone(), "VolumeNotMeasured".to_owned(), 0);
+                if self.state.emitted_events.insert(key) {
+                    let pod = Arc::clone(&self.desired.borrow().pod);
+                    self.emit_event(&pod, None, EventMessage::not_measured(&scope, MAX_ENTRIES));
+                }
+            }
+        }
+    }
+
+    /// Terminates the pod on the node's initiative. It never runs again.
+    pub(super) fn terminate(&mut self, termination: Termination) {
+        if self.state.terminal.is_some() {
+            return;
+        }
+        let pod = Arc::clone(&self.desired.borrow().pod);
+        self.emit_event(&pod, None, EventMessage::terminated(termination.reason, termination.message.clone()));
+        self.state.terminal = Some((termination.reason.to_owned(), termination.message.clone()));
+        self.state.termination = Some(termination);
+    }
+}
+
+/// Parses a limit into bytes and its original text. `None` means no limit.
+fn parse_limit(text: &str) -> Option<(u64, String)> {
+    let bytes = u64::try_from(text.parse::<Quantity>().ok()?.value()).ok().filter(|bytes| *bytes > 0)?;
+    Some((bytes, text.to_owned()))
+}
+
+async fn monitor_usage(pods: Arc<dyn Pods>, uid: String, limits: Vec<StorageLimit>, waker: mpsc::Sender<WorkerEvent>) {
+    let needs_writable_paths = limits.iter().any(|limits| !matches!(limits.scope, LimitScope::Volume(_)));
+    loop {
+        let start = Instant::now();
+        let written =
+            if needs_writable_paths { pods.writable_paths(&uid).await.unwrap_or_default() } else { BTreeMap::new() };
+        let limits = limits.clone();
+        let findings =
+            run_blocking(move || limits.iter().filter_map(|limit| check_limit(limit, &written)).collect::<Vec<_>>())
+                .await;
+        let findings = findings.map_err(|panic| panic.log(&uid, "measuring disk usage"));
+        for finding in findings.unwrap_or_default() {
+            if waker.send(WorkerEvent::StorageMeasured(finding)).await.is_err() {
+                return;
+            }
+        }
+        tokio::time::sleep(MEASURE_INTERVAL.max(start.elapsed().saturating_mul(MIN_IDLE_RATIO))).await;
+    }
+}
+
+fn check_limit(limit: &StorageLimit, written: &BTreeMap<String, Vec<PathBuf>>) -> Option<StorageFinding> {
+    let own = written.iter().filter(|(name, _)| match &limit.scope {
+        LimitScope::Volume(_) => false,
+        LimitScope::Container(container) => container == *name,
+        LimitScope::Pod => true,
+    });
+    let dirs = limit.dirs.iter().chain(own.flat_map(|(_, dirs)| dirs));
+    let (mut sum, mut complete) = (0_u64, true);
+    for dir in dirs.filter(|dir| dir.exists()) {
+        match volumes::usage(dir, limit.bytes.saturating_sub(sum), MAX_ENTRIES) {
+            Ok(Usage { bytes, complete: dir_complete, .. }) => {
+                sum = sum.saturating_add(bytes);
+                complete &= dir_complete;
+            }
+            Err(error) => tracing::warn!(dir = %dir.display(), %error, "failed to measure pod disk usage"),
+        }
+        if sum > limit.bytes {
+            return Some(StorageFinding::Exceeds(limit.scope.exceeded_message(&limit.declared)));
+        }
+    }
+    (!complete).then(|| StorageFinding::Unmeasured(limit.scope.describe()))
+}

@@ -1,0 +1,114 @@
+//! Stops containers, and releases or removes pods.
+
+use super::worker::{Worker, WorkerEvent};
+use crate::panic_guard::catch_panic;
+use crate::plan::{EventMessage, PendingStop, Retry, StopCause, full_name, sandbox_removed_key};
+use crate::time::saturating_add;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_runtime::interface::RuntimeError;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+impl Worker {
+    pub(super) fn stop(
+        &mut self,
+        pod: &Arc<Pod>,
+        name: String,
+        attempt: u32,
+        grace: Duration,
+        message: String,
+        cause: StopCause,
+    ) {
+        let now = Timestamp::now();
+        let kill_at = saturating_add(now, grace);
+        if cause == StopCause::PodTermination {
+            self.state.terminating_since.get_or_insert(now);
+        }
+        let state = self.state.container_mut(&name);
+        if cause == StopCause::Replaced {
+            state.replaced = Some(attempt);
+        }
+        let previous = state.stop.replace(PendingStop { attempt, kill_at });
+        self.probes.stop_liveness_and_startup(&name);
+        if previous.is_none_or(|stop| stop.attempt != attempt) {
+            self.emit_event(pod, Some(&name), EventMessage::killing(message));
+        }
+        let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
+        let hook = super::hooks::pre_stop(pod, &name).filter(|_| !grace.is_zero());
+        let address = self.addresses.first().copied().or(Some(self.shared.config.address));
+        let (emit, pod) = (self.event_emitter(), Arc::clone(pod));
+        tokio::spawn(async move {
+            let stop = async {
+                let start = Instant::now();
+                if let Some(hook) = hook
+                    && let Err(error) = super::hooks::run(pods.as_ref(), &uid, &name, address, &hook, grace).await
+                {
+                    emit(&pod, Some(&name), EventMessage::hook_failed("PreStopHook", &error));
+                }
+                let remaining = grace.saturating_sub(start.elapsed());
+                // As upstream: the container gets two seconds, however long the hook took.
+                let remaining = if grace.is_zero() { remaining } else { remaining.max(Duration::from_secs(2)) };
+                match pods.stop_container(&uid, &name, remaining).await {
+                    Ok(()) | Err(RuntimeError::NotFound(_)) => None,
+                    Err(error) => Some(error.to_string()),
+                }
+            };
+            let error = catch_panic(stop).await.unwrap_or_else(|panic| {
+                Some(panic.log(&full_name(&pod), &format!("stopping container {name}")).to_string())
+            });
+            if error.is_some() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            let _ = waker.send(WorkerEvent::Stopped { container: name, attempt, error }).await;
+        });
+    }
+
+    /// Releases the pod's resources but keeps its records.
+    pub(super) async fn release(&mut self, pod: &Pod) {
+        (self.probes, self.storage_limit_task, self.token_task, self.csi_task) = Default::default();
+        let mut errors = Vec::new();
+        if let Err(error) = self.shared.network.detach(&self.uid).await {
+            errors.push(error.to_string());
+        }
+        match self.shared.pods.release_pod(&self.uid).await {
+            Ok(()) | Err(RuntimeError::NotFound(_)) => {}
+            Err(error) => errors.push(error.to_string()),
+        }
+        // Only now are the volumes and devices no longer in use.
+        errors.extend(self.release_driver_resources().await.err().map(|error| error.to_string()));
+        self.state.attached = false;
+        if errors.is_empty() {
+            self.state.release_error = None;
+            return;
+        }
+        let error = errors.join("; ");
+        self.emit_event(pod, None, EventMessage::failed_kill(&error));
+        self.state.release_error =
+            Some(Retry::next(self.state.release_error.as_ref(), Timestamp::now(), "FailedKillPod", error));
+    }
+
+    pub(super) async fn remove_sandbox(&mut self, pod: &Pod) {
+        (self.probes, self.csi_task) = Default::default();
+        let mut errors = Vec::new();
+        if let Err(error) = self.shared.network.detach(&self.uid).await {
+            errors.push(error.to_string());
+        }
+        match self.shared.pods.remove_pod(&self.uid).await {
+            Ok(()) | Err(RuntimeError::NotFound(_)) => {}
+            Err(error) => errors.push(error.to_string()),
+        }
+        errors.extend(self.release_driver_resources().await.err().map(|error| error.to_string()));
+        if errors.is_empty() {
+            self.state.removal_error = None;
+            self.removed.store(true, Ordering::SeqCst);
+            self.state.emitted_events.insert(sandbox_removed_key());
+            return;
+        }
+        let error = errors.join("; ");
+        self.emit_event(pod, None, EventMessage::failed_kill(&error));
+        self.state.removal_error =
+            Some(Retry::next(self.state.removal_error.as_ref(), Timestamp::now(), "FailedKillPod", error));
+    }
+}

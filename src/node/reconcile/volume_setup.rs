@@ -1,0 +1,131 @@
+//! Sets up a pod's volumes on blocking threads, so that an unresponsive storage server delays only that pod's start.
+
+use super::worker::{DownwardSnapshot, Worker, WorkerEvent};
+use crate::images::pull_secrets;
+use crate::panic_guard::{Panicked, catch_panic, run_blocking};
+use crate::plan::{EventMessage, Retry, VolumeState, full_name};
+use crate::spec::{BoundVolumes, Environment};
+use crate::volumes::{self, VolumeError};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Container, Pod};
+use raftsman_runtime::interface::PodStatus as ObservedPod;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+/// Host paths of the volumes, by name.
+pub type VolumePaths = BTreeMap<String, PathBuf>;
+
+/// A `subPath` lookup in progress.
+pub type SubPathTask = JoinHandle<Result<Result<BoundVolumes, VolumeError>, Panicked>>;
+
+/// If a `subPath` lookup takes longer, the volume's server is considered unresponsive.
+const SUB_PATH_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Worker {
+    pub(super) fn set_up_volumes(&mut self, pod: &Arc<Pod>, observed: Option<&ObservedPod>) {
+        let last = match std::mem::take(&mut self.state.volumes) {
+            VolumeState::Failed(retry) => Some(retry),
+            _ => None,
+        };
+        let awaited = volumes::waiting_for(pod, &self.shared.cache.read());
+        if let Some(reason) = awaited.or_else(|| self.devices_blocker(pod, observed)) {
+            // Not a failure: a change of the awaited object triggers the retry at once.
+            let retry = Retry::next(last.as_ref(), Timestamp::now(), "WaitingForVolumes", reason);
+            self.state.volumes = VolumeState::Failed(retry);
+            return;
+        }
+        self.state.volumes = VolumeState::InProgress { since: Timestamp::now(), last };
+        self.downward_snapshot = DownwardSnapshot::from_pod(pod);
+        let facts = self.shared.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
+        let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
+        let (dir, cache) = (pods.pod_dir(&uid), Arc::clone(&self.shared.cache));
+        let host = Arc::clone(&self.shared.volumes);
+        let (name, pod, removed) = (full_name(pod), Arc::clone(pod), Arc::clone(&self.removed));
+        let (tokens, images, emit) = (Arc::clone(&self.tokens), Arc::clone(&self.shared.images), self.event_emitter());
+        let secrets = pull_secrets(&pod, &cache.read());
+        tokens.add_requests(volumes::token_requests(&pod, &cache.read()));
+        let drivers = Arc::clone(&host.drivers);
+        tokio::spawn(async move {
+            let tokens = tokens.refresh(&pod, &dir, Timestamp::now()).await;
+            let emit_for_pod = |message| emit(&pod, None, message);
+            let mounted = catch_panic(Self::mount_images(images.as_ref(), &pod, &secrets, &dir, emit_for_pod)).await;
+            let result = match mounted {
+                Ok(Ok(())) => run_blocking(move || volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens)).await,
+                Ok(Err(error)) => Ok(Err(error)),
+                Err(panic) => Err(panic),
+            };
+            let result =
+                result.unwrap_or_else(|panic| Err(VolumeError(panic.log(&name, "setting up volumes").to_string())));
+            let worker_gone = waker.send(WorkerEvent::Volumes(result)).await.is_err();
+            // An agent that is only shutting down leaves its pods alone.
+            if worker_gone && removed.load(Ordering::SeqCst) {
+                // The pod was removed without waiting for this setup, so clean up what it created.
+                if let Err(error) = pods.remove_pod(&uid).await {
+                    tracing::warn!(pod = name, %error, "failed to clean up a volume that became ready after its pod was removed");
+                }
+                drivers.clean_up_orphans(|other| other != uid);
+            }
+        });
+    }
+
+    /// Sets up volumes again if a new ephemeral container mounts one that no other container does.
+    pub(super) fn check_for_new_volumes(&mut self, pod: &Pod) {
+        let ready = self.state.volumes == VolumeState::Ready;
+        if ready && volumes::used_volume_names(pod).iter().any(|name| !self.volume_paths.contains_key(name)) {
+            self.state.volumes = VolumeState::Absent;
+        }
+    }
+
+    pub(super) fn on_volumes_result(&mut self, result: Result<VolumePaths, VolumeError>) {
+        let VolumeState::InProgress { last, .. } = &self.state.volumes else { return };
+        self.state.volumes = match result {
+            Ok(paths) => {
+                self.volume_paths = paths;
+                VolumeState::Ready
+            }
+            Err(error) => {
+                let retry = Retry::next(last.as_ref(), Timestamp::now(), "FailedMount", error.to_string());
+                let pod = Arc::clone(&self.desired.borrow().pod);
+                self.emit_event(&pod, None, EventMessage::failed_mount(&error.to_string()));
+                VolumeState::Failed(retry)
+            }
+        };
+    }
+
+    /// Resolves the container's mounts. Only one `subPath` lookup runs at a time, because a lookup may hang forever.
+    pub(super) async fn resolve_mounts(
+        &mut self,
+        pod: &Arc<Pod>,
+        container: &Container,
+        env: &Arc<Environment>,
+    ) -> Result<BoundVolumes, VolumeError> {
+        let unresponsive = || {
+            VolumeError(format!(
+                "failed to resolve a subPath of container {:?}: its volume does not respond",
+                container.name
+            ))
+        };
+        if self.sub_path_task.as_ref().is_some_and(|binding| !binding.is_finished()) {
+            return Err(unresponsive());
+        }
+        let (pod, container_copy, env) = (Arc::clone(pod), container.clone(), Arc::clone(env));
+        let (paths, dir) = (self.volume_paths.clone(), self.shared.pods.pod_dir(&self.uid));
+        let work = move || {
+            let mounts =
+                volumes::resolve_mounts(&pod, &container_copy, &paths, &dir, |name| env.get(name).map(str::to_owned))?;
+            Ok(BoundVolumes { mounts, devices: volumes::devices(&pod, &container_copy, &paths)? })
+        };
+        let binding = self.sub_path_task.insert(tokio::spawn(run_blocking(work)));
+        let Ok(result) = tokio::time::timeout(SUB_PATH_TIMEOUT, binding).await else { return Err(unresponsive()) };
+        self.sub_path_task = None;
+        match result {
+            Ok(Ok(mounts)) => mounts,
+            Ok(Err(panic)) => Err(VolumeError(panic.log(&self.uid, "resolving subPaths").to_string())),
+            Err(error) => Err(VolumeError(error.to_string())),
+        }
+    }
+}

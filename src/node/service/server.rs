@@ -1,0 +1,211 @@
+//! The node's gRPC server. Authorizes each call by the organization in the client certificate.
+
+use super::{AgentService, ImageStoreService, LayersService};
+use crate::conn_sync::ConnSyncService;
+use crate::error::AgentError;
+use crate::fencing::FencingService;
+use crate::object_cache::ObjectCache;
+use crate::stream::Identity;
+use parking_lot::RwLock;
+use raftsman_api::config::Role;
+use raftsman_pki::HostIdentity;
+use raftsman_proto::v1::agent_server::AgentServer;
+use raftsman_proto::v1::fencing_server::FencingServer;
+use raftsman_proto::v1::image_store_server::ImageStoreServer;
+use raftsman_proto::v1::layers_server::LayersServer;
+use raftsman_proto::v1::witness_server::WitnessServer;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio_stream::wrappers::TcpListenerStream;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::{Certificate, Identity as TlsIdentity, Server, ServerTlsConfig};
+use tonic::{Request, Status};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// The certificate organization of masters.
+const MASTERS: &str = "raftsman:masters";
+/// The certificate organization of nodes.
+const NODES: &str = "system:nodes";
+/// The certificate organization of administrators, who also have full API access.
+const ADMINISTRATORS: &str = "system:masters";
+
+/// The gRPC services of a node.
+#[derive(Clone)]
+pub struct Services {
+    /// For masters.
+    pub agent: AgentService,
+    /// For masters and administrators.
+    pub store: ImageStoreService,
+    /// For masters and nodes.
+    pub layers: LayersService,
+    /// For masters and nodes.
+    pub witness: ConnSyncService,
+    /// For masters and nodes.
+    pub fencing: FencingService,
+}
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Checks that a DER certificate has one of `organizations` and that its host's role has not been revoked.
+fn authorize(der: &[u8], organizations: &[&str], cache: &RwLock<ObjectCache>, allowed: &str) -> Result<(), String> {
+    let mut reason = format!("only {allowed} may use this service of a node");
+    let Ok((_, certificate)) = X509Certificate::from_der(der) else { return Err(reason) };
+    let host = HostIdentity::from_der(der).unwrap_or_default();
+    let subject_organizations =
+        certificate.subject().iter_organization().filter_map(|organization| organization.as_str().ok());
+    for organization in subject_organizations.filter(|organization| organizations.contains(organization)) {
+        let role = match organization {
+            MASTERS => Role::Master,
+            NODES => Role::Node,
+            _ => return Ok(()),
+        };
+        match cache.read().revocations.check(&host, role) {
+            Ok(()) => return Ok(()),
+            Err(rejection) => reason = rejection.to_string(),
+        }
+    }
+    Err(reason)
+}
+
+/// Admits masters and, if given, members of the organization `other`.
+fn interceptor(
+    cache: Arc<RwLock<ObjectCache>>,
+    other: Option<&'static str>,
+    allowed: &'static str,
+) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
+    let organizations: Vec<&str> = [MASTERS].into_iter().chain(other).collect();
+    move |request| {
+        let certificates = request.peer_certs();
+        let leaf = certificates.as_ref().and_then(|certificates| certificates.first());
+        let leaf = leaf.ok_or_else(|| Status::unauthenticated("a client certificate is required"))?;
+        authorize(leaf, &organizations, &cache, allowed).map_err(Status::permission_denied)?;
+        Ok(request)
+    }
+}
+
+/// Binds `address` and returns a future that serves until `shutdown`.
+///
+/// # Errors
+///
+/// The address is in use, or the certificate does not match the key.
+pub async fn serve(
+    services: Services,
+    identity: &Identity,
+    address: SocketAddr,
+    shutdown: CancellationToken,
+) -> Result<impl Future<Output = ()> + Send + use<>, AgentError> {
+    let failed = |reason: String| AgentError::Listen { address: address.to_string(), reason };
+    let tls = ServerTlsConfig::new()
+        .identity(TlsIdentity::from_pem(&identity.certificate, &identity.key))
+        .client_ca_root(Certificate::from_pem(&identity.ca))
+        .timeout(HANDSHAKE_TIMEOUT);
+    let mut server = Server::builder().tcp_nodelay(true).tls_config(tls).map_err(|error| failed(error.to_string()))?;
+    let listener = TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
+    raftsman_runtime::cap_tcp_rto(listener.as_fd());
+    let cache = Arc::clone(&services.agent.cache);
+    let only = |other, allowed| interceptor(Arc::clone(&cache), other, allowed);
+    let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
+    let router = server
+        .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
+        .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
+        .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
+        .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
+        .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
+    Ok(async move {
+        let served =
+            router.serve_with_incoming_shutdown(TcpListenerStream::new(listener), shutdown.cancelled_owned()).await;
+        if let Err(error) = served {
+            tracing::error!(%error, "node gRPC server failed");
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::stream::connect_channel;
+    use crate::testing::{FakeImages, FakeNetwork, FakePods, TestPki};
+    use raftsman_proto::v1::agent_client::AgentClient;
+    use raftsman_proto::v1::layers_client::LayersClient;
+    use raftsman_proto::v1::{ListImagesRequest, MeetRequest};
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpStream;
+
+    /// Starts a server on loopback and returns its address.
+    async fn start_server(pki: &TestPki) -> SocketAddr {
+        start_server_with(pki, Arc::default()).await
+    }
+
+    async fn start_server_with(pki: &TestPki, cache: Arc<RwLock<ObjectCache>>) -> SocketAddr {
+        let images: Arc<dyn raftsman_runtime::interface::Images> = Arc::new(FakeImages);
+        let services = Services {
+            agent: AgentService {
+                pods: Arc::new(FakePods::new()),
+                images: Arc::clone(&images),
+                network: Arc::new(FakeNetwork::default()),
+                history: Arc::default(),
+                host_ips: Vec::new(),
+                cache,
+            },
+            store: ImageStoreService { images: Arc::clone(&images) },
+            layers: LayersService { images, rendezvous: Arc::default() },
+            fencing: FencingService::new("n1"),
+            witness: ConnSyncService {
+                addresses: Arc::new(FakeNetwork::default()),
+                unresponsive: tokio::sync::watch::Sender::default().subscribe(),
+            },
+        };
+        let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        tokio::spawn(serve(services, &identity(pki, NODES), address, CancellationToken::new()).await.unwrap());
+        address
+    }
+
+    fn identity(pki: &TestPki, organization: &str) -> Identity {
+        let (ca, certificate, key) = pki.host(organization);
+        Identity { ca, certificate, key }
+    }
+
+    #[tokio::test]
+    async fn closes_connection_after_handshake_timeout() {
+        let address = start_server(&TestPki::new()).await;
+        let mut silent = TcpStream::connect(address).await.unwrap();
+        tokio::time::pause();
+        let mut rest = [0];
+        let read = tokio::time::timeout(Duration::from_secs(60), silent.read(&mut rest)).await;
+        assert_eq!(read.unwrap().unwrap_or(0), 0);
+    }
+
+    #[tokio::test]
+    async fn removed_hosts_are_refused_on_open_connections() {
+        let (pki, cache) = (TestPki::new(), Arc::<RwLock<ObjectCache>>::default());
+        let address = start_server_with(&pki, Arc::clone(&cache)).await.to_string();
+        for (organization, table, key, record) in [
+            (MASTERS, raftsman_pki::MEMBER_RECORDS, "2", r#"{"name": "n1", "wants": "gone"}"#),
+            (NODES, raftsman_pki::REVOCATIONS, "node.n1", r#"{"issuedUntil": 1700000000000}"#),
+        ] {
+            let channel = connect_channel(&identity(&pki, organization).endpoint(&address).unwrap()).await.unwrap();
+            let mut client = LayersClient::new(channel);
+            let request = MeetRequest { digest: "sha256:a".to_owned(), node: "n1".to_owned() };
+            client.meet(request.clone()).await.unwrap();
+            cache.write().put(table, &(String::new(), key.to_owned()), record.as_bytes()).unwrap();
+            assert_eq!(client.meet(request).await.unwrap_err().code(), tonic::Code::PermissionDenied, "{organization}");
+        }
+    }
+
+    #[tokio::test]
+    async fn nodes_may_use_layers_but_not_agent_service() {
+        let pki = TestPki::new();
+        let address = start_server(&pki).await.to_string();
+        for (organization, layers, rest) in [(MASTERS, true, true), (NODES, true, false), ("others", false, false)] {
+            let channel = connect_channel(&identity(&pki, organization).endpoint(&address).unwrap()).await.unwrap();
+            let request = MeetRequest { digest: "sha256:a".to_owned(), node: "n1".to_owned() };
+            let meet_result = LayersClient::new(channel.clone()).meet(request).await;
+            let listed = AgentClient::new(channel).list_images(ListImagesRequest {}).await;
+            assert_eq!((meet_result.is_ok(), listed.is_ok()), (layers, rest), "{organization}");
+        }
+    }
+}

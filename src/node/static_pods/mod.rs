@@ -1,0 +1,11 @@
+//! Static pods, defined by files in a directory (`staticPodPath`) or by a URL (`staticPodURL`), as in
+//! KubeletConfiguration. They run even if no master is reachable; each is represented in the API by a mirror pod.
+
+mod manifest;
+mod sources;
+
+pub use manifest::{MIRROR_ANNOTATION, is_static};
+pub use sources::Sources;
+
+#[cfg(test)]
+mod statics_tests;

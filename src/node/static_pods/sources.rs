@@ -1,0 +1,185 @@
+//! Watches the static pod sources and reloads manifests when they change.
+
+use super::manifest::{Origin, parse_manifest};
+use crate::panic_guard::{Backoff, catch_panic, run_blocking};
+use crate::probe::download;
+use crate::stream::SyncEvent;
+use k8s_openapi::api::core::v1::Pod;
+use parking_lot::Mutex;
+use raftsman_runtime::DirectoryWatch;
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// KubeletConfiguration's `fileCheckFrequency` and `httpCheckFrequency`.
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
+/// A manifest may be written in several steps.
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
+
+/// Pods by the file that declares them.
+type Manifests = BTreeMap<PathBuf, Vec<Pod>>;
+
+/// The pods last read from each source.
+#[derive(Default)]
+pub struct StaticPods {
+    files: Manifests,
+    url: Vec<Pod>,
+}
+
+impl StaticPods {
+    pub fn pods(&self) -> Vec<Pod> {
+        self.files.values().flatten().chain(&self.url).cloned().collect()
+    }
+}
+
+/// Where static pods come from.
+#[derive(Clone)]
+pub struct Sources {
+    /// A directory of manifests.
+    pub directory: Option<PathBuf>,
+    /// A URL that serves a manifest or a list.
+    pub url: Option<String>,
+    /// Holds the URL's last valid response, for an agent that starts while the URL is unreachable.
+    pub cache: PathBuf,
+    pub node: String,
+}
+
+impl Sources {
+    /// Loads the directory and the cached URL response, without using the network.
+    pub fn load(&self) -> StaticPods {
+        let files = self.directory.as_ref().and_then(|directory| self.read_directory(directory, &Manifests::new()));
+        let url = self.url.as_ref().and_then(|url| {
+            let text = std::fs::read_to_string(&self.cache).ok()?;
+            parse_manifest(&text, &Origin::Url(url.clone()), &self.node).ok()
+        });
+        StaticPods { files: files.unwrap_or_default(), url: url.unwrap_or_default() }
+    }
+
+    /// Watches both sources and sends the full set of pods after every read.
+    pub async fn run(self, current: StaticPods, events: mpsc::UnboundedSender<SyncEvent>) {
+        let current = Arc::new(Mutex::new(current));
+        let update = |change: &dyn Fn(&mut StaticPods)| {
+            let mut current = current.lock();
+            change(&mut current);
+            // The receiver is gone only when the agent shuts down.
+            let _ = events.send(SyncEvent::StaticPods(current.pods()));
+        };
+        let files = async {
+            let Some(directory) = &self.directory else { return };
+            let mut backoff = Backoff::new();
+            loop {
+                let (sources, location, before) = (self.clone(), directory.clone(), current.lock().files.clone());
+                // Start watching before reading, so that no change is missed.
+                let watch = DirectoryWatch::new(directory);
+                let found = run_blocking(move || sources.read_directory(&location, &before)).await;
+                match found {
+                    Ok(Some(found)) => update(&|current| current.files.clone_from(&found)),
+                    Ok(None) => {}
+                    Err(panic) => {
+                        panic.log("", "reading the manifests of static pods");
+                        backoff.wait().await;
+                    }
+                }
+                match watch {
+                    Ok(watch) => drop(tokio::time::timeout(CHECK_INTERVAL, watch.changed()).await),
+                    Err(_) => tokio::time::sleep(CHECK_INTERVAL).await,
+                }
+                tokio::time::sleep(DEBOUNCE_DELAY).await;
+            }
+        };
+        let url = async {
+            let Some(url) = &self.url else { return };
+            loop {
+                match catch_panic(self.fetch(url)).await {
+                    Ok(Ok(found)) => update(&|current| current.url.clone_from(&found)),
+                    Ok(Err(error)) => {
+                        tracing::warn!(url, error, "failed to fetch static pod manifests; keeping the current pods")
+                    }
+                    Err(panic) => drop(panic.log("", "fetching the manifests of static pods")),
+                }
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        };
+        tokio::join!(files, url);
+    }
+
+    async fn fetch(&self, url: &str) -> Result<Vec<Pod>, String> {
+        let text =
+            tokio::time::timeout(CHECK_INTERVAL, download(url)).await.map_err(|_| "request timed out".to_owned())??;
+        let pods = parse_manifest(&text, &Origin::Url(url.to_owned()), &self.node)?;
+        if let Err(error) = write_cache(&self.cache, &text) {
+            tracing::warn!(path = %self.cache.display(), %error, "failed to cache static pod manifests");
+        }
+        Ok(pods)
+    }
+
+    /// Reads the pods of a directory, or returns `None` if it is unreadable. An invalid manifest keeps its pod from
+    /// `before`, so that a typo stops nothing. A pod with a duplicate name is skipped. Both cases are logged.
+    pub(super) fn read_directory(&self, directory: &Path, before: &Manifests) -> Option<Manifests> {
+        let mut paths = match manifest_paths(directory) {
+            Ok(paths) => paths,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => {
+                let path = directory.display();
+                tracing::warn!(%path, %error, "failed to read the static pod directory; keeping the current pods");
+                return None;
+            }
+        };
+        paths.sort();
+        let mut pods = Manifests::new();
+        for path in paths {
+            let location = path.display().to_string();
+            let bytes = std::fs::read(&path).map_err(|error| error.to_string());
+            let text = bytes.and_then(|bytes| raftsman_api::yaml::decode_text(&bytes));
+            let found = text.and_then(|text| parse_manifest(&text, &Origin::File(location.clone()), &self.node));
+            let same = |a: &Pod, b: &Pod| {
+                (&a.metadata.namespace, &a.metadata.name) == (&b.metadata.namespace, &b.metadata.name)
+            };
+            let found = found.unwrap_or_else(|error| {
+                tracing::error!(
+                    path = location,
+                    error,
+                    "invalid static pod manifest; keeping its previous pod, if any"
+                );
+                before.get(&path).cloned().unwrap_or_default()
+            });
+            if found.iter().any(|new| pods.values().flatten().any(|old| same(old, new))) {
+                tracing::error!(
+                    path = location,
+                    "skipping static pod manifest: another file defines a pod with the same name"
+                );
+            } else {
+                pods.insert(path, found);
+            }
+        }
+        Some(pods)
+    }
+}
+
+/// Replaces the cache atomically: a partial file would stop the pods at the next start.
+fn write_cache(cache: &Path, text: &str) -> io::Result<()> {
+    if std::fs::read(cache).is_ok_and(|cached| cached == text.as_bytes()) {
+        return Ok(());
+    }
+    let temporary = cache.with_extension("new");
+    let mut file = std::fs::File::create(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_data()?;
+    std::fs::rename(temporary, cache)
+}
+
+/// Lists the directory's files, skipping hidden ones such as editor leftovers.
+fn manifest_paths(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        let hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
+        if !hidden && entry.path().is_file() {
+            paths.push(entry.path());
+        }
+    }
+    Ok(paths)
+}

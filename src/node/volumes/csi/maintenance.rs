@@ -1,0 +1,58 @@
+//! CSI calls made while a pod runs: expanding file systems, and republishing for drivers with `requiresRepublish`.
+
+use super::drivers::CsiDrivers;
+use super::mounting::CsiPaths;
+use super::volume::CsiVolume;
+use crate::object_cache::ObjectCache;
+use crate::tokens::IssuedCredentials;
+use crate::volumes::{VolumeError, claim};
+use k8s_openapi::api::core::v1::Pod;
+use parking_lot::RwLock;
+use raftsman_proto::v1::VolumeReport;
+
+/// Runs one pass over a pod's CSI volumes. Returns the reports for the masters, and whether another pass is needed
+/// later.
+pub async fn maintain_volumes(
+    drivers: &CsiDrivers,
+    pod: &Pod,
+    group: Option<u32>,
+    cache: &RwLock<ObjectCache>,
+    tokens: &IssuedCredentials,
+) -> (Vec<VolumeReport>, bool) {
+    let (mut reports, mut requeue) = (Vec::new(), false);
+    let volumes = claim::csi_volumes(pod, &cache.read());
+    for volume in volumes {
+        let result = match &volume.expansion {
+            Some(_) => expand(drivers, &volume, pod).await.map(|report| reports.push(report)),
+            None => Ok(()),
+        };
+        let republish = volume.driver_spec.requires_republish == Some(true);
+        requeue |= republish || result.is_err();
+        let result = match result {
+            Ok(()) if republish => drivers.publish(&volume, pod, group, tokens).await.map(drop),
+            result => result,
+        };
+        if let Err(error) = result {
+            let pod = crate::plan::full_name(pod);
+            tracing::warn!(pod, volume = volume.name, %error, "failed to expand or republish CSI volume; will retry");
+        }
+    }
+    (reports, requeue)
+}
+
+/// Expands a file system to its volume's size. Succeeds at once if the driver has no node expansion.
+async fn expand(drivers: &CsiDrivers, volume: &CsiVolume, pod: &Pod) -> Result<VolumeReport, VolumeError> {
+    let expansion = volume.expansion.clone().ok_or_else(|| VolumeError("no expansion is pending".to_owned()))?;
+    let driver = drivers.find(&volume.driver).await?;
+    if driver.capabilities.expand_volume {
+        let paths = CsiPaths::new(volume, &driver, pod.metadata.uid.as_deref().unwrap_or_default());
+        let _guard = drivers.lock_volume(&volume.driver, &volume.handle).await;
+        driver.expand(volume, &expansion, (paths.staged.as_deref(), &paths.target)).await?;
+    }
+    Ok(VolumeReport {
+        name: volume.name.clone(),
+        uid: expansion.uid,
+        capacity: expansion.capacity,
+        ..VolumeReport::default()
+    })
+}

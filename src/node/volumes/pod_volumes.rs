@@ -1,0 +1,135 @@
+//! Sets up and refreshes all volumes of a pod.
+
+use super::ownership::FsGroup;
+use super::{VolumeContext, VolumeError, VolumeHost, claim, exclusive, from_spec};
+use crate::object_cache::{ObjectCache, claim_name};
+use crate::spec::DownwardInfo;
+use crate::tokens::IssuedCredentials;
+use k8s_openapi::api::core::v1::{Pod, Volume as ApiVolume};
+use parking_lot::RwLock;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Returns the names of the volumes that the pod's containers use.
+pub fn used_volume_names(pod: &Pod) -> BTreeSet<String> {
+    let spec = pod.spec.as_ref();
+    let init = spec.and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
+    let main = spec.map(|spec| spec.containers.as_slice()).unwrap_or_default();
+    let containers = || init.iter().chain(main);
+    let mounts = containers().flat_map(|container| container.volume_mounts.iter().flatten()).map(|mount| &mount.name);
+    let devices =
+        containers().flat_map(|container| container.volume_devices.iter().flatten()).map(|device| &device.name);
+    mounts.chain(devices).cloned().collect()
+}
+
+/// Returns a volume's directory under the pod directory `dir`.
+pub fn pod_volume_dir(dir: &Path, volume: &str) -> PathBuf {
+    dir.join("volumes").join(volume)
+}
+
+/// Returns the directories under the pod directory `dir` that hold the pod's own volumes.
+pub fn volume_roots(dir: &Path) -> Vec<PathBuf> {
+    vec![dir.join("volumes")]
+}
+
+/// Sets up every volume in use and returns their host paths. Volumes that share the pod's lifetime are under `dir`.
+/// Blocks.
+///
+/// # Errors
+///
+/// Names the first volume that failed.
+pub fn set_up(
+    pod: &Arc<Pod>,
+    downward: &DownwardInfo,
+    dir: &Path,
+    host: &Arc<VolumeHost>,
+    cache: &RwLock<ObjectCache>,
+    tokens: &IssuedCredentials,
+) -> Result<BTreeMap<String, PathBuf>, VolumeError> {
+    prepare(pod, downward, (dir, host), cache, tokens, false)
+}
+
+/// Updates the volumes whose content comes from API objects. Blocks.
+///
+/// # Errors
+///
+/// Names the first volume that failed.
+pub fn refresh(
+    pod: &Arc<Pod>,
+    downward: &DownwardInfo,
+    dir: &Path,
+    host: &Arc<VolumeHost>,
+    cache: &RwLock<ObjectCache>,
+    tokens: &IssuedCredentials,
+) -> Result<(), VolumeError> {
+    prepare(pod, downward, (dir, host), cache, tokens, true).map(|_| ())
+}
+
+fn prepare(
+    pod: &Arc<Pod>,
+    downward: &DownwardInfo,
+    (dir, host): (&Path, &Arc<VolumeHost>),
+    cache: &RwLock<ObjectCache>,
+    tokens: &IssuedCredentials,
+    only_live: bool,
+) -> Result<BTreeMap<String, PathBuf>, VolumeError> {
+    let used = used_volume_names(pod);
+    let declared = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
+    let mut paths = BTreeMap::new();
+    for declared in declared.iter().filter(|declared| used.contains(&declared.name)) {
+        let with_name = |error: VolumeError| {
+            VolumeError(format!("MountVolume.SetUp failed for volume \"{}\" : {error}", declared.name))
+        };
+        // A refresh must not depend on the current state of claims.
+        if only_live && (declared.csi.is_some() || claim_name(pod, declared).is_some()) {
+            continue;
+        }
+        let volume = from_spec(declared, pod, &cache.read()).map_err(with_name)?;
+        if only_live && !volume.is_live() {
+            continue;
+        }
+        let exclusive_volume = claim::exclusive_volume(declared, pod, &cache.read());
+        if let Some(uid) = exclusive_volume {
+            exclusive::acquire(host, dir, &uid).map_err(with_name)?;
+        }
+        let context = VolumeContext {
+            pod: Arc::clone(pod),
+            downward: downward.clone(),
+            dir: pod_volume_dir(dir, &declared.name),
+            host: Arc::clone(host),
+            fs_group: VolumeContext::fs_group_of(pod),
+            tokens: tokens.clone(),
+        };
+        let content = volume.content(&context, &cache.read()).map_err(with_name)?;
+        let host_path = volume.set_up(&context, &content).map_err(with_name)?;
+        if volume.is_shared(&context) {
+            apply_fs_group(declared, &host_path, &context, cache).map_err(with_name)?;
+        }
+        paths.insert(declared.name.clone(), host_path);
+    }
+    Ok(paths)
+}
+
+/// Applies `fsGroup` once per pod; the volume's directory under the pod marks it as done. As in the kubelet, this is
+/// skipped for read-only claims and while another pod on the node uses the volume.
+fn apply_fs_group(
+    declared: &ApiVolume,
+    path: &Path,
+    context: &VolumeContext,
+    cache: &RwLock<ObjectCache>,
+) -> Result<(), VolumeError> {
+    let read_only = declared.persistent_volume_claim.as_ref().and_then(|claim| claim.read_only) == Some(true);
+    let Some(group) = context.fs_group.filter(|_| !read_only && !context.dir.exists()) else {
+        return Ok(());
+    };
+    let fs_group = FsGroup { group, read_only: false };
+    let security = context.pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
+    let policy = security.and_then(|security| security.fs_group_change_policy.as_deref());
+    let can_skip = policy == Some("OnRootMismatch") && fs_group.matches_root(path);
+    let claim = claim_name(&context.pod, declared);
+    if !can_skip && !claim.is_some_and(|claim| claim::is_in_use(&claim, &context.pod, &cache.read())) {
+        fs_group.apply(path)?;
+    }
+    std::fs::create_dir_all(&context.dir).map_err(|error| VolumeError::io(&context.dir, error))
+}

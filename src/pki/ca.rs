@@ -1,0 +1,209 @@
+//! The cluster's certificate authority (CA).
+
+use crate::identity::serial_number;
+use crate::profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    PublicKeyData,
+};
+use sha2::{Digest as _, Sha256};
+use std::path::{Path, PathBuf};
+
+const CA_VALIDITY_DAYS: i64 = 10 * 365;
+/// The OID of X.520 organizationName. A second organization must use the raw OID, because rcgen keeps one value per
+/// named type.
+const ORGANIZATION_OID: [u64; 4] = [2, 5, 4, 10];
+
+#[derive(Debug, thiserror::Error)]
+pub enum PkiError {
+    /// A certificate could not be created or parsed.
+    #[error("certificate for {subject}: {reason}")]
+    Certificate { subject: String, reason: String },
+    /// A file could not be read or written.
+    #[error("{path}: {reason}")]
+    File { path: PathBuf, reason: String },
+}
+
+/// A PEM certificate and its private key.
+#[derive(Clone)]
+pub struct Credentials {
+    pub certificate: String,
+    /// PKCS#8.
+    pub key: String,
+}
+
+/// The cluster CA. Signs host and client certificates, and holds the service account signing key.
+pub struct CertificateAuthority {
+    certificate: String,
+    key: String,
+    service_account_key: String,
+    /// The issue time recorded in new certificates is after this (Unix milliseconds).
+    issue_after: i64,
+}
+
+impl CertificateAuthority {
+    /// Generates a CA that is valid for ten years.
+    pub fn generate(cluster: &str) -> Result<Self, PkiError> {
+        let subject = format!("the CA of cluster {cluster}");
+        let failed = |error: rcgen::Error| certificate_error(&subject, &error);
+        let key = KeyPair::generate().map_err(failed)?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, format!("raftsman-ca:{cluster}"));
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages =
+            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+        set_validity(&mut params, CA_VALIDITY_DAYS);
+        let certificate = params.self_signed(&key).map_err(failed)?.pem();
+        let service_account_key = KeyPair::generate().map_err(failed)?.serialize_pem();
+        Ok(Self { certificate, key: key.serialize_pem(), service_account_key, issue_after: 0 })
+    }
+
+    /// Reads `ca.crt`, `ca.key` and `sa.key` from a directory.
+    pub fn load(dir: &Path) -> Result<Self, PkiError> {
+        let read = |name: &str| {
+            let path = dir.join(name);
+            std::fs::read_to_string(&path).map_err(|error| PkiError::File { path, reason: error.to_string() })
+        };
+        Ok(Self {
+            certificate: read("ca.crt")?,
+            key: read("ca.key")?,
+            service_account_key: read("sa.key")?,
+            issue_after: 0,
+        })
+    }
+
+    /// Loads the CA from `dir`, or generates one and writes it there.
+    pub fn load_or_generate(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
+        if dir.join("ca.crt").exists() {
+            return Self::load(dir);
+        }
+        let ca = Self::generate(cluster)?;
+        crate::write_private(&dir.join("ca.key"), &ca.key)?;
+        crate::write_private(&dir.join("sa.key"), &ca.service_account_key)?;
+        // Written last, because its presence implies that the keys exist.
+        crate::write_public(&dir.join("ca.crt"), &ca.certificate)?;
+        Ok(ca)
+    }
+
+    /// Dates new certificates after a revocation's cutoff (Unix milliseconds), also if this host's clock is behind.
+    #[must_use]
+    pub fn issuing_after(self, cutoff: i64) -> Self {
+        Self { issue_after: cutoff, ..self }
+    }
+
+    /// The CA certificate in PEM.
+    pub fn certificate(&self) -> &str {
+        &self.certificate
+    }
+
+    /// Issues a host certificate for both server and client authentication.
+    pub fn issue_host(&self, host: &HostProfile) -> Result<Credentials, PkiError> {
+        let subject = format!("host {}", host.name);
+        self.sign(&subject, Self::host_params(&subject, host)?, &host.common_name(), &host.organizations())
+    }
+
+    fn host_params(subject: &str, host: &HostProfile) -> Result<CertificateParams, PkiError> {
+        let mut params =
+            CertificateParams::new(host.subject_alt_names()).map_err(|error| certificate_error(subject, &error))?;
+        set_validity(&mut params, HOST_VALIDITY_DAYS);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        Ok(params)
+    }
+
+    /// Issues a client certificate.
+    pub fn issue_client(&self, user: &str, groups: &[&str]) -> Result<Credentials, PkiError> {
+        let mut params = CertificateParams::default();
+        set_validity(&mut params, CLIENT_VALIDITY_DAYS);
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(&format!("user {user}"), params, user, groups)
+    }
+
+    /// Signs a host's CSR and returns the certificate, both in PEM. Only the CSR's public key is used.
+    ///
+    /// # Errors
+    ///
+    /// [`PkiError::Certificate`] if the CSR is malformed or its signature is invalid.
+    pub fn sign_host(&self, request: &str, host: &HostProfile) -> Result<String, PkiError> {
+        let subject = format!("host {}", host.name);
+        let csr = crate::csr::parse_and_verify(&subject, request)?;
+        self.issue(
+            &subject,
+            Self::host_params(&subject, host)?,
+            &host.common_name(),
+            &host.organizations(),
+            &csr.public_key,
+        )
+    }
+
+    /// Writes what a host needs into its directory (see `raftsman_api::config::Pki`).
+    pub fn write_host(&self, dir: &Path, host: &HostProfile) -> Result<(), PkiError> {
+        let issued = self.issue_host(host)?;
+        crate::write_public(&dir.join("ca.crt"), &self.certificate)?;
+        crate::write_private(&dir.join("host.key"), &issued.key)?;
+        crate::write_public(&dir.join("host.crt"), &issued.certificate)?;
+        if host.roles.contains(&raftsman_api::config::Role::Master) {
+            crate::write_private(&dir.join("ca.key"), &self.key)?;
+            crate::write_private(&dir.join("sa.key"), &self.service_account_key)?;
+        }
+        Ok(())
+    }
+
+    fn sign(
+        &self,
+        subject: &str,
+        params: CertificateParams,
+        common_name: &str,
+        organizations: &[&str],
+    ) -> Result<Credentials, PkiError> {
+        let key = KeyPair::generate().map_err(|error| certificate_error(subject, &error))?;
+        let certificate = self.issue(subject, params, common_name, organizations, &key)?;
+        Ok(Credentials { certificate, key: key.serialize_pem() })
+    }
+
+    pub(crate) fn issue(
+        &self,
+        subject: &str,
+        mut params: CertificateParams,
+        common_name: &str,
+        organizations: &[&str],
+        key: &impl PublicKeyData,
+    ) -> Result<String, PkiError> {
+        let failed = |error: rcgen::Error| certificate_error(subject, &error);
+        let mut name = rcgen::DistinguishedName::new();
+        for (at, organization) in organizations.iter().enumerate() {
+            let kind = if at == 0 { DnType::OrganizationName } else { DnType::CustomDnType(ORGANIZATION_OID.to_vec()) };
+            name.push(kind, (*organization).to_owned());
+        }
+        name.push(DnType::CommonName, common_name.to_owned());
+        params.distinguished_name = name;
+        let issued_at = jiff::Timestamp::now().as_millisecond().max(self.issue_after.saturating_add(1));
+        params.serial_number = Some(serial_number(issued_at, &Sha256::digest(key.der_bytes())).into());
+        params.use_authority_key_identifier_extension = true;
+        if params.key_usages.is_empty() {
+            params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
+        }
+        let ca_key = KeyPair::from_pem(&self.key).map_err(failed)?;
+        let issuer = Issuer::from_ca_cert_pem(&self.certificate, ca_key).map_err(failed)?;
+        Ok(params.signed_by(key, &issuer).map_err(failed)?.pem())
+    }
+}
+
+fn certificate_error(subject: &str, error: &rcgen::Error) -> PkiError {
+    PkiError::Certificate { subject: subject.to_owned(), reason: error.to_string() }
+}
+
+/// Valid from yesterday, to tolerate clock skew, until `days` days from now. Both ends are rounded down to midnight
+/// UTC.
+fn set_validity(params: &mut CertificateParams, days: i64) {
+    let day = |seconds: i64| {
+        let date = jiff::Timestamp::now()
+            .checked_add(jiff::SignedDuration::from_secs(seconds))
+            .unwrap_or(jiff::Timestamp::MAX)
+            .to_zoned(jiff::tz::TimeZone::UTC)
+            .date();
+        rcgen::date_time_ymd(date.year().into(), date.month().unsigned_abs(), date.day().unsigned_abs())
+    };
+    params.not_before = day(-24 * 3600);
+    params.not_after = day(days * 24 * 3600);
+}

@@ -1,0 +1,110 @@
+//! Host keys, certificate signing requests (CSRs) and CA public key pins.
+
+use crate::PkiError;
+use rcgen::{CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData};
+use sha2::{Digest, Sha256};
+use std::fmt::Write as _;
+use x509_parser::pem::parse_x509_pem;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// A private key that never leaves its host, and the CSR (PKCS#10) that is sent to a master.
+pub struct HostKey {
+    /// PKCS#8 in PEM.
+    pub key: String,
+    /// The CSR in PEM.
+    pub request: String,
+}
+
+impl HostKey {
+    /// Generates a key and its CSR.
+    ///
+    /// # Errors
+    ///
+    /// [`PkiError::Certificate`].
+    pub fn generate(name: &str) -> Result<Self, PkiError> {
+        Self::from_key_pair(name, &KeyPair::generate().map_err(|error| certificate_error(name, &error))?)
+    }
+
+    /// Creates a CSR for an existing PEM key.
+    ///
+    /// # Errors
+    ///
+    /// [`PkiError::Certificate`] if the key is malformed.
+    pub fn with_key(name: &str, key: &str) -> Result<Self, PkiError> {
+        Self::from_key_pair(name, &KeyPair::from_pem(key).map_err(|error| certificate_error(name, &error))?)
+    }
+
+    fn from_key_pair(name: &str, key: &KeyPair) -> Result<Self, PkiError> {
+        // The master decides the certificate's contents. The CSR only carries the public key and proves possession.
+        let request =
+            CertificateParams::default().serialize_request(key).map_err(|error| certificate_error(name, &error))?;
+        let request = request.pem().map_err(|error| certificate_error(name, &error))?;
+        Ok(Self { key: key.serialize_pem(), request })
+    }
+}
+
+fn certificate_error(name: &str, error: &rcgen::Error) -> PkiError {
+    PkiError::Certificate { subject: format!("host {name}"), reason: error.to_string() }
+}
+
+/// Parses a CSR and verifies its signature.
+pub(crate) fn parse_and_verify(subject: &str, request: &str) -> Result<CertificateSigningRequestParams, PkiError> {
+    CertificateSigningRequestParams::from_pem(request)
+        .map_err(|error| PkiError::Certificate { subject: subject.to_owned(), reason: format!("invalid CSR: {error}") })
+}
+
+/// The hex SHA-256 of a CSR's public key, which identifies a host across retries.
+///
+/// # Errors
+///
+/// The CSR is malformed or its signature is invalid.
+pub fn csr_key_hash(request: &str) -> Result<String, PkiError> {
+    Ok(to_hex(&Sha256::digest(parse_and_verify("a host", request)?.public_key.der_bytes())))
+}
+
+/// The hex SHA-256 of a CA's SubjectPublicKeyInfo. A joining host verifies the CA with it, like kubeadm's
+/// `--discovery-token-ca-cert-hash`.
+///
+/// # Errors
+///
+/// The certificate is malformed.
+pub fn pin(certificate: &str) -> Result<String, PkiError> {
+    with_certificate(certificate, |certificate| to_hex(&Sha256::digest(certificate.public_key().raw)))
+}
+
+/// [`pin`] of a certificate in DER.
+///
+/// # Errors
+/// The certificate cannot be read.
+pub fn pin_der(certificate: &[u8]) -> Result<String, PkiError> {
+    let failed = |error: &dyn std::fmt::Display| PkiError::Certificate {
+        subject: "a certificate".to_owned(),
+        reason: error.to_string(),
+    };
+    let (_, certificate) = X509Certificate::from_der(certificate).map_err(|error| failed(&error))?;
+    Ok(to_hex(&Sha256::digest(certificate.public_key().raw)))
+}
+
+/// Whole days until a PEM certificate expires; negative if it has expired.
+///
+/// # Errors
+///
+/// The certificate is malformed.
+pub fn days_left(certificate: &str, now_seconds: i64) -> Result<i64, PkiError> {
+    with_certificate(certificate, |certificate| {
+        (certificate.validity().not_after.timestamp() - now_seconds).div_euclid(86_400)
+    })
+}
+
+pub(crate) fn with_certificate<T>(pem: &str, inspect: impl FnOnce(&X509Certificate<'_>) -> T) -> Result<T, PkiError> {
+    let failed = |reason: String| PkiError::Certificate { subject: "a certificate".to_owned(), reason };
+    let (_, pem) = parse_x509_pem(pem.as_bytes()).map_err(|error| failed(error.to_string()))?;
+    Ok(inspect(&pem.parse_x509().map_err(|error| failed(error.to_string()))?))
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}

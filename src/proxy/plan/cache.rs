@@ -1,0 +1,95 @@
+//! Inputs of planning: the cached cluster objects and the proxy's settings.
+
+use crate::plan::gateway_api::{Gateway, GatewayClass, HttpRoute, ReferenceGrant};
+use k8s_openapi::api::core::v1::{Namespace, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use rustls::sign::CertifiedKey;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+/// An object's namespace and name. The namespace is empty for cluster-scoped objects.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct NamespacedName {
+    pub namespace: String,
+    pub name: String,
+}
+
+impl NamespacedName {
+    pub fn new(namespace: &str, name: &str) -> Self {
+        Self { namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+
+    pub fn from_metadata(metadata: &ObjectMeta) -> Self {
+        let text = |part: &Option<String>| part.clone().unwrap_or_default();
+        Self { namespace: text(&metadata.namespace), name: text(&metadata.name) }
+    }
+}
+
+impl fmt::Display for NamespacedName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.namespace.as_str() {
+            "" => formatter.write_str(&self.name),
+            namespace => write!(formatter, "{namespace}/{}", self.name),
+        }
+    }
+}
+
+/// Objects of one kind.
+pub type Objects<T> = BTreeMap<NamespacedName, Arc<T>>;
+
+/// The parsed certificate and key of a Secret, or the parse error.
+pub type Certificate = Result<Arc<CertifiedKey>, String>;
+
+/// All objects that the proxy watches.
+#[derive(Debug, Default)]
+pub struct ObjectCache {
+    pub ingress_classes: Objects<IngressClass>,
+    pub ingresses: Objects<Ingress>,
+    pub gateway_classes: Objects<GatewayClass>,
+    pub gateways: Objects<Gateway>,
+    pub routes: Objects<HttpRoute>,
+    pub grants: Objects<ReferenceGrant>,
+    pub namespaces: Objects<Namespace>,
+    pub services: Objects<Service>,
+    /// Secrets of type `kubernetes.io/tls`.
+    pub certificates: Objects<Certificate>,
+    /// EndpointSlices, grouped by Service.
+    pub slices: BTreeMap<NamespacedName, BTreeMap<NamespacedName, Arc<EndpointSlice>>>,
+    /// The Service under which each EndpointSlice is kept in `slices`.
+    pub slice_services: BTreeMap<NamespacedName, NamespacedName>,
+}
+
+/// Selects the objects that this proxy serves, and describes how clients reach it.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// `spec.controller` of its IngressClasses.
+    pub ingress_controller: String,
+    /// `spec.controllerName` of its GatewayClasses.
+    pub gateway_controller: String,
+    /// Client-facing ports without TLS.
+    pub http_ports: Vec<u16>,
+    /// Client-facing ports with TLS.
+    pub https_ports: Vec<u16>,
+    /// The Service in front of the proxies, whose addresses are published.
+    pub service: Option<NamespacedName>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            ingress_controller: "raftsman.io/ingress".to_owned(),
+            gateway_controller: "raftsman.io/gateway".to_owned(),
+            http_ports: vec![80],
+            https_ports: vec![443],
+            service: None,
+        }
+    }
+}
+
+/// The creation time, for precedence: the oldest object wins.
+pub fn created(metadata: &ObjectMeta) -> jiff::Timestamp {
+    metadata.creation_timestamp.as_ref().map_or(jiff::Timestamp::MAX, |time| time.0)
+}

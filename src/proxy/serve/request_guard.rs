@@ -1,0 +1,73 @@
+//! Records metrics and the access log exactly once per request, however it ends.
+
+use crate::serve::access_log::{AccessLogger, RequestRecord, ResponseRecord};
+use crate::serve::client::Client;
+use crate::serve::routing::RoutingState;
+use crate::serve::worker::Worker;
+use http::StatusCode;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Collects a request's outcome and records it on drop.
+#[derive(Debug)]
+pub struct RequestGuard {
+    worker: Arc<Worker>,
+    routing: Arc<RoutingState>,
+    client: Arc<Client>,
+    record: Option<RequestRecord>,
+    started: Instant,
+    /// Index of the matched route.
+    pub route: Option<usize>,
+    pub status: StatusCode,
+    /// Response body bytes sent so far.
+    pub bytes: u64,
+    /// The endpoint that responded.
+    pub pod: Option<SocketAddr>,
+}
+
+impl RequestGuard {
+    pub fn new(
+        worker: &Arc<Worker>,
+        routing: &Arc<RoutingState>,
+        client: &Arc<Client>,
+        record: Option<RequestRecord>,
+    ) -> Self {
+        let started = Instant::now();
+        client.request_started(worker.shared.clock.at(started));
+        Self {
+            worker: Arc::clone(worker),
+            routing: Arc::clone(routing),
+            client: Arc::clone(client),
+            record,
+            started,
+            route: None,
+            // nginx's code for a client that disconnects before the response.
+            status: StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
+            bytes: 0,
+            pod: None,
+        }
+    }
+}
+
+impl Drop for RequestGuard {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        self.client.request_finished(self.worker.shared.clock.at(now));
+        let duration = now.saturating_duration_since(self.started);
+        let (stats, name) = self.routing.route(self.route);
+        stats.record(self.status, duration, self.bytes);
+        let Some(record) = &self.record else { return };
+        let end = ResponseRecord { status: self.status, bytes: self.bytes, duration, route: name, pod: self.pod };
+        if self.worker.log().add(self.worker.index, record, &end) {
+            let worker = Arc::clone(&self.worker);
+            // No runtime means that the process is exiting, which flushes the log.
+            if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+                runtime.spawn(async move {
+                    tokio::time::sleep(AccessLogger::FLUSH_INTERVAL).await;
+                    worker.log().flush(worker.index);
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Reflector: lists the objects of one kind, then watches them until the process exits.
+
+use anyhow::Context as _;
+use futures::TryStreamExt as _;
+use http::Request;
+use kube::Client;
+use kube::core::WatchEvent;
+use serde::Deserialize;
+use serde_json::Value;
+use std::pin::pin;
+use std::time::Duration;
+
+const PAGE_SIZE: usize = 500;
+/// Watches restart this often, because one on a master whose machine is down would hang.
+const WATCH_TIMEOUT_SECONDS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often to check for a kind that the cluster does not serve.
+const MISSING_KIND_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub enum Change {
+    /// The complete result of a list.
+    Replace(Vec<Value>),
+    /// An object was added or modified.
+    Put(Value),
+    Delete(Value),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct ListWatch {
+    /// `/apis/GROUP/VERSION/PLURAL`.
+    pub path: &'static str,
+    /// Empty selects every object.
+    pub field_selector: &'static str,
+}
+
+#[derive(Deserialize)]
+struct List {
+    metadata: ListMetadata,
+    #[serde(default)]
+    items: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ListMetadata {
+    #[serde(default)]
+    resource_version: String,
+    #[serde(default, rename = "continue")]
+    next: String,
+}
+
+/// Calls `on_change` with the initial list and with every later change.
+pub async fn reflect(client: Client, source: ListWatch, on_change: impl Fn(Change)) {
+    loop {
+        let delay = match list_and_watch(&client, source, &on_change).await {
+            Ok(()) => Duration::ZERO,
+            Err(error) if code(&error) == Some(404) => {
+                on_change(Change::Replace(Vec::new()));
+                MISSING_KIND_POLL_INTERVAL
+            }
+            Err(error) => {
+                tracing::warn!("{}: {error:#}", source.path);
+                RETRY_DELAY
+            }
+        };
+        tokio::time::sleep(delay).await;
+    }
+}
+
+fn code(error: &anyhow::Error) -> Option<u16> {
+    match error.downcast_ref() {
+        Some(kube::Error::Api(status)) => Some(status.code),
+        _ => None,
+    }
+}
+
+/// Lists, then watches until the resource version expires. Other watch errors resume without a new list.
+async fn list_and_watch(client: &Client, source: ListWatch, on_change: &impl Fn(Change)) -> anyhow::Result<()> {
+    let mut items = Vec::new();
+    let mut next = String::new();
+    let mut version = loop {
+        let query =
+            query(&[("limit", &PAGE_SIZE.to_string()), ("continue", &next), ("fieldSelector", source.field_selector)]);
+        let list: List = client.request(get(source.path, &query)?).await.context("list")?;
+        items.extend(list.items);
+        if list.metadata.next.is_empty() {
+            break list.metadata.resource_version;
+        }
+        next = list.metadata.next;
+    };
+    on_change(Change::Replace(items));
+    loop {
+        match watch(client, source, &mut version, on_change).await {
+            Ok(true) => {}
+            Ok(false) => return Ok(()),
+            Err(error) => {
+                tracing::debug!("{}: {error:#}", source.path);
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+/// Runs one watch request. Returns `false` if the resource version is too old and a new list is needed.
+async fn watch(
+    client: &Client,
+    source: ListWatch,
+    version: &mut String,
+    on_change: &impl Fn(Change),
+) -> anyhow::Result<bool> {
+    let query = query(&[
+        ("watch", "true"),
+        ("allowWatchBookmarks", "true"),
+        ("timeoutSeconds", &WATCH_TIMEOUT_SECONDS.to_string()),
+        ("resourceVersion", version),
+        ("fieldSelector", source.field_selector),
+    ]);
+    let events = match client.request_events::<Value>(get(source.path, &query)?).await {
+        Err(kube::Error::Api(status)) if status.code == 410 => return Ok(false),
+        events => events.context("watch")?,
+    };
+    let mut events = pin!(events);
+    while let Some(event) = events.try_next().await.context("watch")? {
+        let object = match event {
+            WatchEvent::Added(object) | WatchEvent::Modified(object) => Change::Put(object),
+            WatchEvent::Deleted(object) => Change::Delete(object),
+            WatchEvent::Bookmark(bookmark) => {
+                *version = bookmark.metadata.resource_version;
+                continue;
+            }
+            WatchEvent::Error(status) if status.code == 410 => return Ok(false),
+            WatchEvent::Error(status) => anyhow::bail!("{}", status.message),
+        };
+        if let Change::Put(object) | Change::Delete(object) = &object
+            && let Some(new) = object["metadata"]["resourceVersion"].as_str()
+        {
+            new.clone_into(version);
+        }
+        on_change(object);
+    }
+    Ok(true)
+}
+
+fn query(pairs: &[(&str, &str)]) -> String {
+    let non_empty = pairs.iter().filter(|(_, value)| !value.is_empty());
+    url::form_urlencoded::Serializer::new(String::new()).extend_pairs(non_empty).finish()
+}
+
+fn get(path: &str, query: &str) -> Result<Request<Vec<u8>>, http::Error> {
+    Request::get(format!("{path}?{query}")).body(Vec::new())
+}

@@ -1,0 +1,157 @@
+//! Image listing, leases and mark-and-sweep garbage collection. The roots are references and the leases of containers.
+
+use crate::images::layout::{Layout, RefRecord, digest_hex, fingerprint_file_name, layer_name};
+use crate::images::store::discarded_layer_prefix;
+use crate::images::{ImageStore, io_error, reference};
+use crate::interface::{ImageInfo, ResolvedImage, RuntimeError};
+use std::collections::{BTreeMap, HashSet};
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+impl ImageStore {
+    /// Protects the image from collection while the container's `directory` exists, and returns it. `None` if the image
+    /// is absent.
+    pub(crate) fn acquire_lease(
+        &self,
+        image_id: &str,
+        directory: &Path,
+    ) -> Result<Option<ResolvedImage>, RuntimeError> {
+        // Excludes garbage collection.
+        let _lock = self.layout().lock("store", false)?;
+        let content = format!("{image_id}\n{}", directory.display());
+        let lease = lease_path(self.layout(), directory);
+        crate::sys::write_volatile(&lease, content.as_bytes()).map_err(io_error("image lease"))?;
+        self.by_id(image_id)
+    }
+
+    /// Releases the lease of a removed container.
+    pub(crate) fn release_lease(&self, directory: &Path) {
+        end_lease(self.layout(), &lease_path(self.layout(), directory));
+    }
+}
+
+/// Removes a lease and records now as its image's last use.
+fn end_lease(layout: &Layout, lease: &Path) {
+    if let Some((image, _)) = fs::read_to_string(lease).ok().as_deref().and_then(|text| text.split_once('\n')) {
+        layout.mark_used(image);
+    }
+    let _ = fs::remove_file(lease);
+}
+
+fn lease_path(layout: &Layout, directory: &Path) -> PathBuf {
+    let name = crate::hex::sha256(directory.as_os_str().as_encoded_bytes());
+    layout.directory("leases").join(name)
+}
+
+/// Lists images with their names and total blob size.
+pub(crate) fn list(store: &ImageStore) -> Result<Vec<ImageInfo>, RuntimeError> {
+    let mut images: BTreeMap<String, ImageInfo> = BTreeMap::new();
+    for record in store.layout().references()? {
+        let Ok(manifest) = store.layout().manifest(&record.manifest) else {
+            continue;
+        };
+        let size = manifest.layers.iter().map(|layer| layer.size).fold(manifest.config.size, u64::saturating_add);
+        let image = images.entry(record.image.clone()).or_insert_with(|| ImageInfo {
+            id: record.image.clone(),
+            names: Vec::new(),
+            size,
+        });
+        image.names.push(record.reference);
+        image.names.sort();
+    }
+    Ok(images.into_values().collect())
+}
+
+/// Removes a reference (or all references of an image ID) and deletes unreferenced content. Returns false if there was
+/// no such reference.
+pub(crate) fn remove(store: &ImageStore, text: &str) -> Result<bool, RuntimeError> {
+    let layout = store.layout();
+    let name = if reference::image_id(text).is_some() { text.to_owned() } else { reference::normalise(text)? };
+    let mut records = layout.references()?;
+    records.retain(|record| record.reference == name || record.image == name);
+    for record in &records {
+        layout.remove_reference(&record.reference)?;
+    }
+    let _lock = layout.lock("store", true)?;
+    sweep(layout)?;
+    Ok(!records.is_empty())
+}
+
+/// Deletes all pulled images that no container uses. Returns the number of references removed.
+pub(crate) fn prune(store: &ImageStore) -> Result<usize, RuntimeError> {
+    let layout = store.layout();
+    let _lock = layout.lock("store", true)?;
+    let used = leased_images(layout)?;
+    let unused = |record: &RefRecord| record.pulled && !used.contains(&record.image);
+    let unused: Vec<RefRecord> = layout.references()?.into_iter().filter(unused).collect();
+    for record in &unused {
+        layout.remove_reference(&record.reference)?;
+    }
+    sweep(layout)?;
+    Ok(unused.len())
+}
+
+/// Deletes content that no reference or lease needs. The caller must hold the store lock exclusively.
+pub(super) fn sweep(layout: &Layout) -> Result<(), RuntimeError> {
+    let mut records = layout.references()?;
+    for image in leased_images(layout)? {
+        records.extend(layout.image(&image)?);
+    }
+    let mut blobs: HashSet<String> = HashSet::new();
+    let mut layers: HashSet<String> = HashSet::new();
+    let mut images: HashSet<String> = HashSet::new();
+    let mut access: HashSet<OsString> = HashSet::new();
+    for record in &records {
+        access.extend(layout.access_file(&record.reference, &record.image).file_name().map(OsStr::to_owned));
+        // Absent for images pulled by an earlier version.
+        blobs.extend(record.target.iter().filter_map(|target| digest_hex(target).ok()).map(str::to_owned));
+        // Fail on read errors: an unreadable manifest must not make its blobs look unused.
+        let manifest = layout.manifest(&record.manifest)?;
+        let config = layout.config(&record.image)?;
+        let digests = manifest.layers.iter().map(|layer| &layer.digest);
+        for digest in digests.chain([&record.manifest, &record.image]) {
+            blobs.insert(digest_hex(digest)?.to_owned());
+        }
+        layers.extend(config.chain_ids()?.iter().map(|chain| layer_name(chain).to_owned()));
+        images.insert(format!("{}.json", crate::hex::sha256(record.image.as_bytes())));
+    }
+    let seals: HashSet<String> = layers.iter().map(|name| fingerprint_file_name(name)).collect();
+    let discarded_prefix = discarded_layer_prefix();
+    remove_unless(&layout.directory("images"), |name| images.contains(name))?;
+    remove_unless(&layout.directory("access"), |name| access.contains(OsStr::new(name)))?;
+    // Downloads hold the store lock, so any partial files are abandoned.
+    remove_unless(&layout.directory("partial"), |_| false)?;
+    remove_unless(&layout.directory("blobs"), |name| blobs.contains(name))?;
+    remove_unless(&layout.directory("seals"), |name| seals.contains(name))?;
+    remove_unless(&layout.directory("layers"), |name| layers.contains(name))?;
+    // Writers hold the store lock, so anything else in tmp was left by a crash.
+    remove_unless(&layout.directory("tmp"), |name| name.starts_with(&discarded_prefix))
+}
+
+/// The IDs of images leased by containers. Removes stale leases.
+pub(super) fn leased_images(layout: &Layout) -> Result<Vec<String>, RuntimeError> {
+    let mut images = Vec::new();
+    for entry in fs::read_dir(layout.directory("leases")).map_err(io_error("image leases"))?.flatten() {
+        let Ok(text) = fs::read_to_string(entry.path()) else {
+            continue;
+        };
+        match text.split_once('\n') {
+            Some((image, directory)) if Path::new(directory).exists() => images.push(image.to_owned()),
+            _ => end_lease(layout, &entry.path()),
+        }
+    }
+    Ok(images)
+}
+
+fn remove_unless(directory: &Path, keep: impl Fn(&str) -> bool) -> Result<(), RuntimeError> {
+    for entry in fs::read_dir(directory).map_err(io_error(directory.display()))?.flatten() {
+        if entry.file_name().to_str().is_some_and(&keep) {
+            continue;
+        }
+        let path = entry.path();
+        let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+        removed.map_err(io_error(path.display()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! Collects the credentials for a pull in the kubelet's order: the pod's pull secrets first, then the host's.
+
+use super::endpoint::Endpoint;
+use super::keyring::{Credential, Keyring, SecretRef};
+use super::login::{DockerConfig, Login};
+use super::plugins::{ProviderCache, run_helper};
+use crate::interface::{PullSecret, Registries};
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// The credential sources available to one pod.
+pub(crate) struct CredentialSources<'a> {
+    registries: &'a Registries,
+    provider_cache: &'a ProviderCache,
+    pod: Keyring,
+    host: Keyring,
+    /// The host's Docker config, kept for its credential helpers.
+    config: DockerConfig,
+    /// Errors from sources that could not be read.
+    pub(crate) problems: Vec<String>,
+}
+
+pub(crate) fn keyring_from_secrets(secrets: &[PullSecret], problems: &mut Vec<String>) -> Keyring {
+    let mut keyring = Keyring::default();
+    for secret in secrets {
+        let secret_ref = SecretRef { name: secret.name.clone(), uid: secret.uid.clone() };
+        let source = format!("secret {}", secret.name);
+        if let Err(error) = keyring.add_config(&secret.config, Some(&secret_ref), &source) {
+            problems.push(format!("{source} {error}"));
+        }
+    }
+    keyring
+}
+
+impl<'a> CredentialSources<'a> {
+    /// Reads the pull secrets and credential files. Blocks briefly.
+    pub(crate) fn new(registries: &'a Registries, provider_cache: &'a ProviderCache, secrets: &[PullSecret]) -> Self {
+        let mut problems = Vec::new();
+        let pod = keyring_from_secrets(secrets, &mut problems);
+        let (mut host, mut config) = (Keyring::default(), DockerConfig::default());
+        for file in &registries.credential_files {
+            match read_docker_config(file, &mut host) {
+                Ok(Some(found)) => {
+                    config = found;
+                    break;
+                }
+                Ok(None) => {}
+                Err(error) => problems.push(error),
+            }
+        }
+        Self { registries, provider_cache, pod, host, config, problems }
+    }
+
+    /// Credentials for an endpoint, in the order in which they are tried.
+    pub(crate) async fn for_endpoint(&mut self, endpoint: &Endpoint) -> Vec<Credential> {
+        let location = endpoint.credential_key();
+        let mut credentials = self.pod.lookup(&location);
+        let settings = endpoint.settings(self.registries);
+        let login = Login {
+            username: settings.username,
+            password: settings.password,
+            identity_token: settings.identity_token,
+            ..Login::default()
+        };
+        let host_credential = |login: Login, source: String| Credential { login, secret: None, source };
+        if !login.is_empty() {
+            credentials.push(host_credential(login, "the node's registries.configs".to_owned()));
+        }
+        credentials.extend(self.host.lookup(&location));
+        let host = location.split('/').next().unwrap_or_default();
+        let helpers = self.config.cred_helpers.as_ref().and_then(|helpers| helpers.get(host));
+        if let Some(name) = helpers.or(self.config.creds_store.as_ref()) {
+            match run_helper(name, host).await {
+                Ok(found) => {
+                    credentials.extend(found.map(|login| host_credential(login, format!("docker-credential-{name}"))))
+                }
+                Err(error) => self.problems.push(error),
+            }
+        }
+        let mut provided = Keyring::default();
+        for provider in &self.registries.providers {
+            match self.provider_cache.get(provider, &location).await {
+                Ok(logins) => logins.into_iter().for_each(|(location, login)| {
+                    provided.add(&location, host_credential(login, provider.program.display().to_string()));
+                }),
+                Err(error) => self.problems.push(error),
+            }
+        }
+        credentials.extend(provided.lookup(&location));
+        credentials
+    }
+}
+
+/// Returns `None` if the file does not exist.
+fn read_docker_config(file: &Path, keyring: &mut Keyring) -> Result<Option<DockerConfig>, String> {
+    let source = file.display().to_string();
+    match std::fs::read(file) {
+        Ok(json) => keyring.add_config(&json, None, &source).map(Some).map_err(|error| format!("{source} {error}")),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(format!("{source}: {error}")),
+    }
+}

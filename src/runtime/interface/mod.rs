@@ -1,0 +1,28 @@
+//! The runtime's public interface: the traits that the node agent uses, and their data types. Comparable to the CRI.
+
+mod container;
+mod error;
+mod fence;
+mod images;
+mod peers;
+mod pod;
+mod pods;
+mod registries;
+mod resize;
+mod streams;
+
+pub use container::{
+    AppArmor, BlockDevice, ContainerPhase, ContainerSpec, ContainerStatus, ContainerUser, Exit, Limits, Mount,
+    MountPropagation, MountSource, Security,
+};
+pub use error::RuntimeError;
+pub use fence::{FenceStatus, FencingLease};
+pub use images::{GcPolicy, GcResult, ImageConfig, ImageInfo, Images, ResolvedImage};
+pub use peers::{BlobStream, ImagePeers};
+pub use pod::{PodSpec, PodStatus, QosClass};
+pub use pods::{Pods, RuntimeEvent};
+pub use registries::{CredentialProvider, Mirror, PullSecret, Registries, RegistryHost};
+pub use resize::{PodSize, Resize};
+pub use streams::{AttachIo, ExecRequest, LogOptions, TerminalSize};
+
+pub use crate::stats::{ContainerUsage, MachineUsage, PodUsage, Usage};

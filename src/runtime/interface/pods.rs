@@ -1,0 +1,98 @@
+//! The runtime service: pod and container operations for the node agent.
+
+use crate::interface::{
+    AttachIo, ContainerSpec, ExecRequest, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus, Resize,
+    RuntimeError,
+};
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A state change that the caller did not request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RuntimeEvent {
+    /// A container of this pod started or exited. Call [`Pods::pod`] for details.
+    Pod { uid: String },
+    /// Events were lost because the receiver lagged. Relist all pods.
+    Resync,
+}
+
+/// The pods of one host. All calls are idempotent.
+///
+/// Pods outlive the agent process: after the agent is killed and restarted, [`Pods::pods`] lists them and no container
+/// has been stopped or restarted.
+#[async_trait::async_trait]
+pub trait Pods: Send + Sync + 'static {
+    /// All pods on this machine.
+    async fn pods(&self) -> Result<Vec<PodStatus>, RuntimeError>;
+
+    async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError>;
+
+    /// Creates the pod sandbox: cgroup, namespaces and supervisor. Returns once the network namespace can be entered.
+    async fn create_pod(&self, spec: &PodSpec) -> Result<PodStatus, RuntimeError>;
+
+    /// Records the pod's addresses and writes its `/etc/hosts`. Call before starting the first container.
+    async fn set_addresses(&self, uid: &str, addresses: &[IpAddr]) -> Result<(), RuntimeError>;
+
+    /// The pod's directory on the host; the agent owns `volumes/` in it. It exists before [`Pods::create_pod`].
+    /// [`Pods::remove_pod`] removes it, including any mounts inside.
+    fn pod_dir(&self, uid: &str) -> PathBuf;
+
+    /// Creates and starts a container and returns its ID.
+    async fn start_container(&self, uid: &str, spec: &ContainerSpec) -> Result<String, RuntimeError>;
+
+    /// Sends SIGTERM (or the image's stop signal), then SIGKILL after `grace`. Returns once the process has exited.
+    async fn stop_container(&self, uid: &str, name: &str, grace: Duration) -> Result<(), RuntimeError>;
+
+    /// Changes the limits of a pod and its running containers in place. Fails if memory usage exceeds a new limit.
+    async fn resize_pod(&self, uid: &str, resize: &Resize) -> Result<(), RuntimeError>;
+
+    /// Removes the root file system, record and log of the exited container (`name`, `attempt`).
+    async fn remove_container(&self, uid: &str, name: &str, attempt: u32) -> Result<(), RuntimeError>;
+
+    /// Frees the resources of a terminated pod: processes, supervisor, cgroup, namespaces, mounts and volumes.
+    /// Container records and logs remain, and the pod is never restarted. Fails while a container is running.
+    async fn release_pod(&self, uid: &str) -> Result<(), RuntimeError>;
+
+    /// Kills any remaining processes, stops the supervisor, and removes the cgroup, namespaces, mounts and pod
+    /// directory.
+    async fn remove_pod(&self, uid: &str) -> Result<(), RuntimeError>;
+
+    /// Runs a command in a running container and returns its exit code. Closing `io` does not stop the command;
+    /// dropping the future kills it, unless the request sets `outlives_agent`.
+    async fn exec(&self, uid: &str, request: ExecRequest, io: AttachIo) -> Result<i32, RuntimeError>;
+
+    /// Attaches to a running container's standard streams until it exits or `io` is closed. Without a terminal or
+    /// `stdin_once`, EOF on stdin also detaches.
+    async fn attach(&self, uid: &str, name: &str, io: AttachIo) -> Result<(), RuntimeError>;
+
+    /// Streams the log of a container's latest instance, or of the one before if `options.previous` is set.
+    async fn logs(
+        &self,
+        uid: &str,
+        name: &str,
+        options: LogOptions,
+    ) -> Result<BoxStream<'static, Result<Bytes, RuntimeError>>, RuntimeError>;
+
+    /// The writable layer and log paths of each running container, by container name.
+    async fn writable_paths(&self, uid: &str) -> Result<BTreeMap<String, Vec<PathBuf>>, RuntimeError>;
+
+    /// Resource usage of the host and its pods. Sampled on demand: the first call after an idle period takes a second.
+    async fn usage(&self) -> Result<MachineUsage, RuntimeError>;
+
+    /// The host's current fencing lease.
+    fn lease(&self) -> FencingLease;
+
+    /// Updates the fencing lease for all fenced pods at once. Pods admitted in another epoch are frozen.
+    fn set_lease(&self, lease: FencingLease);
+
+    /// Applies a leader's grant for a fenced pod to run in `epoch`: the pod is thawed or may start. Returns false if
+    /// the lease has expired or its epoch has changed.
+    async fn admit_pod(&self, uid: &str, epoch: u32) -> Result<bool, RuntimeError>;
+
+    /// Subscribes to runtime events.
+    fn events(&self) -> tokio::sync::broadcast::Receiver<RuntimeEvent>;
+}

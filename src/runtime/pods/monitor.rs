@@ -1,0 +1,182 @@
+//! Monitors pod supervisors and restarts them when they die. Containers keep running throughout.
+
+use crate::images::blocking;
+use crate::interface::RuntimeError;
+use crate::pods::client::{self, Client};
+use crate::pods::local::Inner;
+use crate::pods::{pidfd, pipes, sandbox, status};
+use crate::supervisor::protocol::{ProcessId, Reply, Request};
+use crate::sys;
+use std::collections::HashSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Initial delay between attempts to restart a supervisor.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Attempts to report a container exit to the supervisor, 100 ms apart.
+const MAX_REPORT_ATTEMPTS: u32 = 100;
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(15);
+/// How often to reap orphans while adopted containers are running.
+const REAP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Ensures that the pod has a supervisor and starts monitoring it.
+pub(crate) async fn watch(inner: Arc<Inner>, uid: String) -> Result<(), RuntimeError> {
+    if inner.monitors.lock().get(&uid).is_some_and(|monitor| !monitor.is_finished())
+        && is_supervisor_alive(&inner, &uid)
+    {
+        return Ok(());
+    }
+    if let Some(old) = inner.monitors.lock().remove(&uid) {
+        old.abort();
+    }
+    let result = ensure_supervisor(&inner, &uid).await;
+    // Start the monitor even after a failure, so that it retries.
+    let monitor = tokio::spawn(monitor(Arc::downgrade(&inner), uid.clone()));
+    inner.monitors.lock().insert(uid, monitor.abort_handle());
+    result
+}
+
+fn is_supervisor_alive(inner: &Inner, uid: &str) -> bool {
+    status::processes(&inner.config.pod(uid)).is_some_and(|processes| pidfd::is_alive(processes.supervisor))
+}
+
+/// Starts a supervisor if none is running.
+async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+    if !is_supervisor_alive(inner, uid) {
+        restart_supervisor(inner, uid).await?;
+    } else {
+        // If the agent restarted in a new mount namespace, the namespace pins are gone although the namespaces exist.
+        let (worker, uid) = (inner.clone(), uid.to_owned());
+        blocking(move || {
+            let paths = worker.config.pod(&uid);
+            let record = status::read_record(&paths, &uid)?;
+            let Some(processes) = status::processes(&paths) else {
+                return Ok(());
+            };
+            let pause = processes.pause.map(|pause| pause.pid);
+            sandbox::pin_namespaces(&paths, &record.spec, processes.supervisor.pid, pause)
+                .map_err(crate::images::io_error(format!("pod {uid}: pin namespaces")))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+async fn restart_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+    pipes::sync(inner, uid).await;
+    let paths = inner.config.pod(uid);
+    let running: Vec<ProcessId> = status::containers(&paths)
+        .iter()
+        .filter(|container| container.is_running())
+        .filter_map(|container| container.state.as_ref()?.process)
+        .collect();
+    if let Some(holder) = running.iter().find(|process| pidfd::is_alive(**process)) {
+        let record = status::read_record(&paths, uid)?;
+        let pause = status::processes(&paths).and_then(|processes| processes.pause).map(|pause| pause.pid);
+        sandbox::pin_namespaces(&paths, &record.spec, holder.pid, pause)
+            .map_err(crate::images::io_error(format!("pod {uid}: pin namespaces")))?;
+    }
+    // The containers may have been reparented to this process; then only it can collect their exit status.
+    for process in running.iter().copied() {
+        tokio::spawn(report_exit(Arc::downgrade(inner), uid.to_owned(), process));
+    }
+    if !running.is_empty() {
+        tokio::spawn(reap_strays(running));
+    }
+    let guard = status::processes(&paths).and_then(|processes| processes.guard);
+    let (worker, name) = (inner.clone(), uid.to_owned());
+    blocking(move || {
+        // Recreate the cgroups and mounts, which a reboot removes.
+        let paths = worker.config.pod(&name);
+        sandbox::ensure_resources(&worker, &status::read_record(&paths, &name)?, &paths)?;
+        sandbox::spawn_supervisor(&worker, &name)
+    })
+    .await?;
+    // The new supervisor has killed the old one's guard, which was reparented to this process. Reap it.
+    if let Some(guard) = guard {
+        tokio::spawn(pidfd::wait_for_exit(guard));
+    }
+    Ok(())
+}
+
+/// Reports the exit status of an adopted container to the new supervisor.
+async fn report_exit(inner: Weak<Inner>, uid: String, process: ProcessId) {
+    let Some(exit) = pidfd::wait_for_exit(process).await else {
+        return;
+    };
+    let request = Request::Reaped { process, code: exit.code, signal: exit.signal };
+    for _ in 0..MAX_REPORT_ATTEMPTS {
+        let Some(paths) = inner.upgrade().map(|inner| inner.config.pod(&uid)) else {
+            return;
+        };
+        if client::call(&paths.directory, &request).await.is_ok() {
+            return;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Reaps unrecorded orphans of a dead supervisor, such as exec processes. As zombies they would keep the init process
+/// of their PID namespace from exiting. Container processes are recognized by being in another session.
+async fn reap_strays(adopted: Vec<ProcessId>) {
+    let own_session = sys::session_of(std::process::id() as i32);
+    let adopted_pids: HashSet<i32> = adopted.iter().map(|process| process.pid).collect();
+    loop {
+        // Check before reaping, so that one more pass runs after the last container has exited.
+        let last = !adopted.iter().any(|process| sys::start_time(process.pid) == Some(process.start_time));
+        for child in sys::children() {
+            let stray = !adopted_pids.contains(&child)
+                && sys::state_of(child) == Some('Z')
+                && sys::session_of(child) != own_session;
+            if stray {
+                sys::wait_child(child);
+            }
+        }
+        if last {
+            return;
+        }
+        sleep(REAP_INTERVAL).await;
+    }
+}
+
+async fn monitor(inner: Weak<Inner>, uid: String) {
+    let mut delay = RETRY_DELAY;
+    loop {
+        let Some(strong) = inner.upgrade() else {
+            return;
+        };
+        let paths = strong.config.pod(&uid);
+        if !paths.record().exists() || paths.released().exists() {
+            return;
+        }
+        if let Err(error) = ensure_supervisor(&strong, &uid).await {
+            tracing::warn!(pod = %uid, %error, "failed to start pod supervisor");
+            drop(strong);
+            sleep(delay).await;
+            delay = (delay * 2).min(MAX_RETRY_DELAY);
+            continue;
+        }
+        delay = RETRY_DELAY;
+        pipes::sync(&strong, &uid).await;
+        // Events from before the subscription are lost.
+        strong.notify(&uid);
+        let supervisor = status::processes(&paths).map(|processes| processes.supervisor);
+        drop(strong);
+        if let Ok(mut connection) = Client::connect(&paths.directory)
+            && connection.send(&Request::Subscribe, &[]).await.is_ok()
+        {
+            while let Ok(Some(reply)) = connection.receive().await {
+                let Some(inner) = inner.upgrade() else { return };
+                if matches!(reply, Reply::Changed | Reply::Done) {
+                    pipes::sync(&inner, &uid).await;
+                    inner.notify(&uid);
+                }
+            }
+        }
+        // The connection is closed: reap the supervisor once it has exited.
+        if let Some(supervisor) = supervisor {
+            let _ = tokio::time::timeout(RETRY_DELAY, pidfd::wait_for_exit(supervisor)).await;
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! Pod sandbox lifecycle: create, release and remove.
+
+use crate::cgroup::{self, PodLimits};
+use crate::images::{blocking, io_error};
+use crate::interface::{MountPropagation, PodSpec, PodStatus, RuntimeError};
+use crate::pods::config::PodPaths;
+use crate::pods::local::Inner;
+use crate::pods::status::{self, PodRecord, ReleaseRecord, SandboxRecord, StoredContainer};
+use crate::pods::{client, etc_files, id_ranges, log_paths, monitor, pidfd};
+use crate::supervisor::protocol::{BOOT_FILE, BootConfig, FencingConfig, PROCESS_FILE, Request};
+use crate::supervisor::record;
+use crate::sys;
+use nix::fcntl::OFlag;
+use nix::unistd::pipe2;
+use std::fs;
+use std::io::{self, Read};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// A supervisor that is not stopped exits within this time.
+const GRACEFUL_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long to wait for killed processes to disappear.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Upper bound on mounts stacked on one mount point.
+const MAX_STACKED_MOUNTS: usize = 64;
+/// The subdirectory for a pod's network volumes.
+const REMOTE_VOLUMES_DIR: &str = "remote";
+
+/// Creates a pod sandbox, or returns the existing one.
+pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStatus, RuntimeError> {
+    let _lock = inner.lock_pod(&spec.uid).await;
+    let paths = inner.config.pod(&spec.uid);
+    if paths.released().exists() {
+        return Err(released_error(&spec.uid));
+    }
+    if !paths.record().exists() {
+        let (inner, spec, paths) = (inner.clone(), spec.clone(), paths.clone());
+        blocking(move || prepare(&inner, &spec, &paths)).await?;
+    }
+    monitor::watch(inner.clone(), spec.uid.clone()).await?;
+    let (config, uid) = (inner.config.clone(), spec.uid.clone());
+    blocking(move || status::pod(&config, &uid)).await
+}
+
+fn released_error(uid: &str) -> RuntimeError {
+    RuntimeError::Invalid(format!("pod {uid} has ended and was released; it cannot run again"))
+}
+
+/// Sets up what a reboot removes: the pod's cgroup and limits, its `/dev/shm`, and its `/etc` files, whose content a
+/// power cut may have lost. Idempotent.
+pub(crate) fn ensure_resources(inner: &Inner, record: &PodRecord, paths: &PodPaths) -> Result<(), RuntimeError> {
+    let spec = &record.spec;
+    let context = format!("pod {}/{}", spec.namespace, spec.name);
+    let group = inner.config.pod_cgroup(&spec.uid);
+    fs::create_dir_all(paths.shm()).map_err(io_error(&context))?;
+    inner.hierarchies.create(&group, true).map_err(io_error(&context))?;
+    PodLimits::from(spec).apply(&inner.hierarchies, &group).map_err(io_error(&context))?;
+    if !spec.host_ipc && !sys::is_mount_point(&paths.shm()) {
+        sys::mount_tmpfs(&paths.shm(), "mode=1777,size=64m").map_err(io_error(&context))?;
+    }
+    etc_files::write_all(&paths.directory, spec, &record.addresses()).map_err(io_error(&context))
+}
+
+fn prepare(inner: &Inner, spec: &PodSpec, paths: &PodPaths) -> Result<(), RuntimeError> {
+    if spec.own_users && (spec.host_network || spec.host_pid || spec.host_ipc) {
+        return Err(RuntimeError::Invalid(
+            "hostUsers: false cannot be combined with hostNetwork, hostPID or hostIPC".to_owned(),
+        ));
+    }
+    let mut record = PodRecord { spec: spec.clone(), address: None, second_address: None, first_id: None };
+    ensure_resources(inner, &record, paths)?;
+    let _allocation_lock = spec.own_users.then(|| inner.id_allocation.lock());
+    record.first_id = spec.own_users.then(|| id_ranges::allocate(&inner.config, &spec.uid)).transpose()?;
+    // Write the record last: a pod without a record counts as never created.
+    record::write(&paths.record(), &record).map_err(io_error(format!("pod {}/{}", spec.namespace, spec.name)))
+}
+
+/// Starts a pod's supervisor and pins its namespaces. Blocks until it is ready.
+pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
+    let paths = inner.config.pod(uid);
+    if paths.released().exists() {
+        return Err(released_error(uid));
+    }
+    let record = status::read_record(&paths, uid)?;
+    let spec = &record.spec;
+    let context = format!("pod {}/{}: supervisor", spec.namespace, spec.name);
+    // Every pod has its own UTS namespace, so a missing pin means that the namespaces will be new.
+    if !sys::is_mount_point(&paths.pins.join("uts")) {
+        record::write_volatile(&paths.sandbox_record(), &SandboxRecord { since: SystemTime::now() })
+            .map_err(io_error(&context))?;
+    }
+    let boot = BootConfig {
+        hostname: spec.nodename().to_owned(),
+        first_id: record.first_id,
+        host_network: spec.host_network,
+        host_ipc: spec.host_ipc,
+        host_pid: spec.host_pid,
+        share_pid: spec.share_pid,
+        sysctls: spec.sysctls.clone(),
+        pins: paths.pins.clone(),
+        pods: inner.config.pods(),
+        all_pins: inner.config.pins(),
+        others: inner.other_agent_mounts(),
+        cgroup: inner.config.supervisors_cgroup(),
+        fencing: spec
+            .fenced
+            .then(|| FencingConfig { page: inner.config.lease_page.clone(), group: inner.config.pod_cgroup(uid) }),
+        termination_grace: spec.termination_grace,
+    };
+    record::write_volatile(&paths.file(BOOT_FILE), &boot).map_err(io_error(&context))?;
+    let log = fs::OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(paths.file("supervisor.log"))
+        .map_err(io_error(&context))?;
+    let (ready_pipe, stdout) = pipe2(OFlag::O_CLOEXEC).map_err(io::Error::from).map_err(io_error(&context))?;
+    // From here on, the pod's monitor waits for the process through its pidfd.
+    let pid =
+        inner.nursery.spawn_supervisor(&inner.config, &paths.directory, &stdout, &log).map_err(io_error(&context))?;
+    drop(stdout);
+    let mut message = String::new();
+    fs::File::from(ready_pipe).read_to_string(&mut message).map_err(io_error(&context))?;
+    if message != "ready\n" {
+        let exit = reap_failed_supervisor(pid);
+        let reason = message.trim().trim_start_matches("error: ");
+        let reason = if reason.is_empty() { exit.as_str() } else { reason };
+        return Err(RuntimeError::Transient(format!("{context}: {reason}")));
+    }
+    pin_namespaces(
+        &paths,
+        spec,
+        pid,
+        status::processes(&paths).and_then(|processes| processes.pause).map(|pause| pause.pid),
+    )
+    .map_err(io_error(&context))
+}
+
+/// Waits for a supervisor that failed to start, killing it if necessary, and describes its exit.
+fn reap_failed_supervisor(pid: i32) -> String {
+    let exit = || {
+        let exit = sys::wait_child(pid)?;
+        Some(exit.signal.map_or_else(|| format!("exited with code {}", exit.code), |signal| format!("signal {signal}")))
+    };
+    let deadline = Instant::now() + GRACEFUL_EXIT_TIMEOUT;
+    loop {
+        if let Some(exit) = exit() {
+            return exit;
+        }
+        if Instant::now() > deadline {
+            sys::kill_pid(pid, libc::SIGKILL);
+        }
+        if sys::start_time(pid).is_none() {
+            return "exited".to_owned();
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Pins a pod's namespaces with bind mounts, so that they and their paths outlive the supervisor.
+pub(crate) fn pin_namespaces(paths: &PodPaths, spec: &PodSpec, pid: i32, pause: Option<i32>) -> io::Result<()> {
+    fs::create_dir_all(&paths.pins)?;
+    let kinds = [
+        ("net", !spec.host_network, Some(pid)),
+        ("ipc", !spec.host_ipc, Some(pid)),
+        ("uts", true, Some(pid)),
+        ("pid", spec.share_pid && !spec.host_pid, pause),
+    ];
+    for (name, is_private, holder) in kinds {
+        let target = paths.pins.join(name);
+        if let (true, Some(holder)) = (is_private, holder)
+            && !sys::is_mount_point(&target)
+        {
+            sys::bind_file(Path::new(&format!("/proc/{holder}/ns/{name}")), &target)?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn set_addresses(inner: &Arc<Inner>, uid: &str, addresses: Vec<IpAddr>) -> Result<(), RuntimeError> {
+    let _lock = inner.lock_pod(uid).await;
+    let (paths, uid) = (inner.config.pod(uid), uid.to_owned());
+    blocking(move || {
+        let mut record = status::read_record(&paths, &uid)?;
+        (record.address, record.second_address) = (addresses.first().copied(), addresses.get(1).copied());
+        etc_files::write_all(&paths.directory, &record.spec, &record.addresses())
+            .and_then(|()| record::write(&paths.record(), &record))
+            .map_err(io_error(format!("pod {uid}")))
+    })
+    .await
+}
+
+/// Frees everything of a terminated pod except its records and logs.
+pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+    let _lock = inner.lock_pod(uid).await;
+    let paths = inner.config.pod(uid);
+    status::read_record(&paths, uid)?;
+    if status::containers(&paths).iter().any(StoredContainer::is_running) {
+        return Err(RuntimeError::Invalid(format!("pod {uid} has a running container; stop it first")));
+    }
+    // Write the marker first, so that the pod is never restarted even if the rest fails.
+    let mark = |complete| {
+        record::write(&paths.released(), &ReleaseRecord { whole: complete })
+            .map_err(io_error(format!("release pod {uid}")))
+    };
+    mark(false)?;
+    kill_processes(inner, uid).await?;
+    let (worker, name) = (inner.clone(), uid.to_owned());
+    blocking(move || remove_runtime_files(&worker, &name)).await?;
+    mark(true)?;
+    inner.notify(uid);
+    Ok(())
+}
+
+fn remove_runtime_files(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
+    let paths = inner.config.pod(uid);
+    let context = format!("release pod {uid}");
+    remove_resources(inner, uid, &context)?;
+    for directory in ["volumes", "subpaths", "shm"] {
+        ignore_not_found(sys::remove_tree(&paths.file(directory)), &context)?;
+    }
+    ignore_not_found(fs::remove_file(paths.file(PROCESS_FILE)), &context)
+}
+
+/// Removes a pod and all its state. Succeeds if the pod does not exist.
+pub(crate) async fn remove(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+    let _lock = inner.lock_pod(uid).await;
+    kill_processes(inner, uid).await?;
+    let (worker, name) = (inner.clone(), uid.to_owned());
+    blocking(move || delete_pod_state(&worker, &name)).await?;
+    inner.notify(uid);
+    Ok(())
+}
+
+/// Stops monitoring the pod and kills all its processes.
+async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+    if let Some(monitor) = inner.monitors.lock().remove(uid) {
+        monitor.abort();
+    }
+    inner.pipes.release(uid);
+    let paths = inner.config.pod(uid);
+    if !paths.directory.exists() && !paths.pins.exists() {
+        return Ok(());
+    }
+    let (worker, group) = (inner.clone(), inner.config.pod_cgroup(uid));
+    blocking(move || cgroup::kill_all(&worker.hierarchies, &group, KILL_TIMEOUT).map_err(io_error("remove pod")))
+        .await?;
+    if let Some(processes) = status::processes(&paths) {
+        // Ask first, so that the supervisor reaps the processes just killed.
+        let _ = tokio::time::timeout(GRACEFUL_EXIT_TIMEOUT, client::call(&paths.directory, &Request::Shutdown)).await;
+        for process in [Some(processes.supervisor), processes.pause, processes.guard].into_iter().flatten() {
+            if let Some(handle) = sys::PidFd::open(process.pid, process.start_time) {
+                handle.kill(libc::SIGKILL);
+            }
+            if tokio::time::timeout(KILL_TIMEOUT, pidfd::wait_for_exit(process)).await.is_err() {
+                return Err(RuntimeError::Transient(format!("pod {uid}: process {} did not exit", process.pid)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Unmounts the pod's mounts at their known locations. This avoids reading the mount table, which grows with the number
+/// of pods.
+fn unmount(paths: &PodPaths) -> io::Result<()> {
+    let entries = |directory: &Path| -> Vec<PathBuf> {
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+    };
+    let volumes = entries(&paths.file("volumes")).into_iter();
+    for mount_point in volumes.chain(entries(&paths.pins)).chain([paths.shm()]) {
+        let mut left = MAX_STACKED_MOUNTS;
+        while sys::is_mount_point(&mount_point) {
+            sys::detach(&mount_point)?;
+            left -= 1;
+            if left == 0 {
+                return Err(io::Error::other(format!("{} is still mounted", mount_point.display())));
+            }
+        }
+    }
+    unmount_external_volumes(&paths.directory)
+}
+
+/// Unmounts the subpaths and network volumes in a pod directory. Their data outlives the pod.
+fn unmount_external_volumes(directory: &Path) -> io::Result<()> {
+    for container in fs::read_dir(directory.join("subpaths")).into_iter().flatten() {
+        unmount_entries(&container?.path())?;
+    }
+    unmount_entries(&directory.join(REMOTE_VOLUMES_DIR))
+}
+
+/// Detaches every mount in a directory and removes the empty mount points. Never contacts a file server, which may be
+/// unresponsive. Never deletes mounted data, even if a mount appears concurrently.
+fn unmount_entries(directory: &Path) -> io::Result<()> {
+    let remove_empty = |path: &Path| {
+        let removed = match fs::remove_dir(path) {
+            // The mount point of a file.
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => fs::remove_file(path),
+            removed => removed,
+        };
+        match removed {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+            }
+            _ => Ok(()),
+        }
+    };
+    for entry in fs::read_dir(directory).into_iter().flatten() {
+        let mount_point = entry?.path();
+        let mut left = MAX_STACKED_MOUNTS;
+        loop {
+            sys::detach(&mount_point)?;
+            match remove_empty(&mount_point) {
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy && left > 0 => left -= 1,
+                done => {
+                    done?;
+                    break;
+                }
+            }
+        }
+    }
+    remove_empty(directory)
+}
+
+pub(crate) fn remove_pod_dir(directory: &Path) -> io::Result<()> {
+    unmount_external_volumes(directory)?;
+    sys::remove_tree(directory)
+}
+
+/// Removes the pod's mounts, namespaces and cgroup.
+fn remove_resources(inner: &Inner, uid: &str, context: &str) -> Result<(), RuntimeError> {
+    let paths = inner.config.pod(uid);
+    let has_bidirectional_mount = |found: &StoredContainer| {
+        found.record.spec.mounts.iter().any(|mount| mount.propagation == MountPropagation::Bidirectional)
+    };
+    // With bidirectional propagation, containers may have mounted foreign data anywhere in the volumes. It must not be
+    // deleted.
+    if status::containers(&paths).iter().any(has_bidirectional_mount) {
+        sys::unmount_below(&[&paths.file("volumes")]).map_err(io_error(context))?;
+    }
+    unmount(&paths).map_err(io_error(context))?;
+    cgroup::remove(&inner.hierarchies, &inner.config.pod_cgroup(uid)).map_err(io_error(context))?;
+    ignore_not_found(fs::remove_dir_all(&paths.pins), context)
+}
+
+fn ignore_not_found(result: io::Result<()>, context: &str) -> Result<(), RuntimeError> {
+    match result {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error(context)(error)),
+        _ => Ok(()),
+    }
+}
+
+fn delete_pod_state(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
+    let paths = inner.config.pod(uid);
+    let context = format!("remove pod {uid}");
+    for container in status::containers(&paths) {
+        inner.images.release_lease(&container.directory);
+    }
+    remove_resources(inner, uid, &context)?;
+    log_paths::remove_pod_logs(&inner.config, uid);
+    // Rename first, so that a crash leaves no half-deleted pod.
+    let stamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos());
+    let trash = inner.config.trash().join(format!("{uid}-{stamp}"));
+    ignore_not_found(fs::rename(&paths.directory, &trash), &context)?;
+    ignore_not_found(remove_pod_dir(&trash), &context)
+}

@@ -1,0 +1,79 @@
+//! The `VolumeBinding` plugin: requires nodes on which the pod's volumes are accessible or can be provisioned.
+
+use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
+use crate::events::ClusterEvent;
+use crate::volumes::required_node_affinity;
+use crate::{Index, NodeInfo, PodInfo, VolumeRequirements};
+use k8s_openapi::api::core::v1::PersistentVolume;
+use raftsman_api::node_affinity;
+use raftsman_controllers::Key;
+
+pub struct VolumeBinding;
+
+struct Volumes<'a>(&'a VolumeRequirements);
+
+fn is_accessible(volume: &PersistentVolume, node: &NodeInfo) -> bool {
+    required_node_affinity(volume).is_none_or(|required| {
+        required.node_selector_terms.iter().any(|term| node_affinity::term_matches(term, &node.name, &node.labels))
+    })
+}
+
+pub(super) fn uses_claim(pod: &PodInfo, claim: &Key) -> bool {
+    pod.key.namespace() == claim.namespace() && pod.claims.iter().any(|existing| **existing == *claim.name())
+}
+
+/// The queueing hint shared by the volume plugins.
+pub(super) fn is_volume_event(pod: &PodInfo, event: &ClusterEvent) -> bool {
+    match event {
+        ClusterEvent::Node { before, after: Some(after) } => {
+            before.as_ref().is_none_or(|before| before.labels != after.labels)
+        }
+        ClusterEvent::Claim(claim) => uses_claim(pod, claim),
+        ClusterEvent::Volume => true,
+        _ => false,
+    }
+}
+
+impl Plugin for VolumeBinding {
+    fn name(&self) -> &'static str {
+        "VolumeBinding"
+    }
+
+    fn pre_filter<'a>(&'a self, pod: &'a PodInfo, _index: &'a Index) -> PreFilterResult<'a> {
+        let Some(volumes) = pod.placement.as_ref().map(|placement| &placement.volumes) else {
+            return PreFilterResult::Skip;
+        };
+        if let Some(reason) = &volumes.error {
+            return PreFilterResult::Unschedulable(reason.clone());
+        }
+        if volumes.bound.is_empty() && volumes.supplies.is_empty() {
+            return PreFilterResult::Skip;
+        }
+        PreFilterResult::evaluate(Volumes(volumes))
+    }
+
+    fn should_requeue(&self, pod: &PodInfo, event: &ClusterEvent, _index: &Index) -> bool {
+        is_volume_event(pod, event)
+    }
+}
+
+impl NodeEvaluator<'_> for Volumes<'_> {
+    fn filter(&self, node: &NodeInfo) -> Option<Rejection> {
+        if !self.0.bound.iter().all(|volume| is_accessible(volume, node)) {
+            return Some(Rejection::unresolvable("node(s) didn't match PersistentVolume's node affinity"));
+        }
+        for supply in &self.0.supplies {
+            if supply.free.iter().any(|volume| is_accessible(volume, node)) {
+                continue;
+            }
+            match &supply.provisioner {
+                Some(provisioner) if provisioner.allows(node) && provisioner.has_capacity(node) => {}
+                Some(provisioner) if provisioner.allows(node) => {
+                    return Some(Rejection::unresolvable("node(s) did not have enough free storage"));
+                }
+                _ => return Some(Rejection::unresolvable("node(s) didn't find available persistent volumes to bind")),
+            }
+        }
+        None
+    }
+}

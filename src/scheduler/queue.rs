@@ -1,0 +1,246 @@
+//! The scheduling queue: orders pending pods, backs off failed ones, and requeues unschedulable ones on relevant
+//! events.
+
+use crate::PodInfo;
+use crate::config::{Configuration, DEFAULT_SCHEDULER_NAME};
+use crate::plugins::PluginMask;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::devices;
+use raftsman_controllers::{Key, objects};
+use raftsman_state::Object;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An unschedulable pod is retried after this long even without a relevant event.
+const UNSCHEDULABLE_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The same for a pod that waits for an operation in progress.
+const IN_PROGRESS_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Order of ready pods: higher priority first, then older first.
+type SortKey = (Reverse<i32>, Option<Timestamp>, Key);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Ready,
+    /// Becomes ready at this time.
+    Backoff(Duration),
+    /// Rejected by `plugins`. Retried after a relevant event but not before `due`, and at `deadline` at the latest.
+    Unschedulable {
+        plugins: PluginMask,
+        due: Duration,
+        deadline: Duration,
+    },
+    /// Retried only when the pod itself changes.
+    Gated,
+}
+
+pub struct QueuedPod {
+    pub object: Arc<Object>,
+    pub info: Arc<PodInfo>,
+    /// The pod has `spec.schedulingGates`.
+    pub gated: bool,
+    created: Option<Timestamp>,
+    attempts: u32,
+    waited: bool,
+    stage: Stage,
+}
+
+/// Which pods to schedule, and their backoff.
+#[derive(Debug, Clone)]
+pub struct QueueConfig {
+    /// The `spec.schedulerName` values that are served.
+    pub scheduler_names: Arc<[Arc<str>]>,
+    /// Delay after the first failed attempt; doubles with each further one.
+    pub initial_backoff: Duration,
+    pub max_backoff: Duration,
+}
+
+impl QueueConfig {
+    pub fn from_config(config: &Configuration) -> Self {
+        let scheduler_names = config.profiles.iter().map(|profile| profile.name.clone()).collect();
+        Self { scheduler_names, initial_backoff: config.initial_backoff, max_backoff: config.max_backoff }
+    }
+}
+
+pub struct SchedulingQueue {
+    config: QueueConfig,
+    pods: HashMap<Key, QueuedPod>,
+    ready: BTreeSet<SortKey>,
+    timed: BTreeSet<(Duration, Key)>,
+    unschedulable: HashSet<Key>,
+}
+
+impl QueuedPod {
+    fn sort_key(&self) -> SortKey {
+        (Reverse(self.info.priority), self.created, self.object.key.clone())
+    }
+}
+
+impl Default for SchedulingQueue {
+    fn default() -> Self {
+        Self::new(QueueConfig::from_config(&Configuration::default()))
+    }
+}
+
+impl SchedulingQueue {
+    pub fn new(config: QueueConfig) -> Self {
+        let (ready, timed) = (BTreeSet::new(), BTreeSet::new());
+        Self { config, pods: HashMap::new(), ready, timed, unschedulable: HashSet::new() }
+    }
+
+    /// Adds or updates an unbound pod. Returns `None` if it is being deleted or belongs to another scheduler.
+    pub fn put(&mut self, object: &Arc<Object>, pod: &Pod) -> Option<Arc<PodInfo>> {
+        let spec = pod.spec.as_ref();
+        let scheduler_name = spec.and_then(|spec| spec.scheduler_name.as_deref()).filter(|name| !name.is_empty());
+        let ours =
+            self.config.scheduler_names.iter().any(|name| **name == *scheduler_name.unwrap_or(DEFAULT_SCHEDULER_NAME));
+        if object.meta.deleting || !ours {
+            self.remove(&object.key);
+            return None;
+        }
+        let previous = self.take(&object.key).filter(|previous| previous.object.meta.uid == object.meta.uid);
+        // Ignore status changes, which the scheduler writes itself, except for generated ResourceClaims. Any other
+        // change may make the pod schedulable.
+        let same = previous.as_ref().filter(|previous| {
+            previous.object.meta.labels == object.meta.labels
+                && objects::decode::<Pod>(&previous.object)
+                    .is_some_and(|old| old.spec == pod.spec && devices::pod_claims(&old).eq(devices::pod_claims(pod)))
+        });
+        let info = same.map_or_else(|| Arc::new(PodInfo::for_pending(object, pod)), |previous| previous.info.clone());
+        let stage = match (&previous, same) {
+            (_, Some(previous)) => previous.stage,
+            (Some(QueuedPod { stage: Stage::Unschedulable { due, .. }, .. }), None) => Stage::Backoff(*due),
+            (Some(QueuedPod { stage: Stage::Backoff(due), .. }), None) => Stage::Backoff(*due),
+            _ => Stage::Ready,
+        };
+        let queued = QueuedPod {
+            object: object.clone(),
+            info: info.clone(),
+            gated: spec.is_some_and(|spec| spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty())),
+            created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
+            waited: same.is_some_and(|previous| previous.waited),
+            attempts: previous.map_or(0, |previous| previous.attempts),
+            stage,
+        };
+        self.insert(queued);
+        Some(info)
+    }
+
+    fn insert(&mut self, queued: QueuedPod) {
+        let key = queued.object.key.clone();
+        match queued.stage {
+            Stage::Ready => drop(self.ready.insert(queued.sort_key())),
+            Stage::Backoff(due) => drop(self.timed.insert((due, key.clone()))),
+            Stage::Unschedulable { deadline, .. } => {
+                self.unschedulable.insert(key.clone());
+                self.timed.insert((deadline, key.clone()));
+            }
+            Stage::Gated => {}
+        }
+        self.pods.insert(key, queued);
+    }
+
+    fn take(&mut self, key: &Key) -> Option<QueuedPod> {
+        let queued = self.pods.remove(key)?;
+        match queued.stage {
+            Stage::Ready => drop(self.ready.remove(&queued.sort_key())),
+            Stage::Backoff(due) => drop(self.timed.remove(&(due, key.clone()))),
+            Stage::Unschedulable { deadline, .. } => {
+                self.unschedulable.remove(key);
+                self.timed.remove(&(deadline, key.clone()));
+            }
+            Stage::Gated => {}
+        }
+        Some(queued)
+    }
+
+    fn transition(&mut self, key: &Key, stage: impl FnOnce(&mut QueuedPod) -> Stage) {
+        if let Some(mut queued) = self.take(key) {
+            queued.stage = stage(&mut queued);
+            self.insert(queued);
+        }
+    }
+
+    pub fn remove(&mut self, key: &Key) {
+        self.take(key);
+    }
+
+    pub fn remove_missing(&mut self, exists: impl Fn(&Key) -> bool) {
+        let missing: Vec<Key> = self.pods.keys().filter(|key| !exists(key)).cloned().collect();
+        missing.iter().for_each(|key| self.remove(key));
+    }
+
+    /// Requeues the unschedulable pods that `should_requeue` selects, after their backoff.
+    pub fn requeue_matching(&mut self, should_requeue: impl Fn(PluginMask, &PodInfo) -> bool) {
+        let matching = |key: &&Key| match self.pods.get(*key) {
+            Some(QueuedPod { stage: Stage::Unschedulable { plugins, .. }, info, .. }) => should_requeue(*plugins, info),
+            _ => false,
+        };
+        let matching: Vec<Key> = self.unschedulable.iter().filter(matching).cloned().collect();
+        matching.iter().for_each(|key| self.requeue(key));
+    }
+
+    /// Requeues one unschedulable pod, after its backoff.
+    pub fn requeue(&mut self, key: &Key) {
+        self.transition(key, |queued| match queued.stage {
+            Stage::Unschedulable { due, .. } => Stage::Backoff(due),
+            stage => stage,
+        });
+    }
+
+    /// Up to `limit` pods to try now, and whether more are ready.
+    pub fn ready(&mut self, now: Duration, limit: usize) -> (Vec<Key>, bool) {
+        while let Some((due, key)) = self.timed.first().filter(|(due, _)| *due <= now).cloned() {
+            self.transition(&key, |_| Stage::Ready);
+            // Remove the entry whatever the pod's stage, so that the loop terminates.
+            self.timed.remove(&(due, key));
+        }
+        let first = self.ready.iter().take(limit).map(|(.., key)| key.clone()).collect();
+        (first, self.ready.len() > limit)
+    }
+
+    pub fn get(&self, key: &Key) -> Option<&QueuedPod> {
+        self.pods.get(key)
+    }
+
+    /// Backs the pod off. If plugins rejected it, it also waits for a relevant event.
+    pub fn record_attempt(&mut self, key: &Key, now: Duration, rejected_by: Option<PluginMask>) {
+        let QueueConfig { initial_backoff, max_backoff: limit, .. } = self.config;
+        self.transition(key, |queued| {
+            let delay = initial_backoff.saturating_mul(1_u32.checked_shl(queued.attempts).unwrap_or(u32::MAX));
+            queued.waited = false;
+            queued.attempts = (queued.attempts + 1).min(16);
+            let due = now + delay.min(limit);
+            rejected_by.map_or(Stage::Backoff(due), |plugins| Stage::Unschedulable {
+                plugins,
+                due,
+                deadline: (now + UNSCHEDULABLE_RETRY_DELAY).max(due),
+            })
+        });
+    }
+
+    /// Parks the pod until an operation in progress advances. This is not a failure, so there is no backoff.
+    pub fn wait_for(&mut self, key: &Key, now: Duration, plugins: PluginMask) {
+        self.transition(key, |_| Stage::Unschedulable { plugins, due: now, deadline: now + IN_PROGRESS_RETRY_DELAY });
+    }
+
+    /// Whether the pod already waited for a write to its claims, with no change or attempt since. Marks it as having
+    /// waited.
+    pub fn has_waited(&mut self, key: &Key) -> bool {
+        self.pods.get_mut(key).is_some_and(|queued| std::mem::replace(&mut queued.waited, true))
+    }
+
+    /// Parks the pod until it changes.
+    pub fn gate(&mut self, key: &Key) {
+        self.transition(key, |_| Stage::Gated);
+    }
+
+    /// Time until the next pod becomes ready, absent any event.
+    pub fn next_due(&self, now: Duration) -> Option<Duration> {
+        let due = self.timed.first().map(|(due, _)| due.saturating_sub(now));
+        if self.ready.is_empty() { due } else { Some(Duration::ZERO) }
+    }
+}

@@ -1,0 +1,93 @@
+//! Sources of a volume for a `WaitForFirstConsumer` PVC: existing PVs, or dynamic provisioning.
+
+use crate::NodeInfo;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, TopologySelectorTerm};
+use k8s_openapi::api::storage::v1::{CSIDriver, CSIStorageCapacity, StorageClass};
+use raftsman_api::quantity::Quantity;
+use raftsman_api::selector::Selector;
+use raftsman_controllers::{Key, objects};
+use raftsman_state::{Resource, View};
+use std::sync::{Arc, LazyLock};
+
+/// `storage.k8s.io/v1 CSIStorageCapacity`.
+pub static CAPACITIES: LazyLock<Resource> = LazyLock::new(|| Resource::from("storage.k8s.io/csistoragecapacities"));
+
+/// The provisioner of classes whose PVs are created manually.
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+
+#[derive(Debug, Clone)]
+pub struct VolumeSupply {
+    /// Matching unbound PVs.
+    pub free: Vec<Arc<PersistentVolume>>,
+    /// `None` if the class has no provisioner.
+    pub provisioner: Option<Provisioner>,
+}
+
+/// A class's dynamic provisioner.
+#[derive(Debug, Clone, Default)]
+pub struct Provisioner {
+    /// `allowedTopologies`.
+    allowed_topologies: Vec<TopologySelectorTerm>,
+    /// Topologies with enough reported capacity; `None` if the driver does not report capacity.
+    capacity_topologies: Option<Vec<Selector>>,
+}
+
+fn amount(quantity: &k8s_openapi::apimachinery::pkg::api::resource::Quantity) -> Option<Quantity> {
+    quantity.0.parse().ok()
+}
+
+impl VolumeSupply {
+    /// `free` holds the PVs that match the claim.
+    pub fn storage_class(
+        view: &View,
+        class: &str,
+        storage_class: &StorageClass,
+        claim: &PersistentVolumeClaim,
+        free: Vec<Arc<PersistentVolume>>,
+    ) -> Self {
+        let provisioner = (storage_class.provisioner != NO_PROVISIONER)
+            .then(|| Provisioner::storage_class(view, class, storage_class, claim));
+        Self { free, provisioner }
+    }
+}
+
+impl Provisioner {
+    fn storage_class(view: &View, class: &str, storage_class: &StorageClass, claim: &PersistentVolumeClaim) -> Self {
+        let drivers = Resource::from("storage.k8s.io/csidrivers");
+        let driver = objects::get::<CSIDriver>(view, &Key::new(&drivers, "", &storage_class.provisioner));
+        let tracks_capacity = driver.is_some_and(|(_, driver)| driver.spec.storage_capacity == Some(true));
+        let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
+        let requested = requests.and_then(|requests| amount(requests.get("storage")?)).unwrap_or_default();
+        let enough = |capacity: &CSIStorageCapacity| {
+            let max = capacity.maximum_volume_size.as_ref().or(capacity.capacity.as_ref());
+            capacity.storage_class_name == class && max.and_then(amount).is_some_and(|max| max >= requested)
+        };
+        let capacity_topologies = || {
+            let all = view.list(&CAPACITIES, None).filter_map(|object| objects::decode::<CSIStorageCapacity>(object));
+            let fitting = all.filter(|capacity| enough(capacity));
+            // A capacity without a topology is not accessible from any node.
+            fitting
+                .filter_map(|capacity| Selector::from_label_selector(capacity.node_topology.as_ref()?).ok())
+                .collect()
+        };
+        Self {
+            allowed_topologies: storage_class.allowed_topologies.clone().unwrap_or_default(),
+            capacity_topologies: tracks_capacity.then(capacity_topologies),
+        }
+    }
+
+    /// Whether `allowedTopologies` includes the node.
+    pub fn allows(&self, node: &NodeInfo) -> bool {
+        let matches = |term: &TopologySelectorTerm| {
+            let mut keys = term.match_label_expressions.iter().flatten();
+            keys.all(|key| node.labels.get(&key.key).is_some_and(|value| key.values.contains(value)))
+        };
+        self.allowed_topologies.is_empty() || self.allowed_topologies.iter().any(matches)
+    }
+
+    /// Whether the driver has capacity for the claim on the node.
+    pub fn has_capacity(&self, node: &NodeInfo) -> bool {
+        let matches = |selector: &Selector| selector.matches(|key| node.labels.get(key).map(String::as_str));
+        self.capacity_topologies.as_ref().is_none_or(|capacity_topologies| capacity_topologies.iter().any(matches))
+    }
+}

@@ -1,0 +1,51 @@
+//! Encryption of log entries at rest. See [`crate::encryption`] for the format.
+
+use crate::codec::decode;
+use crate::encryption::Encryptor;
+use crate::raft::types::{Command, Entry};
+use openraft::EntryPayload;
+use openraft::entry::RaftEntry;
+use raftsman_state::{Txn, level};
+use std::io;
+
+/// Prefix of an encrypted command. No transaction starts with it: it encodes an out-of-range integer.
+const ENCRYPTED_PREFIX: [u8; 10] = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x02];
+
+fn context(index: u64) -> [u8; 11] {
+    let mut context = *b"log\0\0\0\0\0\0\0\0";
+    context[3..].copy_from_slice(&index.to_be_bytes());
+    context
+}
+
+/// Returns the encrypted entry, or `None` if the entry is stored as it is.
+pub(super) fn encrypt(encryptor: &Encryptor, entry: &Entry) -> io::Result<Option<Entry>> {
+    let EntryPayload::Normal(Command(command)) = &entry.payload else { return Ok(None) };
+    let (is_sensitive, enabled) = (encryptor.may_need_encryption(command), encryptor.is_enabled());
+    if !enabled && encryptor.may_raise_level(command) {
+        // Entries after a level change may need encryption.
+        if let Some(level) = decode::<Txn>(command).ok().as_ref().and_then(level::changed_by) {
+            encryptor.observe_level(level);
+        }
+    }
+    if !is_sensitive {
+        return Ok(None);
+    }
+    if !enabled {
+        encryptor.mark_plaintext();
+        return Ok(None);
+    }
+    let mut bytes = ENCRYPTED_PREFIX.to_vec();
+    encryptor.encrypt(&context(entry.index()), command, &mut bytes)?;
+    Ok(Some(Entry::new_normal(entry.log_id(), Command(bytes.into()))))
+}
+
+/// Decrypts an entry read from disk, if it is encrypted.
+pub(super) fn decrypt(encryptor: &Encryptor, mut entry: Entry) -> io::Result<Entry> {
+    let index = entry.index();
+    if let EntryPayload::Normal(Command(command)) = &mut entry.payload
+        && let Some(ciphertext) = command.strip_prefix(&ENCRYPTED_PREFIX)
+    {
+        *command = encryptor.decrypt(&context(index), ciphertext)?.into();
+    }
+    Ok(entry)
+}

@@ -1,0 +1,190 @@
+//! Follows Raft's elections and turns them into [`Leadership`].
+
+use crate::codec::encode_bytes;
+use crate::interface::{LeaderChange, Leadership, MemberInfo, Members, StoreError};
+use crate::member::{Core, RaftState};
+use crate::peers::FormerLeader;
+use crate::raft::config::Timing;
+use crate::raft::types::{Command, Member, Raft, is_voter, term_of};
+use crate::rt::{self, Instant};
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::vote::RaftLeaderId;
+use raftsman_state::Txn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Runs until Raft stops.
+pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
+    let mut metrics = raft.server_metrics();
+    let mut established: Option<u64> = None;
+    let (mut stuck, mut announced) = (core.peer_handler.stuck(), core.peer_handler.announced_leader());
+    loop {
+        let (stuck_now, announced_now) = (*stuck.borrow_and_update(), *announced.borrow_and_update());
+        let mut state = {
+            let current = metrics.borrow_watched();
+            RaftState {
+                term: current.vote.leader_id.term(),
+                leader: current.current_leader,
+                members: current.membership_config.clone(),
+            }
+        };
+        // While its disk is stalled, Raft does not learn of a new leader.
+        if announced_now.term > state.term {
+            (state.term, state.leader) = (announced_now.term, Some(announced_now.leader));
+        }
+        let is_leader = state.leader == Some(core.config.member);
+        if is_leader {
+            core.peer_handler.contacts().record(state.term, core.config.member, Instant::now());
+        }
+        core.raft_state.send_if_modified(|before| {
+            let changed = *before != state;
+            if changed {
+                let is_new_leader =
+                    state.leader.is_some() && (before.leader, before.term) != (state.leader, state.term);
+                if let Some(leader) = state.leader.filter(|_| is_new_leader) {
+                    let reason = leader_change_reason(&state, &core, core.peer_handler.contacts().former());
+                    tracing::info!(term = state.term, leader, reason, "leadership has changed");
+                    let change = LeaderChange { term: state.term, leader, why: reason, ago_ms: 0 };
+                    *core.leader_change.lock() = Some((change, Instant::now()));
+                    core.metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
+                }
+                if state.leader.is_none() && before.leader == Some(core.config.member) {
+                    tracing::info!(
+                        term = state.term,
+                        "this master is no longer the leader: it lost its quorum, or another member started an election"
+                    );
+                }
+                *before = state.clone();
+            }
+            changed
+        });
+        publish_members(&core, &state);
+        established = established.filter(|term| is_leader && !stuck_now && *term == state.term);
+        publish(&core, &state, established);
+        let changed = if is_leader && !stuck_now && established.is_none() {
+            tokio::select! {
+                biased;
+                confirmed = establish(&raft, state.term) => {
+                    established = confirmed.then_some(state.term);
+                    if confirmed {
+                        continue;
+                    }
+                    // Rejected or lost: retry, unless the state changes first.
+                    tokio::select! {
+                        biased;
+                        changed = metrics.changed() => changed,
+                        () = rt::sleep(Duration::from_millis(50)) => Ok(()),
+                    }
+                }
+                changed = metrics.changed() => changed,
+            }
+        } else {
+            tokio::select! {
+                biased;
+                changed = metrics.changed() => changed,
+                // Their senders live as long as `core`.
+                _ = stuck.changed() => Ok(()),
+                _ = announced.changed() => Ok(()),
+            }
+        };
+        if changed.is_err() {
+            break;
+        }
+    }
+    let reason = raft.metrics().borrow_watched().running_state.clone();
+    core.end(match reason {
+        Err(Fatal::Stopped) => StoreError::Closed,
+        // Raft exited without an error. A requested shutdown would have been recorded first, so this is a panic.
+        Ok(()) => StoreError::Storage("Raft stopped because of a panic; see the log".into()),
+        Err(fatal) => StoreError::Storage(fatal.to_string()),
+    });
+}
+
+/// Explains a leader change, as far as this member can tell.
+fn leader_change_reason(state: &RaftState, core: &Core, former: Option<FormerLeader>) -> String {
+    describe_leader_change(state, core.config.member, Timing::from_profile(core.config.profile).lease(), former)
+}
+
+fn describe_leader_change(state: &RaftState, me: u64, lease: Duration, former: Option<FormerLeader>) -> String {
+    let Some(FormerLeader { leader, silence, transferred }) = former else {
+        return "no leader was known before".into();
+    };
+    let name = state.members.get_node(&leader).map_or_else(|| format!("member {leader}"), |member| member.name.clone());
+    if transferred {
+        format!("{name} transferred leadership")
+    } else if leader == me {
+        "this master led before, and lost its quorum or transferred leadership".into()
+    } else if silence < lease {
+        // No election succeeds against a leader that was heard from this recently.
+        format!("{name} transferred leadership, or lost its quorum")
+    } else {
+        format!("no heartbeat from {name} for {} ms", silence.as_millis())
+    }
+}
+
+fn publish(core: &Core, state: &RaftState, leading: Option<u64>) {
+    let leading = leading.filter(|_| core.ended.borrow().is_none());
+    core.lease.establish(leading);
+    let leadership = Leadership { term: state.term, leader: state.leader, leading };
+    core.leadership.send_if_modified(|before| {
+        let changed = *before != leadership;
+        *before = leadership;
+        changed
+    });
+}
+
+fn publish_members(core: &Core, state: &RaftState) {
+    let member_at = |(id, member): (&u64, &Member)| MemberInfo {
+        id: *id,
+        name: member.name.clone(),
+        address: member.address.clone(),
+        voter: is_voter(&state.members, *id),
+    };
+    let members = Members { all: state.members.nodes().map(member_at).collect() };
+    core.members.send_if_modified(|before| {
+        let changed = **before != members;
+        if changed {
+            *before = Arc::new(members);
+        }
+        changed
+    });
+}
+
+/// Establishes leadership by applying a no-op entry in `term`. Returns whether that succeeded.
+async fn establish(raft: &Raft, term: u64) -> bool {
+    let Ok(noop) = encode_bytes(&Txn::default()) else {
+        return false;
+    };
+    match raft.client_write(Command(noop)).await {
+        Ok(written) => term_of(&written.log_id) == term,
+        Err(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn describes_reason_for_leader_change() {
+        let node = |name: &str| Member { name: name.into(), address: String::new() };
+        let members = [(1, node("m1")), (2, node("m2"))].into_iter().collect::<std::collections::BTreeMap<_, _>>();
+        let members = openraft::Membership::new(vec![[1, 2].into()], members).unwrap();
+        let members = Arc::new(crate::raft::types::Membership::new(None, members));
+        let state = RaftState { term: 5, leader: Some(2), members };
+        let lease = Duration::from_millis(160);
+        let describe = |leader: u64, silence: u64, transferred: bool, me: u64| {
+            let silence = Duration::from_millis(silence);
+            describe_leader_change(&state, me, lease, Some(FormerLeader { leader, silence, transferred }))
+        };
+        assert_eq!(describe(1, 240, false, 2), "no heartbeat from m1 for 240 ms");
+        assert_eq!(describe(1, 240, true, 2), "m1 transferred leadership");
+        assert_eq!(describe(1, 20, false, 3), "m1 transferred leadership, or lost its quorum");
+        assert!(describe(1, 900, false, 1).starts_with("this master led before"));
+        assert!(describe(9, 200, false, 2).starts_with("member 9 "));
+        assert_eq!(describe_leader_change(&state, 2, lease, None), "no leader was known before");
+    }
+}

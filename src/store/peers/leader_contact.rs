@@ -1,0 +1,87 @@
+//! Tracks the last contact with each leader, to explain leader changes.
+
+use crate::rt::Instant;
+use parking_lot::Mutex;
+use std::time::Duration;
+
+#[derive(Debug, Default)]
+pub(crate) struct LeaderContacts(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    last: Option<Contact>,
+    /// The current leader has offered leadership to this member.
+    transfer_offered: bool,
+    former: Option<FormerLeader>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Contact {
+    term: u64,
+    leader: u64,
+    at: Instant,
+}
+
+/// The leader before the current one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FormerLeader {
+    pub(crate) leader: u64,
+    /// Time from its last contact to the first of its successor.
+    pub(crate) silence: Duration,
+    /// Whether it offered leadership to this member.
+    pub(crate) transferred: bool,
+}
+
+impl LeaderContacts {
+    /// Records a contact from the leader of `term`.
+    pub(crate) fn record(&self, term: u64, leader: u64, now: Instant) {
+        let mut state = self.0.lock();
+        match state.last {
+            // A message that was in flight when a new leader was elected.
+            Some(last) if last.term > term => return,
+            Some(last) if last.term < term => {
+                let transferred = std::mem::take(&mut state.transfer_offered);
+                let silence = if now > last.at { now - last.at } else { Duration::ZERO };
+                state.former = Some(FormerLeader { leader: last.leader, silence, transferred });
+            }
+            _ => {}
+        }
+        state.last = Some(Contact { term, leader, at: now });
+    }
+
+    /// Records that the leader asked this member to take over.
+    pub(crate) fn record_transfer(&self) {
+        self.0.lock().transfer_offered = true;
+    }
+
+    /// The previous leader; `None` if this process knows of none.
+    pub(crate) fn former(&self) -> Option<FormerLeader> {
+        self.0.lock().former
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_silence_and_transfer_of_former_leader() {
+        let start = Instant::now();
+        let at = |ms: u64| start + Duration::from_millis(ms);
+        let contacts = LeaderContacts::default();
+        contacts.record(1, 7, at(0));
+        contacts.record(1, 7, at(30));
+        assert_eq!(contacts.former(), None);
+        contacts.record(2, 8, at(250));
+        contacts.record(1, 7, at(251));
+        contacts.record(2, 8, at(280));
+        let silence = Duration::from_millis(220);
+        assert_eq!(contacts.former(), Some(FormerLeader { leader: 7, silence, transferred: false }));
+        contacts.record_transfer();
+        contacts.record(3, 9, at(290));
+        let silence = Duration::from_millis(10);
+        assert_eq!(contacts.former(), Some(FormerLeader { leader: 8, silence, transferred: true }));
+        contacts.record(4, 8, at(300));
+        assert_eq!(contacts.former().map(|former| former.transferred), Some(false), "an offer counts once");
+    }
+}

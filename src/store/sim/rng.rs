@@ -1,0 +1,44 @@
+//! The simulation's random number generator.
+
+use crate::rt::splitmix;
+use std::ops::Range;
+
+/// A deterministic, seeded random number generator.
+#[derive(Debug, Clone)]
+pub struct SimRng(u64);
+
+impl SimRng {
+    pub fn new(seed: u64) -> Self {
+        Self(seed)
+    }
+
+    pub fn next_u64(&mut self) -> u64 {
+        splitmix(&mut self.0)
+    }
+
+    /// Derives an independent generator.
+    pub fn fork(&mut self) -> Self {
+        Self(self.next_u64())
+    }
+
+    /// Returns a number in `range`, or its start if it is empty.
+    pub fn range(&mut self, range: Range<u64>) -> u64 {
+        let width = range.end.saturating_sub(range.start).max(1);
+        range.start + self.next_u64() % width
+    }
+
+    /// Returns `true` with a probability in millionths.
+    pub fn millionths(&mut self, millionths: u64) -> bool {
+        self.next_u64() % 1_000_000 < millionths
+    }
+
+    /// Returns `true` with a probability in percent.
+    pub fn percent(&mut self, percent: u64) -> bool {
+        self.millionths(percent * 10_000)
+    }
+
+    /// Picks a random element; `None` if the slice is empty.
+    pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
+        if from.is_empty() { None } else { from.get(self.range(0..from.len() as u64) as usize) }
+    }
+}

@@ -1,0 +1,134 @@
+//! Member startup: bootstraps if needed, starts Raft, and enables voting once that is safe.
+
+use super::storage_error;
+use crate::files::Tree;
+use crate::interface::StoreError;
+use crate::lineage;
+use crate::log::LogStorage;
+use crate::member::bootstrap::{self, BootstrapInfo, Start};
+use crate::member::{Core, follow_leadership};
+use crate::peers::NetworkFactory;
+use crate::raft::StateMachine;
+use crate::raft::config::Timing;
+use crate::raft::types::{Member, Raft};
+use crate::rt::{self, Instant};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Delay between attempts to confirm with a leader that this member has caught up.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Starts Raft, bootstrapping first if the disk is empty, and follows it until it stops.
+pub(super) async fn run(
+    core: Arc<Core>,
+    config: Arc<openraft::Config>,
+    log: LogStorage,
+    machine: StateMachine,
+    tree: Arc<dyn Tree>,
+) {
+    match start(&core, config, log, machine, tree).await {
+        Ok(raft) => follow_leadership(core, raft).await,
+        Err(error) => core.end(error),
+    }
+}
+
+async fn start(
+    core: &Arc<Core>,
+    config: Arc<openraft::Config>,
+    log: LogStorage,
+    machine: StateMachine,
+    tree: Arc<dyn Tree>,
+) -> Result<Raft, StoreError> {
+    let mut initialize = false;
+    let mut rejoining = log.log().rejoining();
+    if log.last_index().is_none() && !rejoining {
+        let info = BootstrapInfo::read(&core.config).await?;
+        let own = (core.peer_handler.lineage(), log.vote());
+        let (decision, lineage) = bootstrap::discover(&core.config, info, &*core.transport, own).await;
+        if lineage != core.peer_handler.lineage() {
+            // Persist the lineage before any of its data.
+            rt::blocking(move || lineage::write(&*tree, lineage))
+                .await
+                .map_err(storage_error)?
+                .map_err(storage_error)?;
+            core.transport.set_lineage(lineage);
+            core.peer_handler.set_lineage(lineage);
+        }
+        let vote = match decision {
+            Start::Initialize => {
+                initialize = true;
+                None
+            }
+            Start::Join(vote) => vote,
+            Start::Removed(reason) => return Err(StoreError::Removed(reason)),
+            Start::Rejoin(vote) => {
+                tracing::warn!("the cluster exists but this member's disk is empty; catching up before voting");
+                rejoining = true;
+                vote
+            }
+        };
+        if let Some(vote) = vote {
+            log.preset_vote(vote).await.map_err(storage_error)?;
+        }
+        log.log().set_rejoining(rejoining).map_err(storage_error)?;
+    }
+    // A member that has ever had entries may have granted a lease that its previous process knew of.
+    let no_vote_until = (rejoining || log.last_index().is_some())
+        .then(|| Instant::now() + Timing::from_profile(core.config.profile).lease());
+    let factory = NetworkFactory::new(core);
+    let weak_core = Arc::downgrade(core);
+    let machine = machine.with_level(core.config.level, move |error| {
+        if let Some(core) = weak_core.upgrade() {
+            core.end(error);
+        }
+    });
+    let raft = Raft::build(core.config.member, config, factory, log.clone(), machine).await;
+    let raft = raft.map_err(|error| StoreError::Storage(error.to_string()))?;
+    raft.runtime_config().elect(no_vote_until.is_none());
+    raft.run();
+    let _ = core.raft.set(raft.clone());
+    core.peer_handler.open(raft.clone(), no_vote_until.is_none());
+    if initialize {
+        let members: BTreeMap<u64, Member> =
+            core.config.members.iter().map(|member| (member.id, member.into())).collect();
+        if let Err(error) = raft.initialize(members).await {
+            tracing::warn!(%error, "failed to initialize the cluster");
+        }
+    }
+    if let Some(no_vote_until) = no_vote_until {
+        let (core, raft) = (core.clone(), raft.clone());
+        rt::spawn(async move {
+            rt::sleep_until(no_vote_until).await;
+            if !rejoining || catch_up(&core, log).await {
+                raft.runtime_config().elect(true);
+                core.peer_handler.allow_votes();
+            }
+        });
+    }
+    Ok(raft)
+}
+
+/// Waits until this member has everything that a leader reports as committed. Returns whether it may vote again.
+async fn catch_up(core: &Core, log: LogStorage) -> bool {
+    loop {
+        match core.read().await {
+            Ok(_) => break,
+            Err(StoreError::Closed) => return false,
+            // The member has stopped: its disk failed, or it was removed while it was down.
+            Err(_) if core.check_running().is_err() => return false,
+            // No leader within the read timeout, or too many pending reads.
+            Err(_) => rt::sleep(RETRY_DELAY).await,
+        }
+    }
+    let cleared = rt::blocking(move || log.log().set_rejoining(false)).await;
+    match cleared {
+        Ok(Ok(())) => {
+            tracing::info!("this member has caught up and votes again");
+            return true;
+        }
+        Ok(Err(error)) => core.end(storage_error(error)),
+        Err(error) => tracing::error!(%error, "failed to record that this member has caught up"),
+    }
+    false
+}
