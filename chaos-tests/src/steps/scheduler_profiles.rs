@@ -100,7 +100,7 @@ fn check_placement(c: &Cluster) -> Result<()> {
 /// Runs hundreds of pods on simulated nodes. The pods of a Job complete.
 pub fn simulated_nodes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let output = c.raftsman("simulate 20")?.ok()?;
-    ensure!(output.contains("20 made"), "{output}");
+    ensure!(output.contains("20 created"), "{output}");
     let placement = "nodeSelector: {raftsman.io/simulated: \"true\"}, tolerations: [{key: raftsman.io/simulated}]";
     let container = format!("containers: [{{name: c, image: {BUSYBOX}}}]");
     c.apply(&format!(
