@@ -56,7 +56,7 @@ pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         encrypted.display(),
         passphrase.display()
     );
-    raftsman(up.clone())?.expect_failure("already exists")?;
+    raftsman(up.clone())?.expect_failure(&format!("cluster {:?} already exists", c.name))?;
     raftsman(format!("down --name {}", c.name))?.ok()?;
     let start = Instant::now();
     raftsman(up)?.ok().context("up --restore")?;
