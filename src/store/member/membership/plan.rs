@@ -276,10 +276,11 @@ impl Roster {
         if !status.is_responsive {
             return Err(PlanError::Lagging(format!("{name} is not responding to the leader; is it running?")));
         }
+        // The CLI, including released versions, retries only if the message contains "catches up".
         match status.lag {
             Some(lag) if lag <= MAX_PROMOTION_LAG => Ok(()),
-            Some(lag) => Err(PlanError::Lagging(format!("{name} is catching up: {lag} entries behind"))),
-            None => Err(PlanError::Lagging(format!("{name} is catching up: its progress is not known yet"))),
+            Some(lag) => Err(PlanError::Lagging(format!("{name} catches up: {lag} entries behind"))),
+            None => Err(PlanError::Lagging(format!("{name} catches up: its progress is not known yet"))),
         }
     }
 

@@ -145,7 +145,7 @@ fn address_change_is_verified_unless_forced() {
 fn a_learner_that_lags_is_waited_for() {
     let mut roster = roster(&[1, 2, 3], &[4], &[]);
     roster.members.get_mut(&4).unwrap().lag = Some(MAX_PROMOTION_LAG + 1);
-    assert!(describe_plan(&roster, &promote(4)).starts_with("later: m4 is catching up"));
+    assert!(describe_plan(&roster, &promote(4)).starts_with("later: m4 catches up"));
     assert!(describe_plan(&roster, &MemberChange::Replace { member: 3, with: 4 }).starts_with("later"));
     assert_eq!(
         describe_plan(&roster, &MemberChange::Promote { member: 4, force: true }),
