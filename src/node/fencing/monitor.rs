@@ -83,7 +83,7 @@ impl FencingMonitor {
         }
     }
 
-    /// Pods that once had a grant and are frozen because no leader responds.
+    /// Pods that a leader once admitted and that are frozen because no leader responds.
     async fn frozen_pods(&self) -> Vec<String> {
         if self.lease.has_leader() {
             return Vec::new();

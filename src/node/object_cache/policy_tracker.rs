@@ -3,7 +3,7 @@
 use super::{Name, ObjectCache};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
-use raftsman_api::isolation as told;
+use raftsman_api::isolation as contract;
 use raftsman_network::interface::Protocol;
 use raftsman_network::interface::policy::{AddressSet, AllowRule, Isolation, Peer, PolicyUpdate, Ports, SetMember};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,8 +38,8 @@ impl PolicyTracker {
             update.addresses.extend(changed.addresses.iter().map(|name| (name.clone(), chunk(name))));
             if !changed.policies.is_empty() {
                 let affected = cache.pods().filter(|((namespace, _), pod)| {
-                    told::Isolation::from_policies(|key| label(pod, key), &[], changed.rules(namespace))
-                        != told::Isolation::default()
+                    contract::Isolation::from_policies(|key| label(pod, key), &[], changed.rules(namespace))
+                        != contract::Isolation::default()
                 });
                 pods.extend(affected.map(|(name, _)| name.clone()));
             }
@@ -75,52 +75,53 @@ fn label<'a>(pod: &'a Pod, key: &str) -> Option<&'a str> {
 
 fn isolation(cache: &ObjectCache, name: &Name, pod: &Pod) -> Isolation {
     let policies = cache.network_policies().policies(&name.0);
-    let told::Isolation { ingress, egress } =
-        told::Isolation::from_policies(|key| label(pod, key), &named_ports(pod), policies);
-    let all =
-        |allowed: Option<Vec<told::AllowRule>>| allowed.map(|allowed| allowed.into_iter().map(convert_rule).collect());
+    let contract::Isolation { ingress, egress } =
+        contract::Isolation::from_policies(|key| label(pod, key), &named_ports(pod), policies);
+    let all = |allowed: Option<Vec<contract::AllowRule>>| {
+        allowed.map(|allowed| allowed.into_iter().map(convert_rule).collect())
+    };
     Isolation { ingress: all(ingress), egress: all(egress) }
 }
 
 /// Returns the named ports of the pod's containers.
-fn named_ports(pod: &Pod) -> Vec<(String, told::Protocol, u16)> {
+fn named_ports(pod: &Pod) -> Vec<(String, contract::Protocol, u16)> {
     let spec = pod.spec.iter();
     let containers = spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
     let ports = containers.flat_map(|container| container.ports.iter().flatten());
     let named = ports.filter_map(|port| {
-        let protocol = told::Protocol::from_name(port.protocol.as_deref())?;
+        let protocol = contract::Protocol::from_name(port.protocol.as_deref())?;
         Some((port.name.clone()?, protocol, u16::try_from(port.container_port).ok()?))
     });
     named.collect()
 }
 
-fn protocol(protocol: told::Protocol) -> Protocol {
+fn protocol(protocol: contract::Protocol) -> Protocol {
     match protocol {
-        told::Protocol::Tcp => Protocol::Tcp,
-        told::Protocol::Udp => Protocol::Udp,
-        told::Protocol::Sctp => Protocol::Sctp,
+        contract::Protocol::Tcp => Protocol::Tcp,
+        contract::Protocol::Udp => Protocol::Udp,
+        contract::Protocol::Sctp => Protocol::Sctp,
     }
 }
 
-fn convert_rule(allow: told::AllowRule) -> AllowRule {
+fn convert_rule(allow: contract::AllowRule) -> AllowRule {
     let peer = |peer| match peer {
-        told::Peer::Pods(set) => Peer::Pods(set),
-        told::Peer::Block { cidr, except } => Peer::Block { cidr, except },
+        contract::Peer::Pods(set) => Peer::Pods(set),
+        contract::Peer::Block { cidr, except } => Peer::Block { cidr, except },
     };
     let range = |port| match port {
-        told::Port::Range(proto, first, last) => Some((protocol(proto), first, last)),
+        contract::Port::Range(proto, first, last) => Some((protocol(proto), first, last)),
         // Named ports have already been resolved to numbers.
-        told::Port::Named(..) => None,
+        contract::Port::Named(..) => None,
     };
     let ports = match allow.ports {
-        told::Ports::All => Ports::All,
-        told::Ports::Any(ports) => Ports::Any(ports.into_iter().filter_map(range).collect()),
-        told::Ports::Endpoints(set) => Ports::Endpoints(set),
+        contract::Ports::All => Ports::All,
+        contract::Ports::Any(ports) => Ports::Any(ports.into_iter().filter_map(range).collect()),
+        contract::Ports::Endpoints(set) => Ports::Endpoints(set),
     };
     AllowRule { peers: allow.peers.into_iter().map(peer).collect(), ports }
 }
 
-fn address_set(chunk: &told::AddressSetChunk) -> AddressSet {
+fn address_set(chunk: &contract::AddressSetChunk) -> AddressSet {
     let pods = chunk.pods.iter().map(|ip| SetMember { ip: *ip, port: None });
     let endpoints =
         chunk.endpoints.iter().map(|(ip, proto, port)| SetMember { ip: *ip, port: Some((protocol(*proto), *port)) });

@@ -11,7 +11,7 @@ use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, PodRecord, Stor
 use crate::pods::users::{self, Accounts};
 use crate::pods::{app_armor, id_ranges, log_paths, pipes, rootfs, seccomp, staging};
 use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StartContainer};
-use crate::supervisor::{log_older, record, stage};
+use crate::supervisor::{record, rotated_path, stage};
 use crate::sys;
 use std::fs;
 use std::io;
@@ -259,7 +259,7 @@ pub(crate) async fn remove(inner: &Arc<Inner>, uid: &str, name: &str, attempt: u
     }
     delete_container(inner, uid, &found).await?;
     let log = found.log(&inner.config.pod(uid));
-    for path in std::iter::once(log.clone()).chain((1..8).map(|n| log_older(&log, n))) {
+    for path in std::iter::once(log.clone()).chain((1..8).map(|n| rotated_path(&log, n))) {
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(io_error(path.display())(error));

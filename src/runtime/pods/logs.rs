@@ -5,9 +5,9 @@ use crate::interface::{LogOptions, RuntimeError};
 use crate::pods::local::Inner;
 use crate::pods::log_filter::{LogFilter, tail_start};
 use crate::pods::status;
-use crate::supervisor::log_older;
 use crate::supervisor::protocol::{ContainerState, STATE_FILE};
 use crate::supervisor::record;
+use crate::supervisor::rotated_path;
 use crate::sys::{self, Inotify};
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -199,7 +199,7 @@ fn open_log_files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>
     let mut found = Vec::new();
     let mut remaining = tail;
     for n in 0..MAX_ROTATED_FILES {
-        let name = if n == 0 { path.to_owned() } else { log_older(path, n) };
+        let name = if n == 0 { path.to_owned() } else { rotated_path(path, n) };
         let mut file = match File::open(name) {
             Ok(file) => file,
             // A container that has written nothing may have no file yet.

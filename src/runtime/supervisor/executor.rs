@@ -51,7 +51,7 @@ pub(crate) struct PodExecutor {
     pub oom_score_adj: i32,
     /// The uid and gid that own the standard streams.
     pub owner: (u32, u32),
-    /// True for the container's init process, which finishes setting up the mounts.
+    /// True for the container's init process, which finishes setting up the mounts: nothing has seen them yet.
     pub is_init: bool,
     /// The pod's user namespace and the host's `/proc`. Set for exec, which libcontainer leaves in the host's user
     /// namespace.
