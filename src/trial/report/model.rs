@@ -98,13 +98,13 @@ fn seconds(record: &RunRecord, end: Duration) -> BTreeMap<Stream, Vec<SecondStat
     for request in &record.requests {
         let second = all.get_mut(&request.stream).and_then(|list| list.get_mut(request.at.as_secs() as usize));
         let Some(second) = second else { continue };
-        match (&request.error, windows.excusing_fault(request)) {
-            (None, _) => {
-                second.succeeded += 1;
-                second.latencies.push(request.duration);
-            }
-            (Some(_), Some(_)) => second.excused += 1,
-            (Some(_), None) => second.failed += 1,
+        if request.error.is_none() {
+            second.succeeded += 1;
+            second.latencies.push(request.duration);
+        } else if windows.excusing_fault(request).is_some() {
+            second.excused += 1;
+        } else {
+            second.failed += 1;
         }
     }
     all.values_mut().flatten().for_each(|second| second.latencies.sort_unstable());
