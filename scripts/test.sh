@@ -56,6 +56,11 @@ cargo fmt --all --check
 for script in scripts/*.sh .ci/run scripts/images/*/files/usr/local/bin/*; do
   bash -n "$script"
 done
+if command -v cargo-deny >/dev/null; then
+  cargo-deny --locked check --hide-inclusion-graph licenses bans sources
+else
+  echo "Skipping the dependency check (deny.toml): cargo-deny is not installed."
+fi
 
 outputs=$(mktemp -d)
 clusters=()
