@@ -1,4 +1,4 @@
-# Leaders that live on as followers: what they began must end with their office.
+# Deposed leaders stay alive as followers: their tasks must stop when their term ends.
 scenario: deposed
 seconds: 90
 steps:
