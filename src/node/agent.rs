@@ -12,7 +12,7 @@ use crate::node_status::{
 use crate::object_cache::{Change, ObjectCache};
 use crate::panic_guard::{Backoff, catch_panic, restart_on_panic, run_blocking};
 use crate::reconcile::{
-    AppliedPolicies, LoadBalancerAnnouncer, MainLoop, Shared, kept_host_ports, pod_cidr, reconcile_directories,
+    AppliedPolicies, LoadBalancerAnnouncer, MainLoop, Shared, existing_host_ports, pod_cidr, reconcile_directories,
 };
 use crate::service::{AgentService, ImageStoreService, LayersService, Services, UsageHistory, serve};
 use crate::static_pods::Sources;
@@ -206,7 +206,7 @@ impl Agent {
             network_problem: watch::Sender::new(None),
             network_blocked: watch::Sender::new(None),
             reachability: watch::Sender::default(),
-            host_ports: watch::Sender::new(kept_host_ports(deps.pods.as_ref(), &cache).await),
+            host_ports: watch::Sender::new(existing_host_ports(deps.pods.as_ref(), &cache).await),
             pressure: watch::Sender::new(PressureConditions::new()),
             shutting_down: watch::Sender::new(false),
             is_host_shutting_down: deps.is_shutting_down,

@@ -42,7 +42,7 @@ enum ChaosCommand {
 #[derive(Debug, Args)]
 pub(super) struct RunOptions {
     /// URL of the application, probed five times per second; may be repeated
-    #[arg(long, value_name = "URL", required = true, value_parser = probe::address)]
+    #[arg(long, value_name = "URL", required = true, value_parser = probe::parse_url)]
     probe: Vec<Uri>,
     /// Manifests of the application, applied first; - reads standard input
     #[arg(short, long, value_name = "FILE")]
