@@ -4,7 +4,8 @@
 #   scripts/test.sh            everything
 #   scripts/test.sh unit       without the local cluster
 #
-# On a bare Debian 12 it installs what it needs. Nothing is skipped, but for a check of the dashboard's sources where there is no Node.js.
+# On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
+# and the dependencies' licences (cargo-deny).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
