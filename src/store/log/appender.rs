@@ -262,7 +262,7 @@ impl Appender {
                 }
                 (None, Some(pending)) => match pending.recv() {
                     Ok(prepared) => Arc::new(prepared?),
-                    // The background job did not run.
+                    // The background job did not run, or the disk was full then.
                     Err(_) => Arc::new(self.pool.prepare(self.newest, self.next_group, min_space)?),
                 },
                 (None, None) => {
@@ -290,7 +290,9 @@ impl Appender {
         let (done, pending) = mpsc::channel();
         let (pool, number, floor) = (self.pool.clone(), self.newest, self.next_group);
         (self.options.background)(Box::new(move || {
-            let _ = done.send(pool.prepare(number, floor, 0));
+            if let Some(prepared) = pool.prepare_ahead(number, floor) {
+                let _ = done.send(prepared);
+            }
         }));
         self.pending = Some(pending);
     }

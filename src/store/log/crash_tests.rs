@@ -5,8 +5,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::encryption::Encryptor;
-use crate::files::Files;
 use crate::files::faulty::{Fault, FaultyFiles, Loss, Rng};
+use crate::files::{File, Files, Lock};
 use crate::log::appender::Appender;
 use crate::log::{LogOptions, OpenLog};
 use crate::raft::types::{Command, Entry, LogId, Vote};
@@ -15,6 +15,7 @@ use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// The resource name as a transaction encodes it, which triggers encryption, followed by the secret text.
 const SECRET: &[u8] = b"\x07secrets: nobody may read this";
@@ -431,5 +432,77 @@ fn two_torn_groups_are_never_read_as_one() {
         }
         let opened = open(&files).unwrap();
         assert!(read_model(&opened).entries.iter().all(|found| written.contains(found)), "seed {seed}");
+    }
+}
+
+/// A directory in which no file can be created while `full` is set.
+#[derive(Default)]
+struct FullDisk {
+    files: FaultyFiles,
+    full: AtomicBool,
+    rejected: AtomicUsize,
+}
+
+impl Files for FullDisk {
+    fn display_path(&self) -> String {
+        self.files.display_path()
+    }
+
+    fn lock(&self) -> io::Result<Lock> {
+        Files::lock(&self.files)
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        Files::list(&self.files)
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
+        Files::open(&self.files, name)
+    }
+
+    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
+        if self.full.load(Ordering::Relaxed) {
+            self.rejected.fetch_add(1, Ordering::Relaxed);
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Files::create(&self.files, name)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        Files::rename(&self.files, from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        Files::remove(&self.files, name)
+    }
+
+    fn sync_dir(&self) -> io::Result<()> {
+        Files::sync_dir(&self.files)
+    }
+}
+
+#[test]
+fn full_disk_fails_the_log_only_if_still_full_when_a_segment_is_needed() {
+    for freed in [true, false] {
+        let disk = Arc::new(FullDisk::default());
+        let mut opened = OpenLog::open(disk.clone(), "test", 1, options()).unwrap();
+        let entries: Vec<Entry> =
+            (0..40).map(|index| Entry::new_normal(id(1, index), Command(vec![7; 3000].into()))).collect();
+        let written = entries.iter().try_for_each(|entry| {
+            opened.appender.append(entry)?;
+            opened.appender.flush()?;
+            // The disk is full from the first entry until preparing the next segment has failed.
+            disk.full.store(!freed || disk.rejected.load(Ordering::Relaxed) == 0, Ordering::Relaxed);
+            io::Result::Ok(())
+        });
+        assert!(disk.rejected.load(Ordering::Relaxed) > 0);
+        if freed {
+            written.unwrap();
+            drop(opened);
+            let files = disk.files.after_crash(Loss::All, &mut Rng(1));
+            assert_eq!(read_model(&open(&files).unwrap()).entries, entries);
+        } else {
+            assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        }
     }
 }

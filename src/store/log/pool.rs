@@ -79,6 +79,20 @@ impl Pool {
     /// Prepares a segment with at least `min_space` bytes for groups numbered `floor` or higher, and records it in the
     /// manifest. All groups before `floor` must be synced.
     pub(crate) fn prepare(&self, number: u64, floor: u64, min_space: u64) -> io::Result<Segment> {
+        self.activate(self.take_spare(min_space)?, number, floor)
+    }
+
+    /// Like [`Pool::prepare`], for a segment that is not needed yet. Returns `None` if the disk has no space for a new
+    /// file: nothing bears `number` then, so it can be prepared again later.
+    pub(crate) fn prepare_ahead(&self, number: u64, floor: u64) -> Option<io::Result<Segment>> {
+        match self.take_spare(0) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => None,
+            spare => Some(spare.and_then(|spare| self.activate(spare, number, floor))),
+        }
+    }
+
+    /// Returns an unused file with at least `min_space` bytes for groups, creating one if necessary.
+    fn take_spare(&self, min_space: u64) -> io::Result<Spare> {
         let size = self.segment_size.max(min_space + BLOCK as u64);
         let spare = {
             let mut free = self.free.lock();
@@ -86,10 +100,14 @@ impl Pool {
             let found = free.spares.iter().position(|spare| spare.size == size && !self.is_old(&spare.name));
             found.map(|at| free.spares.swap_remove(at))
         };
-        let spare = match spare {
-            Some(spare) => spare,
-            None => Spare::create(&*self.files, self.next_id.fetch_add(1, Ordering::Relaxed), size)?,
-        };
+        match spare {
+            Some(spare) => Ok(spare),
+            None => Spare::create(&*self.files, self.next_id.fetch_add(1, Ordering::Relaxed), size),
+        }
+    }
+
+    /// Turns a file into a segment and records it in the manifest.
+    fn activate(&self, spare: Spare, number: u64, floor: u64) -> io::Result<Segment> {
         let (owner, incarnation) = {
             let manifest = self.manifest.lock();
             (manifest.contents().owner.clone(), manifest.contents().incarnation)

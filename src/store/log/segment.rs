@@ -113,7 +113,13 @@ impl Spare {
         let name = format!("{PREFIX}{id:06}");
         let unfinished = format!("{name}{TEMP_SUFFIX}");
         let file = files.create(&unfinished)?;
-        file.allocate(size)?;
+        if let Err(error) = file.allocate(size) {
+            if error.kind() == io::ErrorKind::StorageFull {
+                // Best effort: free the part that was allocated. Otherwise recovery removes the file.
+                let _ = files.remove(&unfinished);
+            }
+            return Err(error);
+        }
         file.sync_data()?;
         files.rename(&unfinished, &name)?;
         files.sync_dir()?;
