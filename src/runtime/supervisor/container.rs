@@ -81,10 +81,14 @@ impl Container {
         if state.exit.is_some() {
             return Ok(None);
         }
+        let same_boot = state.boot_id == record::boot_id();
+        let adopted =
+            state.process.filter(|_| same_boot).and_then(|process| PidFd::open(process.pid, process.start_time));
+        let is_dead = !same_boot || (state.process.is_some() && adopted.is_none());
         let start = match record::read::<StartContainer>(&directory.join(START_FILE)) {
             Ok(Some(start)) => start,
-            // After a power cut the start file may be lost, and the container is dead.
-            _ if state.boot_id != record::boot_id() => {
+            // The start file is not synced, so a power cut or a disk failure may lose it. The latter needs no reboot.
+            _ if is_dead => {
                 let (code, finished_at, message) = (128 + libc::SIGKILL, SystemTime::now(), String::new());
                 state.exit = Some(Exit { code, signal: None, oom_killed: false, finished_at, message });
                 record::write(&directory.join(STATE_FILE), &state)?;
@@ -93,9 +97,6 @@ impl Container {
             Ok(None) => return Ok(None),
             Err(error) => return Err(error),
         };
-        let same_boot = state.boot_id == record::boot_id();
-        let adopted =
-            state.process.filter(|_| same_boot).and_then(|process| PidFd::open(process.pid, process.start_time));
         let mut container = Self {
             // Log state from an earlier boot may be incomplete.
             log: if same_boot {
@@ -331,6 +332,26 @@ mod tests {
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         assert!(Container::adopt(pod.path(), "one").is_err(), "the container may still be running");
         state.boot_id = "another".to_owned();
+        record::write(&directory.join(STATE_FILE), &state).unwrap();
+        assert!(Container::adopt(pod.path(), "one").unwrap().is_none());
+        let recorded: ContainerState = record::read(&directory.join(STATE_FILE)).unwrap().unwrap();
+        assert_eq!(recorded.exit.unwrap().code, 137);
+    }
+
+    #[test]
+    fn adopt_records_exit_of_dead_process_without_start_file_in_same_boot() {
+        let pod = tempfile::tempdir().unwrap();
+        let directory = container_dir(pod.path(), "one");
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join(START_FILE), "").unwrap();
+        let pid = std::process::id() as i32;
+        let start_time = sys::start_time(pid).unwrap();
+        let process = Some(ProcessId { pid, start_time });
+        let mut state =
+            ContainerState { boot_id: record::boot_id(), process, started_at: None, ended: None, exit: None };
+        record::write(&directory.join(STATE_FILE), &state).unwrap();
+        assert!(Container::adopt(pod.path(), "one").is_err(), "the process is still running");
+        state.process = Some(ProcessId { pid, start_time: start_time + 1 });
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         assert!(Container::adopt(pod.path(), "one").unwrap().is_none());
         let recorded: ContainerState = record::read(&directory.join(STATE_FILE)).unwrap().unwrap();
