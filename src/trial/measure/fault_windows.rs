@@ -154,7 +154,23 @@ impl<'a> FaultWindows<'a> {
                 }
             }
         }
+        // Without quorum the masters can neither withdraw an endpoint nor record a restart.
+        while let Some(recovered) = self.next_recovery_without_quorum(end) {
+            end = recovered.saturating_add(POD_SETTLE_PERIOD);
+        }
         end
+    }
+
+    /// If a majority of the masters is down at `at`, when the first of their faults ends.
+    fn next_recovery_without_quorum(&self, at: Duration) -> Option<Duration> {
+        let is_active =
+            |span: &&FaultSpan| span.impact.api && !span.impact.slow && span.started <= at && at < recovered_at(span);
+        let hosts = self.faults().filter(is_active).flat_map(|span| &span.impact.hosts);
+        let down: BTreeSet<&String> = hosts.filter(|host| host.starts_with('m')).collect();
+        if down.len() * 2 < self.masters.max(1) {
+            return None;
+        }
+        self.faults().filter(is_active).filter(|span| !span.impact.hosts.is_empty()).map(recovered_at).min()
     }
 
     /// A fault that may have removed pods at that time.
@@ -314,6 +330,17 @@ mod tests {
         agent.impact = FaultImpact { pods: false, ..agent.impact };
         let at = |stream, through, at| excused(vec![agent.clone()], stream, through, at).is_some();
         assert!(!at(Stream::Dns, "n1", 105) && !at(Stream::ClusterIp, "n1", 105) && !at(Stream::NodePort, "n1", 105));
+    }
+
+    #[test]
+    fn endpoint_cannot_be_withdrawn_without_quorum() {
+        let at = |masters: &[&str], at| {
+            let down = masters.iter().map(|master| span(master, 90, 160));
+            excused(down.chain([span("n1", 100, 300)]).collect(), Stream::NodePort, "n2", at).is_some()
+        };
+        assert!(at(&["m1", "m2"], 140) && at(&["m1", "m2"], 170));
+        assert!(!at(&["m1", "m2"], 180), "quorum has been back for long enough");
+        assert!(!at(&["m1"], 140), "two masters are a quorum");
     }
 
     #[test]
