@@ -141,7 +141,9 @@ fn resolve_config_path(config: Option<PathBuf>, join: &raftsman_cli::join::JoinO
 fn init_logging() {
     let filter = tracing_subscriber::EnvFilter::try_from_env("RAFTSMAN_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error,boringtun=off"));
-    tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
+    let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr);
+    // By default a failed write is reported with `eprintln!`, which panics when stderr is a file on a full disk.
+    logger.log_internal_errors(false).init();
 }
 
 /// Runs the node's DNS resolver: a re-exec of this binary in its own cgroup, so that it outlives the agent.
