@@ -103,7 +103,7 @@ mod tests {
     fn render(line: &[&str]) -> anyhow::Result<String> {
         let printing = Cli::try_parse_from(std::iter::once(&"x").chain(line))?.printing;
         let printer = printing.printer()?;
-        printer.map_or(Ok("none".to_owned()), |mut printer| printer.text(&json!({"kind": "Pod"}), "pod/a"))
+        printer.map_or(Ok("none".to_owned()), |mut printer| printer.render(&json!({"kind": "Pod"}), "pod/a"))
     }
 
     #[test]
