@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(describe(1, 240, true, 2), "m1 transferred leadership");
         assert_eq!(describe(1, 20, false, 3), "m1 transferred leadership, or lost its quorum");
         assert!(describe(1, 900, false, 1).starts_with("this master led before"));
-        assert!(describe(9, 200, false, 2).starts_with("member 9 "));
+        assert_eq!(describe(9, 200, false, 2), "no heartbeat from member 9 for 200 ms");
         assert_eq!(describe_leader_change(&state, 2, lease, None), "no leader was known before");
     }
 }
