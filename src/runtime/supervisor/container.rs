@@ -84,7 +84,7 @@ impl Container {
         let same_boot = state.boot_id == record::boot_id();
         let adopted =
             state.process.filter(|_| same_boot).and_then(|process| PidFd::open(process.pid, process.start_time));
-        let is_dead = !same_boot || (state.process.is_some() && adopted.is_none());
+        let is_dead = !same_boot || state.process.is_some_and(is_gone);
         let start = match record::read::<StartContainer>(&directory.join(START_FILE)) {
             Ok(Some(start)) => start,
             // The start file is not synced, so a power cut or a disk failure may lose it. The latter needs no reboot.
@@ -313,6 +313,14 @@ pub(crate) fn remove(pod: &Path, id: &str, group: &str, hierarchies: &Hierarchie
     }
     cgroup::kill_all(hierarchies, group, Duration::from_secs(2))?;
     cgroup::remove(hierarchies, group)
+}
+
+/// Whether the process has certainly ended. A failure to open it, for example for lack of descriptors, is no evidence.
+fn is_gone(process: ProcessId) -> bool {
+    match sys::start_time(process.pid) {
+        Some(start_time) => start_time != process.start_time,
+        None => matches!(std::fs::exists(format!("/proc/{}", process.pid)), Ok(false)),
+    }
 }
 
 #[cfg(test)]
