@@ -57,7 +57,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Reads from the first line, for a container that started during the watch.
-    pub(super) fn from_start(mut self) -> Self {
+    pub(super) fn starting_at_beginning(mut self) -> Self {
         self.from_start = true;
         self
     }

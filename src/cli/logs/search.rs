@@ -266,7 +266,7 @@ impl FollowSet<'_> {
                 options.max_streams()
             );
             let follower = Follower::new(cluster, options, pod, name.to_owned());
-            let mut follower = if is_new { follower.from_start() } else { follower };
+            let mut follower = if is_new { follower.starting_at_beginning() } else { follower };
             self.logs.push(async move { follower.run().await }.boxed_local());
         }
         Ok(())
