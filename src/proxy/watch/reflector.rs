@@ -14,8 +14,10 @@ const PAGE_SIZE: usize = 500;
 /// Watches restart this often, because one on a master whose machine is down would hang.
 const WATCH_TIMEOUT_SECONDS: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How often to check for a kind that the cluster does not serve.
-const MISSING_KIND_POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// A kind that the cluster does not serve is polled with exponential backoff. The first delays are short because a
+/// proxy can start before the CRDs of its own manifest are established.
+const MISSING_KIND_MIN_DELAY: Duration = Duration::from_millis(100);
+const MISSING_KIND_MAX_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub enum Change {
@@ -52,12 +54,15 @@ struct ListMetadata {
 
 /// Calls `on_change` with the initial list and with every later change.
 pub async fn reflect(client: Client, source: ListWatch, on_change: impl Fn(Change)) {
+    let mut missing_kind_delay = Duration::ZERO;
     loop {
         let delay = match list_and_watch(&client, source, &on_change).await {
             Ok(()) => Duration::ZERO,
             Err(error) if code(&error) == Some(404) => {
                 on_change(Change::Replace(Vec::new()));
-                MISSING_KIND_POLL_INTERVAL
+                missing_kind_delay =
+                    missing_kind_delay.saturating_mul(2).clamp(MISSING_KIND_MIN_DELAY, MISSING_KIND_MAX_DELAY);
+                missing_kind_delay
             }
             Err(error) => {
                 tracing::warn!("{}: {error:#}", source.path);
