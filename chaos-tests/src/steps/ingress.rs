@@ -2,6 +2,7 @@
 //! killed.
 
 use crate::cluster::Cluster;
+use crate::lab::run;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use anyhow::{Context, Result, ensure};
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const HOST: &str = "shop.example.com";
+const ROUTE_HOST: &str = "route.example.com";
+const REPLICAS: usize = 3;
 /// Number of concurrent clients while pods are killed.
 const CLIENTS: usize = 4;
 
@@ -34,7 +37,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {{name: shop}}
 spec:
-  replicas: 3
+  replicas: {REPLICAS}
   selector: {{matchLabels: {{app: shop}}}}
   template:
     metadata: {{labels: {{app: shop}}}}
@@ -79,7 +82,7 @@ kind: HTTPRoute
 metadata: {{name: shop}}
 spec:
   parentRefs: [{{name: shop}}]
-  hostnames: [route.example.com]
+  hostnames: [{ROUTE_HOST}]
   rules: [{{matches: [{{path: {{type: PathPrefix, value: /route}}}}], backendRefs: [{{name: shop, port: 80}}]}}]
 "#
     )
@@ -90,13 +93,32 @@ fn fetch(address: &str, ca_file: &Path, url: &str) -> Result<String> {
     let resolve = |host: &str, port: u16| format!("{host}:{port}:{address}");
     let output = Command::new("curl")
         .args(["-sS", "--fail", "--max-time", "10", "--resolve", &resolve(HOST, 443)])
-        .args(["--resolve", &resolve("route.example.com", 80)])
+        .args(["--resolve", &resolve(ROUTE_HOST, 80)])
         .arg("--cacert")
         .arg(ca_file)
         .arg(url)
         .output()?;
     ensure!(output.status.success(), "{url}: {}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Waits until every gateway pod serves all `urls`. Each pod has its own watches, so a response through the Service
+/// shows only what one of them has seen.
+fn wait_for_each_gateway(c: &Cluster, ca_file: &Path, urls: &[&str]) -> Result<()> {
+    let ca_file = ca_file.display().to_string();
+    for node in c.nodes() {
+        let namespace = format!("--net=/run/netns/{}-{node}", c.name);
+        let selectors = format!("-lapp=gateway --field-selector=spec.nodeName={node}");
+        let ip = c.k(&format!("get pods -nraftsman-gateway {selectors} -ojsonpath={{.items[0].status.podIP}}"))?;
+        let (https, http) = (format!("{HOST}:443:{ip}:8443"), format!("{ROUTE_HOST}:80:{ip}:8080"));
+        let mut curl: Vec<&str> = vec![&namespace, "curl", "-sS", "--fail", "--max-time", "10"];
+        curl.extend(["--cacert", ca_file.as_str(), "--connect-to", https.as_str(), "--connect-to", http.as_str()]);
+        for url in urls {
+            let args: Vec<&str> = curl.iter().copied().chain([*url]).collect();
+            c.wait(&format!("the gateway on {node} serves {url}"), TIMEOUT, || run("nsenter", &args).map(|_| true))?;
+        }
+    }
+    Ok(())
 }
 
 /// No request fails while backend pods are killed.
@@ -113,9 +135,10 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
     let path = ".status.loadBalancer.ingress[*].ip";
     c.wait("the Ingress has an address", TIMEOUT, || Ok(!c.field("ingress shop", path)?.is_empty()))?;
     let address = c.field("ingress shop", path)?;
-    let url = format!("https://{HOST}/");
+    let (url, route_url) = (format!("https://{HOST}/"), format!("http://{ROUTE_HOST}/route/"));
+    wait_for_each_gateway(c, ca_file.path(), &[url.as_str(), route_url.as_str()])?;
     c.wait("the Ingress responds", TIMEOUT, || Ok(fetch(&address, ca_file.path(), &url).is_ok()))?;
-    let route_body = fetch(&address, ca_file.path(), "http://route.example.com/route/")?;
+    let route_body = fetch(&address, ca_file.path(), &route_url)?;
     ensure!(route_body == "shop", "the HTTPRoute returned {route_body:?}");
     c.k("wait --for=condition=Programmed gateway/shop --timeout=30s")?;
     c.wait("an Event reports why the restricted Ingress is not served", TIMEOUT, || {
@@ -141,7 +164,8 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
     let killed = (0..3).try_for_each(|_| {
         let pod = c.ready_pods("app=shop")?.into_iter().next().context("no pod is ready")?;
         c.k(&format!("delete {pod} --force --grace-period=0"))?;
-        c.k("rollout status deployment/shop --timeout=60s").map(drop)
+        // The Deployment's status may still count the deleted pod, so check the pods themselves.
+        c.wait("the killed pod is replaced", TIMEOUT, || Ok(c.ready_pods("app=shop")?.len() == REPLICAS)).map(drop)
     });
     stop.store(true, Ordering::Relaxed);
     for client in clients {
