@@ -174,7 +174,11 @@ pub fn aggregated_api(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&all.to_string())?;
     c.k("wait --for=condition=Available apiservice/v1.lab.example.com --timeout=30s")?;
     for master in c.masters() {
-        let user = c.kubectl_at(master, &["get", "askers", "me", "-ojsonpath={.user}"])?.ok()?;
+        let mut user = String::new();
+        c.wait(&format!("{master} serves the aggregated group"), TIMEOUT, || {
+            user = c.kubectl_at(master, &["get", "askers", "me", "-ojsonpath={.user}"])?.ok()?;
+            Ok(true)
+        })?;
         ensure!(
             !user.is_empty() && !user.starts_with("raftsman:master"),
             "the aggregated server saw the user {user:?}"

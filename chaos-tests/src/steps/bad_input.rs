@@ -101,8 +101,11 @@ pub fn images(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k("wait --for=condition=Ready pod/pulled --timeout=60s")?;
     measurements.add("an image pulled from a registry on this machine, and running", start.elapsed());
     c.wait("the pod's log", Duration::from_secs(20), || Ok(c.k("logs pulled")?.ends_with("by plain http\n")))?;
-    let events = c.k("get events --field-selector involvedObject.name=pulled")?;
-    ensure!(events.contains("Successfully pulled image"), "no Event of the pull: {events}");
+    c.wait("an Event of the pull", Duration::from_secs(20), || {
+        let events = c.k("get events --field-selector involvedObject.name=pulled")?;
+        ensure!(events.contains("Successfully pulled image"), "{events}");
+        Ok(true)
+    })?;
     c.k("delete pod pulled --timeout=30s").map(drop)
 }
 

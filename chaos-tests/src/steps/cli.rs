@@ -108,8 +108,11 @@ spec:
     ensure!(replicas()? == "3", "not scaled although the precondition held");
     c.wait("three pods are ready", WAIT_TIMEOUT, || Ok(c.ready_pods("app=sized")?.len() == 3))?;
     c.raftsman("scale service/kubernetes --replicas=2")?.expect_failure("cannot be scaled")?;
-    let described = c.raftsman("describe rc sized")?.ok()?;
-    ensure!(described.contains("3 current / 3 desired") && described.contains("SuccessfulCreate"), "{described}");
+    c.wait("describe shows the status and an Event", WAIT_TIMEOUT, || {
+        let described = c.raftsman("describe rc sized")?.ok()?;
+        ensure!(described.contains("3 current / 3 desired") && described.contains("SuccessfulCreate"), "{described}");
+        Ok(true)
+    })?;
     c.raftsman("delete rc sized")?.ok()?;
     c.wait("its pods are gone", WAIT_TIMEOUT, || Ok(c.k("get pods -l app=sized -oname")?.is_empty())).map(drop)
 }

@@ -42,8 +42,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     browser.type_text("#token", c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create token visitor"))?.trim())?;
     let start = Instant::now();
     browser.click("button.main")?;
-    let leader = c.leader()?;
-    browser.wait_for_text(".masters .leads", &leader)?;
+    browser.wait_for_text(".masters .leads", &c.leader()?)?;
     browser.wait_for_text("main", "n3")?;
     measurements.add("dashboard sign-in to first page", start.elapsed());
     browser.wait_for_text(".problems", "Pod broken in default")?;
@@ -55,6 +54,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
 
     browser.click("nav a[href='#/pods']")?;
     browser.wait_for_text(".table", "shown")?;
+    let leader = c.leader()?;
     let start = Instant::now();
     c.kill_process(&leader)?;
     // The notices about the connection, and then about the new leader, stay visible for a while.

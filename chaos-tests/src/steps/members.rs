@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
+use crate::steps::catch_up;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -180,6 +181,7 @@ fn check_rejections(c: &Cluster) -> Result<()> {
     let scratch = std::env::temp_dir().join(format!("raftsman-{}-join", c.name));
     let server = format!("{}:6443", c.address("m1")?);
     let join = |token: &str, extra_args: &str| {
+        catch_up(c, "m1")?;
         let dir = scratch.display();
         c.raftsman(&format!(
             "serve --join {server} --token {token} --name m8 --address 192.0.2.8 --data-dir {dir} {extra_args}"

@@ -205,6 +205,12 @@ fn fencing() -> Vec<(&'static str, Step)> {
     ]
 }
 
+/// Returns once `master` has applied every write acknowledged so far, by making a linearizable read. Authentication and
+/// authorization use a master's local view, which may lag.
+fn catch_up(c: &Cluster, master: &str) -> Result<()> {
+    c.field_at(master, "namespace default", ".metadata.uid").map(drop)
+}
+
 /// The manifest of a busybox pod that runs the shell command `command`.
 pub(crate) fn pod(name: &str, command: &str) -> String {
     format!(

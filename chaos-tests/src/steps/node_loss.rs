@@ -86,8 +86,10 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
         let ips: Vec<&str> = line.trim_matches(['[', ']']).split_whitespace().collect();
         ips.len() == 6 && !ips.iter().any(|ip| ip.starts_with(&dead_prefix))
     };
-    let served = endpoints.wait(c, "six endpoints, and none is dead", TIMEOUT, lost, all_endpoints_alive)?;
-    let recovered = available.wait(c, "six pods run", TIMEOUT, lost, |line| line == "6")?.max(served);
+    // Each watch is a separate process, so these lines may be timestamped before `lost`.
+    let served = endpoints.wait(c, "six endpoints, and none is dead", TIMEOUT, killed, all_endpoints_alive)?;
+    let degraded = available.wait(c, "the lost pods are unavailable", TIMEOUT, killed, |line| line != "6")?;
+    let recovered = available.wait(c, "six pods run", TIMEOUT, degraded, |line| line == "6")?.max(served);
     measurements.add("node lost to all its pods running elsewhere", recovered - killed);
     let left = leaving.wait(c, "the pod with a 12 s toleration is evicted", TIMEOUT, lost, |line| {
         line.strip_prefix("leaves ").is_some_and(|time| !time.is_empty())
@@ -152,7 +154,8 @@ pub fn node_deleted(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let node = format!("node {victim}");
     c.wait("the node is back", TIMEOUT, || {
         let ready = c.field(&node, ".status.conditions[?(@.type=='Ready')].status")?;
-        Ok(ready == "True" && c.field(&node, ".metadata.uid")? != uid)
+        let has_cidr = !c.field(&node, ".spec.podCIDR")?.is_empty();
+        Ok(ready == "True" && has_cidr && c.field(&node, ".metadata.uid")? != uid)
     })?;
     let cidrs = c.k("get nodes -ojsonpath={.items[*].spec.podCIDR}")?;
     let cidrs: Vec<&str> = cidrs.split_whitespace().collect();

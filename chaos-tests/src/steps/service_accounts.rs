@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
-use crate::steps::pod;
+use crate::steps::{catch_up, pod};
 use anyhow::{Result, ensure};
 use std::process::Command;
 
@@ -37,6 +37,7 @@ pub fn tokens(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let ca_file = tempfile::NamedTempFile::new()?;
     std::fs::write(ca_file.path(), c.k(&format!("exec reader -- cat {TOKEN_DIR}/ca.crt"))?)?;
     let status_code = |master: &str, path: &str| -> Result<String> {
+        catch_up(c, master)?;
         let url = format!("https://{}:6443{path}", c.address(master)?);
         let code = ["-sS", "--max-time", "10", "-o", "/dev/null", "-w", "%{http_code}"];
         let bearer = format!("Authorization: Bearer {}", token.trim());

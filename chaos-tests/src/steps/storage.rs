@@ -63,6 +63,12 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     ensure!(c.k("get pv")?.contains("default/data-store-0"), "the volume's claim");
     let local_path = c.dir().join(&node).join("node/local-path");
     let dirs = if local_path.exists() { volume_dirs(&local_path, &volume) } else { Vec::new() };
+    // A pod is ready as soon as its container has started, which may be before it has written.
+    for pod in ["store-0", "store-1"] {
+        c.wait(&format!("{pod} has written to its volume"), TIMEOUT, || {
+            Ok(c.k(&format!("exec {pod} -- cat /data/log"))?.trim() == pod)
+        })?;
+    }
     let before = c.field("pod store-0", ".metadata.uid")?;
     c.k("delete pod store-0 --timeout=30s")?;
     // The StatefulSet's status may be stale, so check the pod itself.

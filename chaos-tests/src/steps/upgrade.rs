@@ -3,6 +3,7 @@
 
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
+use crate::steps::catch_up;
 use crate::steps::counter_pod::CounterPod;
 use crate::steps::local::binary_path;
 use crate::steps::machine::init_pid;
@@ -103,9 +104,9 @@ fn start_old_cluster(c: &Cluster, binaries: &Binaries) -> Result<Vec<Service>> {
     c.masters().iter().try_for_each(|master| c.kill_process(master))?;
     let services = c.masters().map(|master| Service::start(c, master, &binaries.installed)).into();
     c.wait_for_masters(&c.masters())?;
-    let output = status(c)?;
-    ensure!(output.matches(&format!("v{}", binaries.versions[0])).count() == 3, "not the old binary: {output}");
+    let output = wait_for_version(c, &binaries.versions[0])?;
     ensure!(output.contains("cluster level 0"), "the old binary's feature level is too high: {output}");
+    c.wait("the virtual IP responds", TIMEOUT, || c.field("namespace default", ".metadata.uid").map(|_| true))?;
     c.k(&format!("create namespace {NAMESPACE}"))?;
     Ok(services)
 }
@@ -114,6 +115,17 @@ fn start_old_cluster(c: &Cluster, binaries: &Binaries) -> Result<Vec<Service>> {
 fn status(c: &Cluster) -> Result<String> {
     let file = c.dir().join("admin.kubeconfig");
     Ok(c.raftsman(&format!("status --kubeconfig {}", file.display()))?.stdout)
+}
+
+/// Waits until `status` reports `version` for all three masters, and returns its output.
+fn wait_for_version(c: &Cluster, version: &str) -> Result<String> {
+    let mut output = String::new();
+    c.wait(&format!("all masters report v{version}"), TIMEOUT, || {
+        output = status(c)?;
+        ensure!(output.matches(&format!("v{version}")).count() == 3, "{output}");
+        Ok(true)
+    })?;
+    Ok(output)
 }
 
 /// The cluster's feature level and the set of member versions.
@@ -188,11 +200,9 @@ fn upgrade(c: &Cluster, measurements: &mut Measurements, binaries: &Binaries) ->
     );
     let early = seen.iter().find(|(level, versions, _)| *level > 0 && versions.contains(old));
     ensure!(early.is_none(), "the level rose while an old binary was running: {early:?}");
-    let output = status(c)?;
-    ensure!(
-        output.contains(&format!("cluster level {FEATURE_LEVEL}")) && output.matches(&format!("v{new}")).count() == 3,
-        "afterwards: {output}"
-    );
+    c.masters().into_iter().try_for_each(|master| catch_up(c, master))?;
+    let output = wait_for_version(c, new)?;
+    ensure!(output.contains(&format!("cluster level {FEATURE_LEVEL}")), "afterwards: {output}");
     Ok(())
 }
 

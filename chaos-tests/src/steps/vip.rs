@@ -178,7 +178,7 @@ fn failover_round(
     heal: impl Fn(&str) -> Result<()>,
 ) -> Result<()> {
     // The leader may have changed while the previous fault was healed.
-    let mut leader = c.leader()?;
+    let mut leader = String::new();
     c.wait("the leader holds the virtual IP", TIMEOUT, || {
         leader = c.leader()?;
         Ok(vip_holder(c)? == leader)
