@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::output_watcher::OutputWatcher;
-use crate::steps::{BUSYBOX, pod};
+use crate::steps::{BUSYBOX, pod, terminal_script};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -48,9 +48,10 @@ fn images(c: &Cluster) -> Result<()> {
 /// `exec -it` gets a TTY of the local terminal's size.
 fn terminal(c: &Cluster) -> Result<()> {
     let line = format!(
-        "stty rows 33 cols 111; KUBECONFIG={} {} exec -it mine -- sh -c 'sleep 1; tty; stty size'",
+        "stty rows 33 cols 111; KUBECONFIG={} {} exec -it mine -- sh -c '{}'",
         c.dir().join("admin.kubeconfig").display(),
-        c.raftsman.display()
+        c.raftsman.display(),
+        terminal_script("33 111")
     );
     let mut script = Command::new("script");
     let result = script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::null()).output().context("script")?;

@@ -93,9 +93,10 @@ spec:
     Ok(())
 }
 
-/// Waits until `name` has a heartbeat less than a second old.
+/// Waits until `name` writes another heartbeat.
 fn wait_for_heartbeat(c: &Cluster, log: &HeartbeatLog, name: &str) -> Result<()> {
-    c.wait(&format!("{name} writes heartbeats"), TIMEOUT, || Ok(log.seconds_since_last(name)? < 1.0)).map(drop)
+    let now = uptime()?;
+    c.wait(&format!("{name} writes heartbeats"), TIMEOUT, || Ok(log.last(name)?.at > now)).map(drop)
 }
 
 /// A StatefulSet with one replica that writes heartbeats under the set's name.
@@ -157,9 +158,9 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     ensure!(last.at > cut + 20.0, "the pod was frozen too early, after {} s", last.at - cut);
     ensure!(other.at > cut + 25.0, "the pod name was released too early, after {} s", other.at - cut);
     // The pod with the `kubernetes` policy has kept running and has not been replaced.
+    wait_for_heartbeat(c, &log, "free")?;
     let gap = longest_gap(&log.heartbeats("free"));
     ensure!(gap < 10.0, "the unfenced pod stalled for {gap} s");
-    ensure!(log.seconds_since_last("free")? < 3.0, "the unfenced pod stopped writing heartbeats");
     ensure!(
         log.last("free")?.instance == free.instance && log.last("free")?.node == cut_node,
         "the unfenced pod was restarted"
@@ -312,7 +313,7 @@ spec:
         Ok(log.last("keeper")?.at > down + 40.0)
     })?;
     ensure!(longest_gap(&log.heartbeats("keeper")) < 10.0, "the fenced pod stalled");
-    ensure!(log.seconds_since_last("free")? < 3.0, "the unfenced pod stopped running");
+    wait_for_heartbeat(c, &log, "free")?;
     ensure!(longest_gap(&log.heartbeats("free")) < 10.0, "the unfenced pod stalled");
     let since = uptime()?;
     c.wait("DNS and Services work", TIMEOUT, || Ok(log.last("asks")?.at > since))?;
@@ -321,9 +322,13 @@ spec:
     })?;
     // Alone, the node cannot tell an outage from a partition.
     c.host("cut", &first.node)?;
-    c.wait("the fenced pod is frozen", Duration::from_secs(60), || Ok(log.seconds_since_last("keeper")? > 3.0))?;
-    let status = c.raftsman(&format!("status --name {}", c.name))?;
-    ensure!(status.stderr.contains("default/keeper"), "status does not name the frozen pod: {}", status.stderr);
+    // Missing heartbeats alone may be a stall on a busy machine.
+    c.wait("the fenced pod is frozen, and status names it", Duration::from_secs(90), || {
+        ensure!(log.seconds_since_last("keeper")? > 3.0, "the pod is still running");
+        let status = c.raftsman(&format!("status --name {}", c.name))?;
+        ensure!(status.stderr.contains("default/keeper"), "{}", status.stderr);
+        Ok(true)
+    })?;
     let config = c.dir().join(&first.node).join("config.yaml");
     c.raftsman(&format!("thaw --config {}", config.display()))?.ok()?;
     wait_for_heartbeat(c, &log, "keeper")?;

@@ -86,7 +86,10 @@ pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         last = if responded { sent_at } else { last };
         Ok(!responded)
     })?;
-    c.wait("the address responds again", WAIT_TIMEOUT, || Ok(responds(&url)))?;
+    // A slow response before the kill looks like the outage, so a response alone does not show that it is over.
+    c.wait("the address responds from another node", WAIT_TIMEOUT, || {
+        Ok(announcers(c, &address)?.iter().any(|node| *node != victim) && responds(&url))
+    })?;
     measurements.add("load balancer node killed to its address responding from another node", last.elapsed());
     kill.join().map_err(|_| anyhow::anyhow!("the kill thread panicked"))??;
     let after = announcers(c, &address)?;

@@ -211,6 +211,12 @@ fn catch_up(c: &Cluster, master: &str) -> Result<()> {
     c.field_at(master, "namespace default", ".metadata.uid").map(drop)
 }
 
+/// A shell script that prints its TTY and the TTY's size. The client sends the size after the command has started, so
+/// the script first waits for `size` (`ROWS COLUMNS`).
+fn terminal_script(size: &str) -> String {
+    format!(r#"for i in $(seq 30); do sleep 1; stty size | grep -q "{size}" && break; done; tty; stty size"#)
+}
+
 /// The manifest of a busybox pod that runs the shell command `command`.
 pub(crate) fn pod(name: &str, command: &str) -> String {
     format!(

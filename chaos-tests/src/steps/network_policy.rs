@@ -6,7 +6,8 @@ use crate::steps::BUSYBOX;
 use anyhow::Result;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Allows for several rounds of probes. A round runs kubectl six times, and one slow probe fails it.
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The manifest of an idle client pod.
 fn client_pod(name: &str, namespace: &str, node: &str) -> String {

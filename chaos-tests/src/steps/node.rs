@@ -3,7 +3,8 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::counter_pod::CounterPod;
-use crate::steps::{BUSYBOX, pod};
+use crate::steps::output_watcher::OutputWatcher;
+use crate::steps::{BUSYBOX, pod, terminal_script};
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
 use std::process::{ChildStdout, Command, Stdio};
@@ -26,16 +27,18 @@ pub fn pod_basics(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     ])?
     .ok()?;
     c.k("wait --for=condition=Ready pod/hello --timeout=60s")?;
-    c.wait("the log", TIMEOUT, || Ok(c.k("logs hello")? == "one\ntwo\n"))?;
+    // stdout and stderr are separate pipes, with no order between them.
+    c.wait("the log", TIMEOUT, || Ok(matches!(c.k("logs hello")?.as_str(), "one\ntwo\n" | "two\none\n")))?;
     ensure!(c.k("exec hello -- cat /etc/hostname")?.trim() == "hello", "the host name");
     ensure!(c.kubectl(&["exec", "hello", "--", "sh", "-c", "exit 7"])?.code == 7, "exec did not return the exit code");
     let echoed = c.kubectl_with(&["exec", "-i", "hello", "--", "cat"], "through and back")?.ok()?;
     ensure!(echoed == "through and back", "exec -i: {echoed}");
     let mut terminal = Command::new("script");
     let line = format!(
-        "stty rows 31 cols 107; {} --kubeconfig {} exec -it hello -- sh -c 'sleep 1; tty; stty size'",
+        "stty rows 31 cols 107; {} --kubeconfig {} exec -it hello -- sh -c '{}'",
         c.kubectl.display(),
-        c.dir().join("admin.kubeconfig").display()
+        c.dir().join("admin.kubeconfig").display(),
+        terminal_script("31 107")
     );
     let tty_output = terminal.args(["-qec", &line, "/dev/null"]).stdin(Stdio::null()).output()?;
     let tty_output = String::from_utf8_lossy(&tty_output.stdout).into_owned();
@@ -68,14 +71,19 @@ pub fn pod_basics(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 /// Tests `logs` with `-f`, `--previous`, `--timestamps`, `--since-time` and `--since`.
 fn logs(c: &Cluster) -> Result<()> {
     let script = "if test -e /kept/once; then echo second life; exec sleep 1000; fi; touch /kept/once; \
-                  echo early; sleep 4; echo late; sleep 1; exit 1";
+                  echo early; until test -e /kept/followed; do sleep 0.1; done; sleep 2; echo late; sleep 1; exit 1";
     let manifest = pod("told", script)
         .replace("\"command\"", r#""volumeMounts":[{"name":"kept","mountPath":"/kept"}],"command""#)
         .replace("\"spec\":{", r#""spec":{"volumes":[{"name":"kept","emptyDir":{}}],"#);
     c.apply(&manifest)?;
     c.wait("the first line", TIMEOUT, || Ok(c.k("logs told")?.starts_with("early\n")))?;
-    // `logs -f` ends when the container exits.
-    ensure!(c.k("logs -f told")? == "early\nlate\n", "logs -f of the first container instance");
+    let (from, mut follow) = (Instant::now(), OutputWatcher::start(c.kubectl_command(&["logs", "-f", "told"]))?);
+    follow.wait(c, "logs -f has started", TIMEOUT, from, |line| line == "early")?;
+    c.k("exec told -- touch /kept/followed")?;
+    follow.wait(c, "logs -f prints a new line", TIMEOUT, from, |line| line == "late")?;
+    let status = follow.wait_for_exit(c, "logs -f ends when the container exits", TIMEOUT)?;
+    let followed = follow.lines();
+    ensure!(status.success() && followed == ["early", "late"], "logs -f printed {followed:?}, then {status}");
     c.wait("the second container instance", Duration::from_secs(60), || Ok(c.k("logs told")? == "second life\n"))?;
     ensure!(c.k("logs told --previous")? == "early\nlate\n", "logs --previous");
     let stamped = c.k("logs told --previous --timestamps")?;

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -37,6 +37,12 @@ impl OutputWatcher {
         let watcher = Self::start(c.kubectl_command(&args))?;
         c.wait("the watch has started", Duration::from_secs(20), || Ok(!watcher.seen.lock().is_empty()))?;
         Ok(watcher)
+    }
+
+    /// Waits until the command exits by itself.
+    pub fn wait_for_exit(&mut self, c: &Cluster, description: &str, timeout: Duration) -> Result<ExitStatus> {
+        c.wait(description, timeout, || Ok(self.child.try_wait()?.is_some()))?;
+        Ok(self.child.wait()?)
     }
 
     /// All lines so far.

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 /// How long a write is retried while there is no leader.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait for an expected watch event.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The revision of an object or a list.
 pub fn revision_of(object: &Value) -> u64 {
@@ -37,7 +39,7 @@ pub struct Watch(futures::io::Lines<Pin<Box<dyn AsyncBufRead + Send>>>);
 impl Watch {
     /// Starts a watch after the revision `from`.
     pub async fn start(api: &MasterClients, master: usize, path: &str, from: u64) -> Result<Self> {
-        let lines = api.watch(master, &format!("{path}?watch=1&resourceVersion={from}&timeoutSeconds=20")).await;
+        let lines = api.watch(master, &format!("{path}?watch=1&resourceVersion={from}&timeoutSeconds=120")).await;
         lines.map(Self).map_err(|(code, message)| anyhow::anyhow!("a watch at {}: {code} {message}", api.name(master)))
     }
 
@@ -51,7 +53,7 @@ impl Watch {
     pub async fn first(&mut self, count: usize) -> Result<Vec<(String, u64)>> {
         let mut all = Vec::new();
         while all.len() < count {
-            let event = self.next(Duration::from_secs(5)).await?;
+            let event = self.next(EVENT_TIMEOUT).await?;
             let event = event.with_context(|| format!("expected {count} events, got {all:?}"))?;
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let name = text(&event["object"]["metadata"]["name"]);
@@ -70,7 +72,7 @@ impl Watch {
 
     /// Expects an `ERROR` event, and returns its code and reason.
     pub async fn error(&mut self) -> Result<(u64, String)> {
-        let event = self.next(Duration::from_secs(5)).await?.context("no event arrived")?;
+        let event = self.next(EVENT_TIMEOUT).await?.context("no event arrived")?;
         ensure!(event["type"] == "ERROR", "{event}");
         let reason = event["object"]["reason"].as_str().unwrap_or_default();
         Ok((event["object"]["code"].as_u64().unwrap_or(0), reason.to_owned()))

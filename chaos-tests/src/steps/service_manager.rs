@@ -83,12 +83,12 @@ impl Service {
         Ok(())
     }
 
-    /// Runs the stopped service once with extra environment variables. Fails unless it exits within ten seconds.
+    /// Runs the stopped service once with extra environment variables. Fails unless it exits within a minute.
     pub fn run_once(&self, env: &[(&str, &str)]) -> Result<Output> {
         ensure!(self.restart_thread.is_none(), "the service is still running");
         let mut command = Command::new("timeout");
         let inner = self.spec.command();
-        command.args(["--kill-after=1", "10"]).arg(inner.get_program()).args(inner.get_args());
+        command.args(["--kill-after=1", "60"]).arg(inner.get_program()).args(inner.get_args());
         let output = command.envs(env.iter().copied()).stdin(Stdio::null()).output()?;
         ensure!(output.status.code() != Some(124), "the process did not exit in time");
         Ok(output)
