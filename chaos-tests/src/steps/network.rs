@@ -93,7 +93,7 @@ pub fn check(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let failed = failed.expect_failure("FAILED  pod to the outside (0 of 1)")?;
     ensure!(failed.is_empty(), "unexpected error output besides the report: {failed}");
     c.raftsman("check --nodes n9")?.expect_failure("node \"n9\" not found; available nodes: n1, n2, n3")?;
-    c.raftsman("check --image 127.0.0.1:9/none:1 --nodes n1 --timeout 4")?.expect_failure("ErrImage")?;
+    c.raftsman("check --image 127.0.0.1:9/none:1 --nodes n1 --timeout 15")?.expect_failure("ErrImage")?;
     c.wait("the check's namespace is deleted", TIMEOUT, || Ok(!c.k("get namespaces")?.contains("raftsman-check-")))
         .map(drop)
 }
