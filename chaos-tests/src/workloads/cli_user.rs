@@ -1,10 +1,15 @@
 //! Simulated command line users: each runs a sequence of commands that depend on one another.
 
 use super::{Context, NAMESPACE, Workload};
-use crate::record::Stream;
+use crate::lab::ApiResult;
+use crate::record::{Request, Stream};
 use anyhow::Result;
 use async_trait::async_trait;
+use http::Method;
 use std::time::Duration;
+
+/// The CLI tries the next master if one accepts no connection within this time.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Tool {
@@ -70,6 +75,25 @@ fn raftsman_commands(round: u64) -> Vec<Command> {
     ]
 }
 
+/// Whether a single master rejected a command of the raftsman CLI as unavailable. Only `create` can fail that way: the
+/// CLI does not fail over a POST.
+fn is_rejected_post(line: &str, error: &str) -> bool {
+    let reasons = ["Error from server (ServiceUnavailable)", "Error from server (Timeout)"];
+    line.starts_with("create ") && reasons.iter().any(|reason| error.contains(reason))
+}
+
+/// The master to which the raftsman CLI sends a POST now. The CLI does not print it, so this repeats its choice: the
+/// first master in the kubeconfig that serves API discovery.
+async fn post_target(c: &Context) -> Option<String> {
+    for (index, name) in c.api.names().iter().enumerate() {
+        let response = tokio::time::timeout(PROBE_TIMEOUT, c.api.request(index, Method::GET, "/api", None)).await;
+        if matches!(response, Ok(ApiResult::Response(200, _))) {
+            return Some(name.clone());
+        }
+    }
+    None
+}
+
 impl CliUser {
     async fn run_one(&self, c: &Context, (line, input): &Command) -> Result<String> {
         match self.tool {
@@ -97,7 +121,12 @@ impl Workload for CliUser {
                 let at = c.now();
                 let error = self.run_one(c, &command).await.err().map(|error| format!("{error:#}"));
                 let stop = error.is_some();
-                c.record_request(self.stream, "", at, error);
+                let duration = c.now().saturating_sub(at);
+                let is_rejected = self.tool == Tool::Raftsman
+                    && error.as_deref().is_some_and(|error| is_rejected_post(&command.0, error));
+                let through = if is_rejected { post_target(c).await.unwrap_or_default() } else { String::new() };
+                let request = Request { stream: self.stream, through, keep_alive_client: None, at, duration, error };
+                c.record.lock().requests.push(request);
                 c.pause(self.think_time).await;
                 // Later commands depend on this one.
                 if stop || c.is_stopped() {
@@ -110,5 +139,20 @@ impl Workload for CliUser {
 
     async fn finish(&self, _: &Context) -> Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unavailable_response_to_create_is_attributed_to_a_master() {
+        let unavailable = "Error from server (ServiceUnavailable): the disk does not respond";
+        let commands = raftsman_commands(1);
+        let attributed: Vec<bool> = commands.iter().map(|(line, _)| is_rejected_post(line, unavailable)).collect();
+        assert_eq!(attributed, [true, false, false, false]);
+        assert!(!is_rejected_post("create -f -", "Error from server (AlreadyExists): memo-1"));
+        assert!(!is_rejected_post("create -f -", "no master answers"));
     }
 }
