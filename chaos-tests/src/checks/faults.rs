@@ -1,9 +1,15 @@
 //! Every fault was injected and healed successfully.
 
 use super::Check;
-use crate::record::RunRecord;
+use crate::record::{FaultSpan, RunRecord};
 
 pub(super) struct FaultsInjected;
+
+/// Why the fault was not injected or not healed.
+fn failure(span: &FaultSpan) -> Option<&str> {
+    let is_unhealed = span.healed.is_none() && span.skipped.is_none();
+    span.error.as_deref().or(is_unhealed.then_some("never healed"))
+}
 
 impl Check for FaultsInjected {
     fn name(&self) -> &'static str {
@@ -11,11 +17,8 @@ impl Check for FaultsInjected {
     }
 
     fn check(&self, record: &RunRecord) -> Result<String, String> {
-        let failed: Vec<String> = record
-            .faults
-            .iter()
-            .filter_map(|span| Some(format!("{}: {}", span.description, span.error.as_ref()?)))
-            .collect();
+        let failed: Vec<String> =
+            record.faults.iter().filter_map(|span| Some(format!("{}: {}", span.description, failure(span)?))).collect();
         if !failed.is_empty() {
             return Err(failed.join("; "));
         }

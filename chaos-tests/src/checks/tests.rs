@@ -401,6 +401,12 @@ fn each_check_detects_its_violation() {
 }
 
 #[test]
+fn unhealed_fault_is_reported() {
+    let record = RunRecord { faults: vec![FaultSpan::default()], ..healthy_record() };
+    assert_eq!(violations(&record), ["every fault was injected and healed"]);
+}
+
+#[test]
 fn missed_change_violates_watch_order() {
     let mut record = healthy_record();
     let first =

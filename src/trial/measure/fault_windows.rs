@@ -14,6 +14,10 @@ pub const POD_SETTLE_PERIOD: Duration = Duration::from_secs(15);
 /// A node whose agent is silent for longer may be declared lost.
 pub const NODE_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A fault that was never healed counts as ended this long after its injection, so that it does not excuse the rest of
+/// the run. Longer than any generated fault lasts.
+const MAX_UNHEALED_DURATION: Duration = Duration::from_secs(120);
+
 /// The faults of a run, and the periods in which each excuses failures.
 pub struct FaultWindows<'a> {
     spans: Vec<&'a FaultSpan>,
@@ -22,7 +26,10 @@ pub struct FaultWindows<'a> {
 }
 
 fn recovered_at(span: &FaultSpan) -> Duration {
-    span.recovered_at()
+    match span.healed {
+        Some(_) => span.recovered_at(),
+        None => span.injected.saturating_add(MAX_UNHEALED_DURATION),
+    }
 }
 
 /// Whether the fault may cause pods to be evicted or restarted.
@@ -133,7 +140,7 @@ impl<'a> FaultWindows<'a> {
     }
 
     fn pod_fault(&self, through: &str, at: Duration, until: Duration) -> Option<&'a FaultSpan> {
-        self.faults().find(|span| {
+        self.faults().filter(|span| span.started <= until).find(|span| {
             let hit = span.impact.hosts.contains(through) && span.impact.pods;
             let end = recovered_at(span);
             (hit && overlaps(at, until, span.started, end.saturating_add(POD_SETTLE_PERIOD)))
@@ -154,11 +161,23 @@ impl<'a> FaultWindows<'a> {
                 }
             }
         }
-        // Without quorum the masters can neither withdraw an endpoint nor record a restart.
-        while let Some(recovered) = self.next_recovery_without_quorum(end) {
-            end = recovered.saturating_add(POD_SETTLE_PERIOD);
+        // Without quorum the masters can neither withdraw an endpoint nor record a restart. The leader that they elect
+        // afterwards may be lost too.
+        while let Some(moment) =
+            self.next_recovery_without_quorum(end).or_else(|| self.late_leader_loss(own, from, end))
+        {
+            end = moment.saturating_add(POD_SETTLE_PERIOD);
         }
         end
+    }
+
+    /// The last loss of a leader between `from` and `end` whose grace period lasts beyond `end`.
+    fn late_leader_loss(&self, own: &FaultSpan, from: Duration, end: Duration) -> Option<Duration> {
+        let is_late = |at: Duration| from <= at && at <= end && end < at.saturating_add(POD_SETTLE_PERIOD);
+        self.faults()
+            .filter(|span| span.impact.api && span.hit_leader && is_late(span.injected) && !std::ptr::eq(*span, own))
+            .map(|span| span.injected)
+            .max()
     }
 
     /// If a majority of the masters is down at `at`, when the first of their faults ends.
@@ -341,6 +360,35 @@ mod tests {
         assert!(at(&["m1", "m2"], 140) && at(&["m1", "m2"], 170));
         assert!(!at(&["m1", "m2"], 180), "quorum has been back for long enough");
         assert!(!at(&["m1"], 140), "two masters are a quorum");
+    }
+
+    #[test]
+    fn leader_loss_after_quorum_is_back_restarts_the_grace_period() {
+        let at = |hit_leader, at| {
+            let second = FaultSpan { hit_leader, ..span("m3", 170, 250) };
+            let faults = vec![span("m1", 90, 160), span("m2", 90, 160), span("n1", 100, 300), second];
+            excused(faults, Stream::NodePort, "n2", at).is_some()
+        };
+        assert!(at(true, 180) && !at(true, 190));
+        assert!(!at(false, 180), "a follower was lost");
+    }
+
+    #[test]
+    fn unhealed_fault_does_not_excuse_the_rest_of_the_run() {
+        let at = |host, stream, at| {
+            excused(vec![FaultSpan { healed: None, ..span(host, 100, 140) }], stream, host, at).is_some()
+        };
+        assert!(at("m1", Stream::Write, 200) && !at("m1", Stream::Write, 300));
+        assert!(at("n1", Stream::NodePort, 200) && !at("n1", Stream::NodePort, 300));
+    }
+
+    #[test]
+    fn cli_request_is_excused_like_a_write_to_the_same_master() {
+        let at = |stream, through, at| excused(vec![span("m1", 100, 140)], stream, through, at);
+        for second in [98, 102, 120, 142, 160] {
+            assert_eq!(at(Stream::Cli, "m1", second), at(Stream::Write, "m1", second), "{second}");
+        }
+        assert_eq!(at(Stream::Cli, "", 120), None, "it should have failed over");
     }
 
     #[test]
