@@ -100,6 +100,17 @@ fn html_report_is_self_contained_and_complete() {
 }
 
 #[test]
+fn invariant_without_a_case_is_not_shown_as_holding() {
+    let (record, schedule) = (record(), schedule());
+    let results = check_all(&record);
+    let model = ReportModel::new(&record, &schedule, &results, String::new());
+    let summary = summary(&model);
+    assert!(summary.contains("NO DATA pods keep running while the masters have no quorum"), "{summary}");
+    assert!(summary.contains("NO DATA after an isolated node loss") && summary.contains(" judged nothing;"));
+    assert!(page(&model).contains("NO&nbsp;DATA"));
+}
+
+#[test]
 fn summary_table_aggregates_runs() {
     let (record, schedule) = (record(), schedule());
     let results = check_all(&record);

@@ -2,7 +2,7 @@
 
 use super::recovery::leader_losses;
 use super::times::isolated_until;
-use super::{Check, FaultWindows};
+use super::{Check, FaultWindows, NOTHING_JUDGED};
 use crate::record::{PodChange, RunRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +32,9 @@ impl Check for NoDuplicatePods {
                 let names: BTreeSet<&str> = pods.values().map(|pod| pod.name.as_str()).collect();
                 return Err(format!("{} has {names:?} at {:.2} s", change.app, change.at.as_secs_f64()));
             }
+        }
+        if active.is_empty() {
+            return Ok(NOTHING_JUDGED.to_owned());
         }
         Ok(format!("{} pods requested, none duplicated", active.len()))
     }
@@ -66,6 +69,6 @@ impl Check for KeepAliveLoss {
             }
             (count, lost) = (count + 1, lost + failed.len());
         }
-        Ok(if count == 0 { "none".to_owned() } else { format!("{count} times, {lost} requests lost in total") })
+        Ok(if count == 0 { NOTHING_JUDGED.to_owned() } else { format!("{count} times, {lost} requests lost in total") })
     }
 }

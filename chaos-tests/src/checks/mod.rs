@@ -23,7 +23,9 @@ mod undisturbed;
 mod volume_data;
 mod watched;
 
-pub use raftsman_trial::measure::{CheckResult, FaultWindows, LeaderTerm, fault_windows, leader_terms, times};
+pub use raftsman_trial::measure::{
+    CheckResult, FaultWindows, LeaderTerm, NOTHING_JUDGED, fault_windows, leader_terms, times,
+};
 
 use crate::record::RunRecord;
 

@@ -1,6 +1,6 @@
 //! Losing the control plane stops no pod: StatefulSet members keep writing while the masters have no quorum.
 
-use super::Check;
+use super::{Check, NOTHING_JUDGED};
 use crate::record::{FaultSpan, PodLogLine, RunRecord};
 use std::time::Duration;
 
@@ -51,6 +51,9 @@ impl Check for RunsWithoutQuorum {
         }
         if checked > 0 && !observed {
             return Err("no StatefulSet member was running when the quorum was lost: the run proves nothing".to_owned());
+        }
+        if checked == 0 {
+            return Ok(format!("{NOTHING_JUDGED}: {disturbed} outages overlapped a fault on a node"));
         }
         Ok(format!("{checked} outages; {disturbed} more overlapped a fault on a node"))
     }

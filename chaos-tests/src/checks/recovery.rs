@@ -1,10 +1,10 @@
 //! Recovery time bounds after isolated faults.
 
-use super::Check;
 use super::times::{
     Outcome, is_isolated_leader_loss, isolated_node_loss, last_failure, pods_replaced, time_to_schedule, vip_failover,
     vip_failover_bound, write_outage,
 };
+use super::{Check, NOTHING_JUDGED};
 use crate::record::{FaultSpan, RunRecord};
 use crate::schedule::IsolatedFault;
 use std::time::Duration;
@@ -67,10 +67,18 @@ impl RecoveryBound {
                     "{kind}, {at:.1} s: scheduled as an isolated fault, but nothing was measured after it: {reason}"
                 ))
             }
-            _ if count == 0 => Ok("none".to_owned()),
+            _ if count == 0 => Ok(NOTHING_JUDGED.to_owned()),
             _ => Ok(format!("{count} times, the worst {:.2} s", worst.as_secs_f64())),
         }
     }
+}
+
+/// Joins the labelled evidence of a check's two parts.
+fn join_evidence(parts: [(&str, String); 2]) -> String {
+    if parts.iter().all(|(_, evidence)| evidence == NOTHING_JUDGED) {
+        return NOTHING_JUDGED.to_owned();
+    }
+    parts.map(|(label, evidence)| format!("{label}: {evidence}")).join("; ")
 }
 
 pub(super) fn leader_losses(record: &RunRecord) -> impl Iterator<Item = (usize, &FaultSpan)> {
@@ -137,7 +145,7 @@ impl Check for VipFailover {
             };
             bound_check.check(leader_losses.map(|span| (span, vip_failover(record, span))), required)
         };
-        Ok(format!("dead: {}; stopped or partitioned: {}", check_kind(true)?, check_kind(false)?))
+        Ok(join_evidence([("dead", check_kind(true)?), ("stopped or partitioned", check_kind(false)?)]))
     }
 }
 
@@ -161,6 +169,6 @@ impl Check for NodeRecovery {
             missing_reason: "no request was sent",
         };
         let failed = failed.check(lost().map(|(span, _)| (span, last_failure(record, span))), required)?;
-        Ok(format!("pods: {pods}; failed requests: {failed}"))
+        Ok(join_evidence([("pods", pods), ("failed requests", failed)]))
     }
 }

@@ -1,5 +1,6 @@
 //! Generates a schedule from a seed. Pure.
 
+use super::quiet::{LOOKAHEAD_MS, clear_around_quorum_losses};
 use super::scenarios::{Lane, Recipe, Scenario};
 use super::{FaultSpec, HostSelector, Schedule, Step};
 use rand::rngs::StdRng;
@@ -17,14 +18,22 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 /// Generates a seed's schedule. The same seed always yields the same schedule.
 pub fn generate(scenario: &Scenario, seed: u64, seconds: u64) -> Schedule {
+    let end = seconds * 1000;
+    let mut steps = fill_lanes(scenario, seed, end);
+    // Quorum losses just past the end count too, so that a longer run starts like a shorter one.
+    clear_around_quorum_losses(&mut steps, &fill_lanes(scenario, seed, end + LOOKAHEAD_MS));
+    Schedule { scenario: scenario.name.to_owned(), seed: Some(seed), seconds, steps }
+}
+
+fn fill_lanes(scenario: &Scenario, seed: u64, end: u64) -> Vec<Step> {
     let mut steps = Vec::new();
     for (number, lane) in scenario.lanes.iter().enumerate() {
         // One RNG per lane, so that a longer run starts like a shorter one.
         let mut rng = StdRng::seed_from_u64(seed ^ (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        fill_lane(lane, &mut rng, seconds * 1000, &mut steps);
+        fill_lane(lane, &mut rng, end, &mut steps);
     }
     steps.sort_by_key(|step| step.at_ms);
-    Schedule { scenario: scenario.name.to_owned(), seed: Some(seed), seconds, steps }
+    steps
 }
 
 fn fill_lane(lane: &Lane, rng: &mut StdRng, end: u64, steps: &mut Vec<Step>) {

@@ -1,6 +1,7 @@
 //! Fault schedules for chaos runs, generated from a seed.
 
 mod generate;
+mod quiet;
 mod scenarios;
 
 pub use generate::generate;

@@ -7,10 +7,20 @@ pub mod times;
 pub use fault_windows::FaultWindows;
 pub use leader_terms::{LeaderTerm, leader_terms};
 
+/// Begins the evidence of a check if the run had no case that the invariant applies to.
+pub const NOTHING_JUDGED: &str = "nothing judged";
+
 /// The result of an invariant check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckResult {
     pub name: String,
     /// `Ok` holds the evidence, `Err` the violation.
     pub outcome: Result<String, String>,
+}
+
+impl CheckResult {
+    /// Whether the run had no case that the invariant applies to. That does not fail the run.
+    pub fn judged_nothing(&self) -> bool {
+        self.outcome.as_ref().is_ok_and(|evidence| evidence.starts_with(NOTHING_JUDGED))
+    }
 }

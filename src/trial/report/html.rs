@@ -8,7 +8,8 @@ use std::time::Duration;
 const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;color:#1e293b;margin:2rem auto;max-width:1220px;padding:0 1rem}\
 h1{font-size:1.5rem;margin:0}h2{font-size:1.1rem;margin:2rem 0 .5rem}table{border-collapse:collapse;width:100%}\
 td,th{text-align:left;padding:.25rem .6rem;border-bottom:1px solid #e2e8f0;vertical-align:top}td.n,th.n{text-align:right;\
-white-space:nowrap;font-variant-numeric:tabular-nums}th.s{width:4.5rem}.ok{color:#15803d;font-weight:600}.no{color:#b91c1c;font-weight:600}code,pre{background:#f1f5f9;\
+white-space:nowrap;font-variant-numeric:tabular-nums}th.s{width:4.5rem}.ok{color:#15803d;font-weight:600}.no{color:#b91c1c;font-weight:600}\
+.unjudged{color:#a16207;font-weight:600}code,pre{background:#f1f5f9;\
 padding:.15rem .35rem;border-radius:4px}pre{padding:.7rem;overflow:auto}.chart{overflow-x:auto}.key span{display:inline-block;\
 width:.8em;height:.8em;margin:0 .3em 0 1em;border-radius:2px}p.sub{color:#475569;margin:.2rem 0 1rem}p.key{margin:0}summary{cursor:pointer}";
 
@@ -24,9 +25,12 @@ pub(super) fn format_duration(time: Duration) -> String {
 /// A one-line summary of the run.
 pub(super) fn headline(model: &ReportModel<'_>) -> String {
     let failed = model.checks.iter().filter(|check| check.outcome.is_err()).count();
-    let result = match failed {
-        0 => format!("all {} invariants hold", model.checks.len()),
-        _ => format!("{failed} of {} invariants do not hold", model.checks.len()),
+    let (all, unjudged) = (model.checks.len(), model.checks.iter().filter(|check| check.judged_nothing()).count());
+    let result = match (failed, unjudged) {
+        (0, 0) => format!("all {all} invariants hold"),
+        (0, _) => format!("{} of {all} invariants hold, {unjudged} judged nothing", all - unjudged),
+        (_, 0) => format!("{failed} of {all} invariants do not hold"),
+        _ => format!("{failed} of {all} invariants do not hold, {unjudged} judged nothing"),
     };
     let (requests, faults) = (model.record.requests.len(), model.record.faults.len());
     format!("{result}; {faults} faults, {requests} requests, {:.0} s", model.end.as_secs_f64())
@@ -35,6 +39,7 @@ pub(super) fn headline(model: &ReportModel<'_>) -> String {
 fn check_rows(model: &ReportModel<'_>) -> String {
     let row = |check: &crate::measure::CheckResult| {
         let (class, label, detail) = match &check.outcome {
+            Ok(basis) if check.judged_nothing() => ("unjudged", "NO&nbsp;DATA", basis),
             Ok(basis) => ("ok", "holds", basis),
             Err(detail) => ("no", "BROKEN", detail),
         };

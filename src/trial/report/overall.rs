@@ -4,7 +4,8 @@ use super::Recovery;
 use super::html::format_duration;
 use super::recovery::sort_series;
 use super::saved::SavedRun;
-use std::collections::BTreeMap;
+use crate::measure::NOTHING_JUDGED;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 fn scenarios(runs: &[SavedRun]) -> Vec<String> {
@@ -23,9 +24,16 @@ fn scenarios(runs: &[SavedRun]) -> Vec<String> {
                 format!("BROKEN{seed} {}: {}", check.name, check.basis.lines().next().unwrap_or_default())
             })
             .collect();
-        let result = match broken.is_empty() {
-            true => format!("all {} hold", runs.iter().map(|run| run.verdicts.len()).max().unwrap_or(0)),
-            false => broken.join("\n    "),
+        let checks = || runs.iter().flat_map(|run| &run.verdicts);
+        let names: BTreeSet<&str> = checks().map(|check| check.name.as_str()).collect();
+        let judged: BTreeSet<&str> = checks()
+            .filter(|check| !check.basis.starts_with(NOTHING_JUDGED))
+            .map(|check| check.name.as_str())
+            .collect();
+        let result = match (broken.is_empty(), names.len() - judged.len()) {
+            (true, 0) => format!("all {} hold", runs.iter().map(|run| run.verdicts.len()).max().unwrap_or(0)),
+            (true, unjudged) => format!("{} hold, {unjudged} judged nothing", judged.len()),
+            (false, _) => broken.join("\n    "),
         };
         format!("{scenario:<14} {:>5} {minutes:>8.1} {faults:>7}  {result}", runs.len())
     };

@@ -7,6 +7,7 @@ pub fn summary(model: &ReportModel<'_>) -> String {
     let mut lines = Vec::new();
     for item in &model.checks.to_vec() {
         match &item.outcome {
+            Ok(basis) if item.judged_nothing() => lines.push(format!("NO DATA {} ({basis})", item.name)),
             Ok(basis) => lines.push(format!("holds   {} ({basis})", item.name)),
             Err(reason) => lines.push(format!("BROKEN  {}: {reason}", item.name)),
         }
