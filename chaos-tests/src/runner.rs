@@ -47,7 +47,10 @@ pub async fn run_schedule(
     context.record.lock().masters = context.api.names().len();
     context.record.lock().loses_writes = schedule.loses_writes();
     context.reset_clock()?;
-    log("workloads are running");
+    // Host logs have wall-clock times, the report has seconds since this moment.
+    let started = format!("workloads are running; time 0 is {}", jiff::Timestamp::now());
+    log(&started);
+    context.note(started);
     let mut running = [Vec::new(), Vec::new()];
     for workload in &workloads {
         let task = tokio::spawn(run_workload(Arc::clone(workload), context.clone()));

@@ -218,6 +218,15 @@ pub struct PodChange {
     pub terminated: bool,
 }
 
+/// A pod's state in any namespace, kept for diagnosis only.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PodState {
+    pub namespace: String,
+    pub change: PodChange,
+    /// The phase, and why containers are waiting or have terminated.
+    pub status: String,
+}
+
 /// A requested state of the Deployment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeploymentTarget {
@@ -353,6 +362,7 @@ pub struct RunRecord {
     pub faults: Vec<FaultSpan>,
     pub leader_samples: Vec<LeaderSample>,
     pub pods: Vec<PodChange>,
+    pub pod_states: Vec<PodState>,
     /// The Deployment's targets.
     pub targets: Vec<DeploymentTarget>,
     /// Lines written by pods, by file.

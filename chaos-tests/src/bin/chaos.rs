@@ -8,7 +8,10 @@ use clap::Parser;
 use raftsman_chaos::checks::check_all;
 use raftsman_chaos::cluster::Cluster;
 use raftsman_chaos::lab::Lab;
-use raftsman_chaos::report::{RECORD_FILE, ReportModel, SavedRun, overall, page, summary};
+use raftsman_chaos::record::RunRecord;
+use raftsman_chaos::report::{
+    RECORD_FILE, ReportModel, SavedRun, failed_requests_log, overall, page, pod_states_log, summary,
+};
 use raftsman_chaos::runner::run_schedule;
 use raftsman_chaos::schedule::{Schedule, find, generate, scenarios};
 use std::io::ErrorKind;
@@ -22,8 +25,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const ALL: &str = "all";
 /// The HTML report, in a run's output directory.
 const REPORT: &str = "report.html";
-/// The directory for host logs, kept when a run fails.
+/// The directory for host logs.
 const LOGS: &str = "logs";
+const FAILED_REQUESTS: &str = "failed-requests.tsv";
+const POD_STATES: &str = "pod-states.tsv";
 
 /// Run chaos tests against a local cluster and report the results.
 #[derive(Parser, Clone)]
@@ -50,7 +55,7 @@ struct Options {
     /// Summarize the runs under these directories in one table and exit
     #[arg(long, value_name = "DIR", num_args = 1..)]
     summary: Vec<PathBuf>,
-    /// Output directory for report.html, record.json, schedule.yaml and, on failure, the logs
+    /// Output directory for report.html, record.json, schedule.yaml, failed-requests.tsv, pod-states.tsv and the logs
     #[arg(long, value_name = "DIR", default_value = "/tmp/raftsman-chaos")]
     out: PathBuf,
     /// Name of the local cluster
@@ -123,7 +128,7 @@ fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
 
 /// Removes an earlier run's results, so that they are not mistaken for this run's if it produces none.
 fn remove_previous_results(out: &Path) -> Result<()> {
-    for name in [REPORT, RECORD_FILE] {
+    for name in [REPORT, RECORD_FILE, FAILED_REQUESTS, POD_STATES] {
         let file = out.join(name);
         match std::fs::remove_file(&file) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error).context(file.display().to_string()),
@@ -154,7 +159,7 @@ async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> R
     let name = options.name.clone();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
     let (images, disks, clocks) = (options.images(), schedule.breaks_disks(), schedule.moves_clocks());
-    let lab = Arc::new(Lab::new(cluster.clone(), clocks)?);
+    let lab = Arc::new(Lab::new(cluster.clone(), clocks, options.out.join(LOGS))?);
     let up = Arc::clone(&lab);
     let started = tokio::task::spawn_blocking(move || up.up(&images, disks)).await?;
     let scratch = cluster.dir().join("diary");
@@ -162,15 +167,10 @@ async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> R
         Ok(()) => run_schedule(Arc::clone(&lab), schedule, &scratch, stop, print_line).await,
         Err(error) => Err(error.context("failed to start the cluster")),
     };
-    let outcome = match recorded {
-        Ok(record) => write_report(options, schedule, &record, &cluster),
-        Err(error) => {
-            if let Err(log_error) = keep_logs(&cluster, &options.out) {
-                println!("failed to save the logs: {log_error:#}");
-            }
-            Err(error)
-        }
-    };
+    if let Err(error) = keep_logs(&cluster, &options.out) {
+        println!("failed to save the logs: {error:#}");
+    }
+    let outcome = recorded.and_then(|record| write_report(options, schedule, &record));
     if options.keep {
         println!("keeping the cluster; remove it with `raftsman down --name {}`", cluster.name);
         return outcome;
@@ -179,21 +179,15 @@ async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> R
     outcome.and_then(|passed| down.map(|()| passed))
 }
 
-fn write_report(
-    options: &Options,
-    schedule: &Schedule,
-    record: &raftsman_chaos::record::RunRecord,
-    cluster: &Cluster,
-) -> Result<bool> {
+fn write_report(options: &Options, schedule: &Schedule, record: &RunRecord) -> Result<bool> {
     let results = check_all(record);
     let model = ReportModel::new(record, schedule, &results, options.replay_command(schedule));
     let report = options.out.join(REPORT);
     std::fs::write(&report, page(&model))?;
     std::fs::write(options.out.join(RECORD_FILE), serde_json::to_string_pretty(&SavedRun::from_model(&model))?)?;
     println!("\n{}\nreport: {}", summary(&model), report.display());
-    if !model.passed() {
-        keep_logs(cluster, &options.out)?;
-    }
+    std::fs::write(options.out.join(POD_STATES), pod_states_log(record))?;
+    std::fs::write(options.out.join(FAILED_REQUESTS), failed_requests_log(record))?;
     Ok(model.passed())
 }
 

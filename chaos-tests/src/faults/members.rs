@@ -97,6 +97,7 @@ impl Fault for AddHost {
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {
         let Some(host) = &self.host else { return Ok(()) };
+        lab.save_log(host);
         lab.raftsman(&format!("host remove --name {} {host}", lab.cluster.name))?;
         self.host = None;
         Ok(())
@@ -116,6 +117,7 @@ impl ReplaceMaster {
     }
 
     fn replace(&mut self, lab: &Lab) -> Result<()> {
+        lab.save_log(&self.host);
         lab.raftsman(&format!("host replace --name {} {}", lab.cluster.name, self.host))?;
         self.lost = false;
         Ok(())

@@ -4,6 +4,7 @@ mod api;
 mod claims;
 mod clock;
 mod disks;
+mod erased_logs;
 mod https;
 mod rules;
 mod shell;

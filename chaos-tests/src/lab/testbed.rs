@@ -1,7 +1,7 @@
 //! Lifecycle and process control of the cluster under test.
 
 use crate::cluster::Cluster;
-use crate::lab::{Claims, Disks, FakeClocks, NetworkRules, clock, try_run};
+use crate::lab::{Claims, Disks, FakeClocks, NetworkRules, clock, erased_logs, try_run};
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -25,6 +25,8 @@ pub struct Lab {
     pub clocks: Option<FakeClocks>,
     /// Host resources held by active faults.
     pub claims: Claims,
+    /// Where the logs of replaced and removed hosts are saved.
+    log_dir: PathBuf,
     /// Serializes commands that act on a host.
     host_lock: parking_lot::Mutex<()>,
     /// Serializes membership commands. It is a separate lock because they are slow and may need a host to be started in
@@ -37,7 +39,7 @@ impl Lab {
     ///
     /// # Errors
     /// The cluster already exists, its name is invalid, or a prerequisite is missing.
-    pub fn new(cluster: Cluster, clocks: bool) -> Result<Self> {
+    pub fn new(cluster: Cluster, clocks: bool, log_dir: PathBuf) -> Result<Self> {
         // The name becomes part of paths that are removed recursively.
         check_name(&cluster.name)?;
         if cluster.dir().join("cluster.yaml").exists() {
@@ -56,6 +58,7 @@ impl Lab {
             rules: NetworkRules::new(&cluster.name),
             clocks,
             claims: Claims::default(),
+            log_dir,
             host_lock: parking_lot::Mutex::new(()),
             membership_lock: parking_lot::Mutex::new(()),
             cluster,
@@ -99,6 +102,13 @@ impl Lab {
     /// The permanent hosts, which exist for the whole run.
     pub fn hosts(&self) -> impl Iterator<Item = &'static str> + use<> {
         self.cluster.masters().into_iter().chain(self.cluster.nodes())
+    }
+
+    /// Saves the log of a host that is about to be replaced or removed. A failure is printed and does not fail the run.
+    pub fn save_log(&self, host: &str) {
+        if let Err(error) = erased_logs::save(&self.cluster.dir().join(host).join("log"), &self.log_dir, host) {
+            eprintln!("failed to save the log of {host}: {error}");
+        }
     }
 
     /// Whether a host's directory is on its own disk.

@@ -2,6 +2,7 @@
 //! into text.
 
 mod chart;
+mod diagnostics;
 mod html;
 mod model;
 mod overall;
@@ -9,6 +10,7 @@ mod recovery;
 mod saved;
 mod terminal;
 
+pub use diagnostics::{failed_requests_log, pod_states_log};
 pub use html::page;
 pub use model::{ReportModel, SecondStats};
 pub use overall::overall;
