@@ -51,6 +51,24 @@ async fn pod_runs_and_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn adopted_container_restarts_without_backoff() {
+    let mut fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+    master.put("pods", "default", "p1", pod("p1", json!({})));
+    fixture.wait_for_phase("p1", "Running").await;
+    agent.stop().await;
+    fixture.pods.pods.lock().get_mut("p1").unwrap().containers[0].attempt = 9;
+    let agent = fixture.start_agent(&[&master]);
+    let has_restarts = |received: &Received, count: u32| matches!(received, Received::Pod(_, status) if status["containerStatuses"][0]["restartCount"] == count);
+    fixture.wait_for(|received| has_restarts(received, 9).then_some(())).await;
+    fixture.pods.exit("p1", "c", 1);
+    fixture.wait_for(|received| has_restarts(received, 10).then_some(())).await;
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn missing_image_reports_pull_error_and_backoff() {
     let mut bench = Fixture::new();
     let master = bench.start_master().await;

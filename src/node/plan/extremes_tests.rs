@@ -122,7 +122,7 @@ impl Generator {
         let failed = Retry { failures: u32::MAX, ..Retry::next(None, now, "x", String::new()) };
         for name in ["i", "c", "d"] {
             let container_state = state.container_mut(name);
-            container_state.crash_streak = self.pick(&[None, Some(0), Some(u32::MAX)]);
+            container_state.crash_streak = self.pick(&[0, 1, u32::MAX]);
             container_state.unhealthy =
                 self.pick(&[None, Some((0, String::new(), Some(crate::time::duration_from_secs(grace))))]);
             container_state.stop = self.pick(&[None, Some(PendingStop { attempt: 0, kill_at: jiff::Timestamp::MAX })]);

@@ -3,7 +3,7 @@
 use super::backoff::{CRASH_RESET_PERIOD, MAX_CRASH_DELAY, crash_delay};
 use super::container::{ContainerKind, Containers};
 use super::restart::{RestartAll, should_restart};
-use super::{Instance, InstanceState, PlanInput, instances};
+use super::{Instance, InstanceState, PlanInput, PodWorkerState, instances};
 use crate::time::saturating_add;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
@@ -37,14 +37,14 @@ fn resets_backoff(run: &Instance) -> bool {
     }
 }
 
-/// Consecutive short runs, including the newest.
-pub(super) fn crash_streak(input: &PlanInput<'_>, name: &str, newest: &Instance) -> u32 {
-    if resets_backoff(newest) {
-        return 1;
+/// Consecutive short runs, including the newest instance unless it has yet to start.
+pub(crate) fn crash_streak(state: &PodWorkerState, name: &str, newest: &Instance) -> u32 {
+    let before = state.container(name).map_or(0, |container| container.crash_streak);
+    match newest.state {
+        InstanceState::Created => before,
+        _ if resets_backoff(newest) => 1,
+        _ => before.saturating_add(1),
     }
-    let before = input.state.container(name).and_then(|container| container.crash_streak);
-    // If the container predates this agent, only its restart count is known.
-    before.unwrap_or(newest.attempt).saturating_add(1)
 }
 
 /// The first attempt number. A pod that lost its runtime state in a reboot continues from the restart count in its
@@ -120,7 +120,7 @@ fn after_back_off(
     finished: Timestamp,
     earliest: Timestamp,
 ) -> NextStep {
-    let delay = crash_delay(crash_streak(input, &container.name, run)).min(MAX_CRASH_DELAY);
+    let delay = crash_delay(crash_streak(input.state, &container.name, run)).min(MAX_CRASH_DELAY);
     let at = saturating_add(finished, delay).max(earliest);
     if at > input.now { NextStep::BackOff { at, delay } } else { NextStep::Start(run.attempt.saturating_add(1)) }
 }

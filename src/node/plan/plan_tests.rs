@@ -97,7 +97,7 @@ fn crash_backoff_grows() {
     let pod = simple_pod("Always");
     for (streak, wait) in [(0, 0), (1, 1), (2, 2), (3, 4), (9, 256), (10, 300), (50, 300)] {
         let mut state = prepared(&["c"]);
-        state.container_mut("c").crash_streak = Some(streak);
+        state.container_mut("c").crash_streak = streak;
         let runs = || vec![exited("c", 7, 0, 5, 1)];
         if wait > 0 {
             assert_eq!(plan_with(runs(), &state, &pod, 5), ["say BackOff".to_owned(), format!("wake {}", 5 + wait)]);
@@ -109,9 +109,23 @@ fn crash_backoff_grows() {
 }
 
 #[test]
+fn new_agent_restarts_without_backoff_whatever_the_restart_count() {
+    let (pod, state) = (simple_pod("Always"), prepared(&["c"]));
+    assert_eq!(plan_with(vec![exited("c", 9, 10, 52, 1)], &state, &pod, 52), ["start c 10"]);
+}
+
+#[test]
+fn reboot_causes_no_backoff() {
+    let (pod, state) = (simple_pod("Always"), prepared(&["c"]));
+    let rebooted =
+        PodStatus { sandbox_created_at: Some(system_time(50)), ..sandbox(vec![exited("c", 8, 10, 52, 137)]) };
+    assert_eq!(plan_summary(&pod, Some(&rebooted), &state, 52), ["start c 9"]);
+}
+
+#[test]
 fn ten_minute_run_resets_backoff() {
     let mut state = prepared(&["c"]);
-    state.container_mut("c").crash_streak = Some(9);
+    state.container_mut("c").crash_streak = 9;
     assert_eq!(plan_with(vec![exited("c", 7, 0, 600, 1)], &state, &simple_pod("Always"), 600), ["start c 8"]);
     assert_eq!(
         plan_with(vec![exited("c", 7, 0, 599, 1)], &state, &simple_pod("Always"), 599),
@@ -323,7 +337,7 @@ fn repeated_pull_failure_shows_error_then_backoff() {
 #[test]
 fn failed_start_counts_as_attempt() {
     let mut state = prepared(&["c"]);
-    state.container_mut("c").crash_streak = Some(1);
+    state.container_mut("c").crash_streak = 1;
     state.container_mut("c").failed_starts =
         vec![FailedStart { attempt: 1, at: at(5), message: "no such file".to_owned() }];
     assert_eq!(plan_with(vec![exited("c", 0, 0, 4, 1)], &state, &simple_pod("Always"), 5), ["say BackOff", "wake 6"]);
@@ -542,7 +556,7 @@ fn changed_image_replaces_instance() {
             (30, "Container c definition changed, will be restarted", super::StopCause::Replaced)
         );
         state.container_mut("c").replaced = Some(0);
-        state.container_mut("c").crash_streak = Some(9);
+        state.container_mut("c").crash_streak = 9;
         let stopped = || vec![with_image("app:0", exited("c", 0, 0, 5, 143))];
         assert_eq!(plan_with(stopped(), &state, &pod, 5), ["start c 1"], "{policy}: at once");
         let reported = super::status(&super::fixture::input(&pod, Some(&sandbox(stopped())), &state, 5));

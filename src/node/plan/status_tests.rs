@@ -127,7 +127,7 @@ fn waiting_state_has_reason() {
 #[test]
 fn a_crash_loop_keeps_the_last_state() {
     let mut worker_state = prepared(&[]);
-    worker_state.container_mut("c").crash_streak = Some(4);
+    worker_state.container_mut("c").crash_streak = 4;
     let reported = status_json(&simple_pod("Always"), vec![exited("c", 4, 0, 5, 137)], &worker_state, 6);
     let text = "back-off 8s restarting failed container=c pod=p_ns(u)";
     assert_eq!(state(&reported), &json!({"waiting": {"reason": "CrashLoopBackOff", "message": text}}));

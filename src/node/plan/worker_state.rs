@@ -86,8 +86,9 @@ pub struct PendingStop {
 /// Worker state for one container. Instances are identified by their attempt number.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ContainerWorkerState {
-    /// Consecutive short runs before the newest instance; `None` if the container predates this agent.
-    pub crash_streak: Option<u32>,
+    /// Consecutive short runs before the newest instance. Like the kubelet's backoff it is kept only in memory, so it
+    /// starts at 0 after an agent restart or a reboot, whatever the restart count.
+    pub crash_streak: u32,
     /// The next instance cannot be created (missing configuration, busy kernel). This does not count as an attempt.
     pub create_error: Option<Retry>,
     /// Instances that failed before their process started.

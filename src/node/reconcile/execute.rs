@@ -3,11 +3,10 @@
 use super::worker::{DesiredPod, Worker, WorkerEvent};
 use crate::panic_guard::catch_panic;
 use crate::plan::{
-    CONTAINER_REMOVED_KEY, Containers, EventMessage, FailedStart, ImageState, InstanceState, PodAction, PodWorkerState,
-    Retry, full_name, instances,
+    CONTAINER_REMOVED_KEY, Containers, EventMessage, FailedStart, ImageState, PodAction, Retry, crash_streak,
+    full_name, instances,
 };
 use crate::spec::{SpecError, check_handler, container_spec, environment, pod_spec};
-use crate::time::saturating_add;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_network::interface::PodInterface;
@@ -160,7 +159,7 @@ impl Worker {
             return;
         };
         let streak =
-            instances(observed, &self.state, name).first().map_or(0, |run| crash_streak_after(&self.state, name, run));
+            instances(observed, &self.state, name).first().map_or(0, |run| crash_streak(&self.state, name, run));
         let created = self.create_container(pod, container, attempt, &image).await;
         let now = Timestamp::now();
         let state = self.state.container_mut(name);
@@ -168,7 +167,7 @@ impl Worker {
             Ok(()) => {
                 state.create_error = None;
                 (state.unhealthy, state.replaced) = (None, None);
-                state.crash_streak = Some(streak);
+                state.crash_streak = streak;
                 state.pending_post_start = None;
                 state.images.retain(|run, _| run.saturating_add(1) >= attempt);
                 state.images.insert(attempt, container.image.clone().unwrap_or_default());
@@ -181,7 +180,7 @@ impl Worker {
             }
             Err(CreateContainerError::Failed(error)) => {
                 state.create_error = None;
-                state.crash_streak = Some(streak);
+                state.crash_streak = streak;
                 state.failed_starts.retain(|failed| failed.attempt.saturating_add(1) >= attempt);
                 state.failed_starts.push(FailedStart { attempt, at: now, message: error.clone() });
                 self.state.images.remove(name);
@@ -259,19 +258,4 @@ impl Worker {
             Err(error) => Err(CreateContainerError::Transient(error.to_string())),
         }
     }
-}
-
-/// Consecutive short runs before the instance that is about to start.
-fn crash_streak_after(state: &PodWorkerState, name: &str, previous: &crate::plan::Instance) -> u32 {
-    let resets_backoff = match &previous.state {
-        InstanceState::Exited { started: Some(started), finished, .. } => {
-            saturating_add(*started, crate::plan::CRASH_RESET_PERIOD) <= *finished
-        }
-        InstanceState::Created => {
-            return state.container(name).and_then(|container| container.crash_streak).unwrap_or(0);
-        }
-        _ => false,
-    };
-    let before = state.container(name).and_then(|container| container.crash_streak).unwrap_or(previous.attempt);
-    if resets_backoff { 1 } else { before.saturating_add(1) }
 }
