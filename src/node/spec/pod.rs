@@ -41,8 +41,7 @@ fn hostname_and_fqdn(pod: &Pod, node: &str, domain: &str) -> (String, Option<Str
 /// `securityContext.sysctls`.
 pub(super) fn sysctls(spec: &ApiPodSpec) -> impl Iterator<Item = (String, &str)> {
     let requested = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
-    // Both `/` and `.` are valid separators.
-    requested.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.as_str()))
+    requested.map(|sysctl| (super::sysctls::normalize(&sysctl.name), sysctl.value.as_str()))
 }
 
 /// Returns an error message for the first sysctl that would affect the host rather than only the pod.

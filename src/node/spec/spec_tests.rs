@@ -153,6 +153,27 @@ fn only_namespaced_sysctls_are_allowed() {
 }
 
 #[test]
+fn sysctl_names_keep_dot_in_interface_name() {
+    let with_sysctl =
+        |name: &str| pod(json!({"containers": [], "securityContext": {"sysctls": [{"name": name, "value": "1"}]}}));
+    for (name, normalized) in [
+        ("net/ipv4/conf/eth0.100/forwarding", "net.ipv4.conf.eth0/100.forwarding"),
+        ("net.ipv4.conf.eth0/100.forwarding", "net.ipv4.conf.eth0/100.forwarding"),
+        ("net/ipv6/neigh/eth0.100/gc_stale_time", "net.ipv6.neigh.eth0/100.gc_stale_time"),
+        ("net/ipv4/conf/eth0/forwarding", "net.ipv4.conf.eth0.forwarding"),
+        ("net.ipv4.conf.eth0/forwarding", "net.ipv4.conf.eth0.forwarding"),
+        ("net/core.somaxconn", "net.core.somaxconn"),
+    ] {
+        let spec = pod_spec(&with_sysctl(name), "n1", None, &resolver(), false).unwrap();
+        assert_eq!(spec.sysctls, [(normalized.to_owned(), "1".to_owned())], "{name}");
+    }
+    let allowed_unsafe_sysctls = Some(vec!["net/ipv4/conf/eth0.100/*".to_owned()]);
+    let config = raftsman_api::config::KubeletConfig { allowed_unsafe_sysctls, ..Default::default() };
+    assert!(super::unlisted_sysctl(&with_sysctl("net.ipv4.conf.eth0/100.forwarding"), &config).is_none());
+    assert!(super::unlisted_sysctl(&with_sysctl("net.ipv4.conf.eth0/200.forwarding"), &config).is_some());
+}
+
+#[test]
 fn images_without_tag_are_latest() {
     for (image, expected) in [
         ("a", "a:latest"),

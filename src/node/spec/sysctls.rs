@@ -1,4 +1,4 @@
-//! The node's allowlist of sysctls.
+//! Sysctl names and the node's allowlist of them.
 
 use crate::plan::{Rejection, SYSCTL_FORBIDDEN};
 use k8s_openapi::api::core::v1::Pod;
@@ -20,13 +20,27 @@ const SAFE: [&str; 12] = [
     "net.ipv4.tcp_wmem",
 ];
 
+/// Converts a name or pattern to dot notation. As in sysctl.d(5), the first separator is the name's own, and the other
+/// one stands for a dot in an interface name: `net/ipv4/conf/eth0.100/forwarding` becomes
+/// `net.ipv4.conf.eth0/100.forwarding`. No other component contains dots, so elsewhere both are separators.
+pub(super) fn normalize(name: &str) -> String {
+    let dotted = |text: &str| text.replace('/', ".");
+    let components: Vec<&str> = name.split(if name.starts_with("net/") { '/' } else { '.' }).collect();
+    match components[..] {
+        ["net", family, group @ ("conf" | "neigh"), interface, setting] => {
+            format!("net.{}.{group}.{}.{}", dotted(family), interface.replace('.', "/"), dotted(setting))
+        }
+        _ => dotted(name),
+    }
+}
+
 /// Rejects a pod that sets an unsafe sysctl which `allowedUnsafeSysctls` does not list.
 pub fn unlisted_sysctl(pod: &Pod, config: &KubeletConfig) -> Option<Rejection> {
     let patterns = config.allowed_unsafe_sysctls.as_ref()?;
     let allowed = |name: &str| {
         let matches =
             |pattern: String| pattern.strip_suffix('*').map_or(pattern == name, |head| name.starts_with(head));
-        SAFE.contains(&name) || patterns.iter().map(|pattern| pattern.replace('/', ".")).any(matches)
+        SAFE.contains(&name) || patterns.iter().map(|pattern| normalize(pattern)).any(matches)
     };
     let (name, _) = super::pod::sysctls(pod.spec.as_ref()?).find(|(name, _)| !allowed(name))?;
     let message = format!(

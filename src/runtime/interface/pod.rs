@@ -60,7 +60,7 @@ pub struct PodSpec {
     /// Additional `/etc/hosts` entries (`hostAliases`). The pod's own entry comes from
     /// [`crate::interface::Pods::set_addresses`].
     pub host_aliases: Vec<(IpAddr, Vec<String>)>,
-    /// `securityContext.sysctls`.
+    /// `securityContext.sysctls` in dot notation, where `/` stands for a dot in an interface name.
     pub sysctls: Vec<(String, String)>,
     /// The pod runs only while the host's fencing lease admits it ([`crate::interface::FencingLease`]).
     #[serde(default)]

@@ -96,11 +96,16 @@ fn set_sysctls(boot: &BootConfig, fresh_network: bool) -> io::Result<()> {
         }
     }
     for (name, value) in &boot.sysctls {
-        let path = format!("/proc/sys/{}", name.replace('.', "/"));
-        fs::write(&path, value)
+        fs::write(sysctl_path(name), value)
             .map_err(|error| io::Error::new(error.kind(), format!("set sysctl {name} to \"{value}\": {error}")))?;
     }
     Ok(())
+}
+
+/// The file of a sysctl in dot notation, where `/` stands for a dot in an interface name.
+fn sysctl_path(name: &str) -> String {
+    let components: Vec<String> = name.split('.').map(|component| component.replace('/', ".")).collect();
+    format!("/proc/sys/{}", components.join("/"))
 }
 
 /// Opens a pinned namespace. Returns `None` if the file is not, or no longer, a namespace.
@@ -121,4 +126,15 @@ fn enter_mount_namespace(directory: &Path, boot: &BootConfig) -> io::Result<()> 
         sys::detach(others)?;
     }
     sys::move_tree(&pod_tree, directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sysctl_path_restores_dot_in_interface_name() {
+        assert_eq!(sysctl_path("net.core.somaxconn"), "/proc/sys/net/core/somaxconn");
+        assert_eq!(sysctl_path("net.ipv4.conf.eth0/100.forwarding"), "/proc/sys/net/ipv4/conf/eth0.100/forwarding");
+    }
 }
