@@ -250,7 +250,7 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
         // Ask first, so that the supervisor reaps the processes just killed.
         let _ = tokio::time::timeout(GRACEFUL_EXIT_TIMEOUT, client::call(&paths.directory, &Request::Shutdown)).await;
         for process in [Some(processes.supervisor), processes.pause, processes.guard].into_iter().flatten() {
-            if let Some(handle) = sys::PidFd::open(process.pid, process.start_time) {
+            if let Ok(Some(handle)) = sys::PidFd::open(process.pid, process.start_time) {
                 handle.kill(libc::SIGKILL);
             }
             if tokio::time::timeout(KILL_TIMEOUT, pidfd::wait_for_exit(process)).await.is_err() {

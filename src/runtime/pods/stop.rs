@@ -8,6 +8,7 @@ use crate::pods::status::{self, StoredContainer};
 use crate::supervisor::protocol::{ContainerState, Request, STATE_FILE};
 use crate::supervisor::record;
 use nix::sys::signal::Signal;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,10 +30,11 @@ fn stop_signal(text: &str) -> i32 {
     name.parse::<Signal>().map_or(libc::SIGTERM, |signal| signal as i32)
 }
 
-fn has_exited(container: &StoredContainer) -> bool {
-    let state: Option<ContainerState> = record::read(&container.directory.join(STATE_FILE)).unwrap_or_default();
+/// Whether the exit of the container in `directory` is recorded. An unreadable record is no evidence of an exit.
+fn has_exited(directory: &Path) -> bool {
+    let state = record::read::<ContainerState>(&directory.join(STATE_FILE));
     // A removed container counts as exited.
-    state.is_none_or(|state| state.exit.is_some())
+    state.is_ok_and(|state| state.is_none_or(|state| state.exit.is_some()))
 }
 
 /// Stops all running containers of this name. Returns once their exit is recorded.
@@ -54,16 +56,18 @@ pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Durat
             while let Err(RequestError::Unreachable(_)) =
                 client::call(&paths.directory, &Request::Signal { id: id.clone(), signal }).await
             {
-                if Instant::now() >= deadline || wait_until(inner, RETRY_DELAY, || has_exited(&container)).await {
+                if Instant::now() >= deadline
+                    || wait_until(inner, RETRY_DELAY, || has_exited(&container.directory)).await
+                {
                     break;
                 }
             }
             let left = deadline.saturating_duration_since(Instant::now());
-            if wait_until(inner, left, || has_exited(&container)).await {
+            if wait_until(inner, left, || has_exited(&container.directory)).await {
                 break;
             }
         }
-        if !has_exited(&container) {
+        if !has_exited(&container.directory) {
             return Err(RuntimeError::Transient(format!("container \"{name}\" of pod {uid} did not exit")));
         }
     }
@@ -72,7 +76,16 @@ pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Durat
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+
+    #[test]
+    fn unreadable_state_is_not_an_exit() {
+        let directory = tempfile::tempdir().unwrap();
+        assert!(has_exited(directory.path()), "the container was removed");
+        std::fs::create_dir(directory.path().join(STATE_FILE)).unwrap();
+        assert!(!has_exited(directory.path()));
+    }
 
     #[test]
     fn stop_signals_have_names_or_numbers() {

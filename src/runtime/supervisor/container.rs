@@ -72,7 +72,11 @@ pub(crate) fn container_dir(pod: &Path, id: &str) -> PathBuf {
 }
 
 impl Container {
-    /// Takes over a container that an earlier supervisor of this pod started.
+    /// Takes over a container that an earlier supervisor of this pod started. Returns `None` if there is nothing left to
+    /// supervise.
+    ///
+    /// # Errors
+    /// The container may still be running, or its exit could not be recorded. The caller must retry.
     pub(crate) fn adopt(pod: &Path, id: &str) -> io::Result<Option<Self>> {
         let directory = container_dir(pod, id);
         let Some(mut state) = record::read::<ContainerState>(&directory.join(STATE_FILE))? else {
@@ -81,29 +85,33 @@ impl Container {
         if state.exit.is_some() {
             return Ok(None);
         }
-        let same_boot = state.boot_id == record::boot_id();
-        let adopted =
-            state.process.filter(|_| same_boot).and_then(|process| PidFd::open(process.pid, process.start_time));
-        let is_dead = !same_boot || state.process.is_some_and(is_gone);
+        let rebooted = is_other_boot(&state.boot_id, &record::boot_id());
+        let adopted = match state.process.filter(|_| !rebooted) {
+            Some(process) => PidFd::open(process.pid, process.start_time)?,
+            None => None,
+        };
+        let is_dead = rebooted || (state.process.is_some() && adopted.is_none());
         let start = match record::read::<StartContainer>(&directory.join(START_FILE)) {
             Ok(Some(start)) => start,
             // The start file is not synced, so a power cut or a disk failure may lose it. The latter needs no reboot.
             _ if is_dead => {
-                let (code, finished_at, message) = (128 + libc::SIGKILL, SystemTime::now(), String::new());
-                state.exit = Some(Exit { code, signal: None, oom_killed: false, finished_at, message });
+                let killed = (128 + libc::SIGKILL, None, SystemTime::now());
+                let (code, signal, finished_at) = state.ended.unwrap_or(killed);
+                state.exit = Some(Exit { code, signal, oom_killed: false, finished_at, message: String::new() });
                 record::write(&directory.join(STATE_FILE), &state)?;
                 return Ok(None);
             }
-            Ok(None) => return Ok(None),
+            Ok(None) => return Err(io::Error::new(io::ErrorKind::NotFound, format!("{START_FILE} is missing"))),
             Err(error) => return Err(error),
         };
+        // The log's work files are not synced either. Their loss must not keep an exit from being recorded.
+        let log = match (!rebooted).then(|| LogWriter::resume(&directory, &start.log)) {
+            Some(Ok(log)) => log,
+            Some(Err(error)) if !is_dead => return Err(error),
+            _ => LogWriter::create(&directory, &start.log)?,
+        };
         let mut container = Self {
-            // Log state from an earlier boot may be incomplete.
-            log: if same_boot {
-                LogWriter::resume(&directory, &start.log)?
-            } else {
-                LogWriter::create(&directory, &start.log)?
-            },
+            log,
             outputs: Vec::new(),
             input: None,
             terminal: None,
@@ -315,12 +323,9 @@ pub(crate) fn remove(pod: &Path, id: &str, group: &str, hierarchies: &Hierarchie
     cgroup::remove(hierarchies, group)
 }
 
-/// Whether the process has certainly ended. A failure to open it, for example for lack of descriptors, is no evidence.
-fn is_gone(process: ProcessId) -> bool {
-    match sys::start_time(process.pid) {
-        Some(start_time) => start_time != process.start_time,
-        None => matches!(std::fs::exists(format!("/proc/{}", process.pid)), Ok(false)),
-    }
+/// Whether two boot IDs certainly differ. An ID is empty if it could not be read, which is no evidence of a reboot.
+fn is_other_boot(recorded: &str, current: &str) -> bool {
+    !recorded.is_empty() && !current.is_empty() && recorded != current
 }
 
 #[cfg(test)]
@@ -328,6 +333,68 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
+
+    fn write_start_file(pod: &Path) {
+        let start = json!({
+            "id": "one", "cgroup": "/none", "layers": [], "layers_root": "/none", "log": pod.join("log"),
+            "privileges": {"seccomp": true}, "uid": 0, "gid": 0, "cwd": "/", "tty": false, "stdin": false,
+            "stdin_once": false, "kill_rest": false,
+        });
+        record::write(&container_dir(pod, "one").join(START_FILE), &start).unwrap();
+    }
+
+    /// The state of a started container with this init process. If no process has the PID, the container is dead.
+    fn started(pid: i32) -> ContainerState {
+        let process = Some(ProcessId { pid, start_time: sys::start_time(pid).unwrap_or_default() });
+        let started_at = Some(SystemTime::now());
+        ContainerState { boot_id: record::boot_id(), process, started_at, ended: None, exit: None }
+    }
+
+    /// A pod directory with the container `one` in this state.
+    fn pod_with(state: &ContainerState) -> tempfile::TempDir {
+        let pod = tempfile::tempdir().unwrap();
+        let directory = container_dir(pod.path(), "one");
+        fs::create_dir_all(&directory).unwrap();
+        record::write(&directory.join(STATE_FILE), state).unwrap();
+        write_start_file(pod.path());
+        pod
+    }
+
+    #[test]
+    fn adopt_does_not_take_failed_pidfd_open_for_an_exit() {
+        // pidfd_open rejects the ID of any thread but the first, although the thread is alive and listed in /proc.
+        let thread = std::thread::spawn(|| {
+            let pod = pod_with(&started(nix::unistd::gettid().as_raw()));
+            Container::adopt(pod.path(), "one").is_err()
+        });
+        assert!(thread.join().unwrap());
+    }
+
+    #[test]
+    fn adopt_does_not_take_unknown_boot_id_for_a_reboot() {
+        let pod = pod_with(&ContainerState { boot_id: String::new(), ..started(std::process::id() as i32) });
+        let container = Container::adopt(pod.path(), "one").unwrap().unwrap();
+        assert!(container.adopted.is_some() && container.exit.is_none());
+        assert!(!is_other_boot("recorded", ""));
+    }
+
+    #[test]
+    fn adopt_notes_exit_of_dead_process_whose_log_cannot_be_resumed() {
+        let pod = pod_with(&started(i32::MAX));
+        let journal = container_dir(pod.path(), "one").join("log.step");
+        std::os::unix::fs::symlink(&journal, &journal).unwrap();
+        assert!(Container::adopt(pod.path(), "one").unwrap().unwrap().exit.is_some());
+    }
+
+    #[test]
+    fn adopt_keeps_known_exit_code_without_start_file() {
+        let pod = pod_with(&ContainerState { ended: Some((0, None, SystemTime::now())), ..started(i32::MAX) });
+        let directory = container_dir(pod.path(), "one");
+        fs::remove_file(directory.join(START_FILE)).unwrap();
+        assert!(Container::adopt(pod.path(), "one").unwrap().is_none());
+        let recorded: ContainerState = record::read(&directory.join(STATE_FILE)).unwrap().unwrap();
+        assert_eq!(recorded.exit.unwrap().code, 0);
+    }
 
     #[test]
     fn adopt_records_exit_when_power_cut_lost_start_file() {
@@ -371,12 +438,7 @@ mod tests {
         let pod = tempfile::tempdir().unwrap();
         let directory = container_dir(pod.path(), "one");
         fs::create_dir_all(&directory).unwrap();
-        let start = json!({
-            "id": "one", "cgroup": "/none", "layers": [], "layers_root": "/none", "log": pod.path().join("log"),
-            "privileges": {"seccomp": true}, "uid": 0, "gid": 0, "cwd": "/", "tty": false, "stdin": false,
-            "stdin_once": false, "kill_rest": false,
-        });
-        record::write(&directory.join(START_FILE), &start).unwrap();
+        write_start_file(pod.path());
         let state =
             ContainerState { boot_id: record::boot_id(), process: None, started_at: None, ended: None, exit: None };
         record::write(&directory.join(STATE_FILE), &state).unwrap();

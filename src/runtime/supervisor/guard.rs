@@ -26,7 +26,7 @@ const NICE: i32 = -20;
 /// Forks the guard. The caller must be single-threaded.
 pub(crate) fn spawn(lease_page: &LeasePage, gate: &Gate, freezer: &Freezer) -> io::Result<ProcessId> {
     let pid = std::process::id() as i32;
-    let supervisor = sys::start_time(pid).and_then(|start| PidFd::open(pid, start));
+    let supervisor = sys::start_time(pid).map(|start| PidFd::open(pid, start)).transpose()?.flatten();
     let supervisor = supervisor.ok_or_else(|| io::Error::other("/proc is not mounted"))?;
     // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {

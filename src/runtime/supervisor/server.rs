@@ -1,5 +1,6 @@
 //! The supervisor's event loop: one poll over the agent's connections, the containers' streams and child exits.
 
+mod adoption;
 mod poll;
 mod requests;
 mod shutdown;
@@ -16,6 +17,7 @@ use crate::supervisor::protocol::{BootConfig, CONTAINERS, PROCESS_FILE, ProcessI
 use crate::supervisor::userns::UserNamespace;
 use crate::supervisor::{log, log_error, record};
 use crate::sys;
+use adoption::PendingAdoptions;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use serde::{Deserialize, Serialize};
@@ -73,6 +75,7 @@ pub(crate) struct Server {
     next_connection: u64,
     abandoned: AbandonedOutputs,
     containers: BTreeMap<String, Container>,
+    adoptions: PendingAdoptions,
     fence: Option<Fence>,
     processes: SupervisorProcesses,
     /// When host shutdown began.
@@ -97,16 +100,8 @@ impl Server {
         fs::create_dir_all(directory.join(CONTAINERS))?;
         fs::create_dir_all(directory.join(container::RUNTIME_STATE))?;
         let mut containers = BTreeMap::new();
-        for entry in fs::read_dir(directory.join(CONTAINERS))?.flatten() {
-            let id = entry.file_name().to_string_lossy().into_owned();
-            match Container::adopt(&directory, &id) {
-                Ok(Some(container)) => {
-                    containers.insert(id, container);
-                }
-                Ok(None) => {}
-                Err(error) => log_error(&format!("container {id}: failed to adopt: {error}\n")),
-            }
-        }
+        let mut adoptions = PendingAdoptions::list(&directory, Instant::now())?;
+        adoptions.attempt(&directory, &mut containers, Instant::now());
         let pid = std::process::id() as i32;
         let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("/proc is not mounted"))?;
         let earlier: Option<SupervisorProcesses> = record::read(&directory.join(PROCESS_FILE)).unwrap_or_default();
@@ -131,6 +126,7 @@ impl Server {
             next_connection: 0,
             abandoned: AbandonedOutputs::default(),
             containers,
+            adoptions,
             fence,
             processes,
             shutdown_since: None,
@@ -147,6 +143,9 @@ impl Server {
         while !self.exiting {
             for token in self.wait()? {
                 self.handle_event(token, &mut buffer);
+            }
+            if self.adoptions.attempt(&self.directory, &mut self.containers, Instant::now()) {
+                self.notify_subscribers();
             }
             self.clean_up();
             self.advance_shutdown();
@@ -396,7 +395,7 @@ impl Server {
 
 /// Kills a process, unless its PID has been reused.
 fn kill_process(process: ProcessId) {
-    if let Some(handle) = sys::PidFd::open(process.pid, process.start_time) {
+    if let Ok(Some(handle)) = sys::PidFd::open(process.pid, process.start_time) {
         handle.kill(libc::SIGKILL);
     }
 }

@@ -30,15 +30,26 @@ impl ExitInfo {
 pub(crate) struct PidFd(OwnedFd);
 
 impl PidFd {
-    /// Opens the process `pid` if its start time is `start_time` (clock ticks since boot).
-    pub(crate) fn open(pid: i32, start_time: u64) -> Option<Self> {
+    /// Opens the process `pid` with the start time `start_time` (clock ticks since boot). Returns `None` only if that
+    /// process has certainly ended: its PID is unused or belongs to another process.
+    ///
+    /// # Errors
+    /// The process may still exist but cannot be opened, for example for lack of descriptors or memory.
+    pub(crate) fn open(pid: i32, start_time: u64) -> io::Result<Option<Self>> {
         // SAFETY: pidfd_open takes plain integers and returns a new descriptor or -1.
         let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
-        let fd = i32::try_from(fd).ok().filter(|fd| *fd >= 0)?;
-        // SAFETY: the descriptor was just returned to us and belongs to nobody else.
-        let handle = Self(unsafe { OwnedFd::from_raw_fd(fd) });
+        let opened = match i32::try_from(fd) {
+            // SAFETY: the descriptor was just returned to us and belongs to nobody else.
+            Ok(fd) if fd >= 0 => Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) })),
+            _ => Err(super::os_error("pidfd_open")),
+        };
         // Checked after opening, so that a pid reused in between cannot slip in.
-        (self::start_time(pid) == Some(start_time)).then_some(handle)
+        match self::start_time(pid) {
+            Some(found) if found == start_time => opened.map(Some),
+            Some(_) => Ok(None),
+            None if is_pid_unused(pid) => Ok(None),
+            None => Err(io::Error::other(format!("failed to read the start time of process {pid}"))),
+        }
     }
 
     /// Sends a signal. Errors, such as an exited process, are ignored.
@@ -60,6 +71,12 @@ impl AsRawFd for PidFd {
     fn as_raw_fd(&self) -> i32 {
         self.0.as_raw_fd()
     }
+}
+
+/// Probes with the null signal, which needs neither a descriptor nor `/proc`.
+fn is_pid_unused(pid: i32) -> bool {
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), None::<nix::sys::signal::Signal>)
+        == Err(nix::errno::Errno::ESRCH)
 }
 
 fn stat_fields(pid: i32) -> Option<Vec<String>> {
@@ -156,8 +173,9 @@ mod tests {
     fn pidfd_open_checks_start_time() {
         let pid = std::process::id() as i32;
         let start = start_time(pid).unwrap();
-        assert!(PidFd::open(pid, start).is_some());
-        assert!(PidFd::open(pid, start + 1).is_none());
+        assert!(PidFd::open(pid, start).unwrap().is_some());
+        assert!(PidFd::open(pid, start + 1).unwrap().is_none());
+        assert!(PidFd::open(i32::MAX, start).unwrap().is_none());
         assert!(session_of(pid).is_some());
     }
 

@@ -21,7 +21,7 @@ impl Server {
         }
         let mut backpressured = Vec::new();
         let mut stalled = Vec::new();
-        let mut needs_tick = self.shutdown_since.is_some();
+        let mut needs_tick = self.shutdown_since.is_some() || !self.adoptions.is_empty();
         for (id, connection) in &self.connections {
             if let Role::Attached(attachment) = &connection.role {
                 needs_tick |= attachment.has_pending();
