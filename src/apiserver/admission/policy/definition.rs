@@ -26,7 +26,10 @@ pub(super) struct Definition {
     /// `ValidatingAdmissionPolicy` or `MutatingAdmissionPolicy`.
     pub kind: &'static str,
     pub matching: Matcher,
+    /// The `matchConditions` that compile.
     pub conditions: Vec<(String, Expression)>,
+    /// A match condition does not compile. Unless another one is false, the failure policy applies.
+    pub has_broken_condition: bool,
     /// `apiVersion` and `kind` of its parameters.
     pub params: Option<(String, String)>,
     /// `failurePolicy: Ignore`: a request that cannot be evaluated is allowed.
@@ -51,6 +54,7 @@ impl Definition {
         let conditions = spec.list("matchConditions").iter().filter_map(|condition| {
             Some((condition.text("name").to_owned(), base_environment.compile(condition.text("expression")).ok()?))
         });
+        let conditions: Vec<(String, Expression)> = conditions.collect();
         let mut environment = base_environment.clone().with_mutations();
         for variable in spec.list("variables") {
             let _ = environment.define(variable.text("name"), variable.text("expression"));
@@ -83,7 +87,8 @@ impl Definition {
             name: object.key.name().to_owned(),
             kind: if validates { "ValidatingAdmissionPolicy" } else { "MutatingAdmissionPolicy" },
             matching: Matcher::from_json(spec.at("matchConstraints")),
-            conditions: conditions.collect(),
+            has_broken_condition: conditions.len() < spec.list("matchConditions").len(),
+            conditions,
             params: with_params.then(|| (params.text("apiVersion").to_owned(), params.text("kind").to_owned())),
             fail_open: spec.text("failurePolicy") == "Ignore",
             validations,

@@ -89,7 +89,8 @@ fn matching_invocations(
         for params in params {
             let failure = match conditions_hold(&definition.conditions, review, &kind, &params)? {
                 Ok(false) => continue,
-                Ok(true) if definition.is_broken && !definition.fail_open => {
+                Ok(true) if definition.has_broken_condition && definition.fail_open => continue,
+                Ok(true) if (definition.has_broken_condition || definition.is_broken) && !definition.fail_open => {
                     Some("an expression of the policy does not compile; apply the policy again to see why".to_owned())
                 }
                 Ok(true) => None,

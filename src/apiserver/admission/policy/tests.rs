@@ -2,6 +2,7 @@
 use crate::config::ApiConfig;
 use crate::write::{Api, Binding, Caller, Target, WriteOptions};
 use raftsman_api::status::Status;
+use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
 use raftsman_store::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -72,6 +73,35 @@ async fn policy_denies_or_warns_per_binding() {
     );
     assert_eq!((error.code, error.reason), (422, "Invalid"));
     assert!(f.create_config_map("c", "5").await.0.is_ok());
+}
+
+#[tokio::test]
+async fn match_condition_that_does_not_compile_follows_failure_policy() {
+    // Each validation would give the opposite result if the condition were dropped.
+    for (failure_policy, validation, denied) in [("Fail", "true", true), ("Ignore", "false", false)] {
+        let f = Fixture::new().await;
+        let policy = json!({ "metadata": { "name": "stale" }, "spec": {
+            "matchConstraints": constraints(),
+            "failurePolicy": failure_policy,
+            "matchConditions": [
+                { "name": "broken", "expression": "removedFunction(object)" },
+                { "name": "included", "expression": "object.metadata.name != 'excluded'" },
+            ],
+            "validations": [{ "expression": validation }],
+        } });
+        // The API rejects such a policy, so write it to the store directly.
+        let key = Key::new(&Resource::new(GROUP, "validatingadmissionpolicies"), "", "stale");
+        let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(policy.to_string()) };
+        f.0.store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+        let spec = json!({ "policyName": "stale", "validationActions": ["Deny"] });
+        let binding = json!({ "metadata": { "name": "stale" }, "spec": spec });
+        f.create(GROUP, "validatingadmissionpolicybindings", binding).await.0.unwrap();
+
+        let error = f.create_config_map("a", "1").await.0.err();
+        assert_eq!(error.is_some(), denied, "{failure_policy}");
+        assert!(error.is_none_or(|error| error.message.contains("does not compile")));
+        assert!(f.create_config_map("excluded", "1").await.0.is_ok(), "{failure_policy}");
+    }
 }
 
 #[tokio::test]
