@@ -21,6 +21,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio_util::sync::CancellationToken;
 
+/// The start time of every test handler, in Unix milliseconds.
+pub(super) const START_TIME: u64 = 1_700_000_000_000;
+
 pub(super) struct Client {
     pub handler: Arc<Handler>,
     pub store: Arc<MemoryStore>,
@@ -62,6 +65,7 @@ pub(super) async fn client_with_api(api: Arc<Api>, store: Arc<MemoryStore>) -> C
         shutdown: CancellationToken::new(),
         address: "127.0.0.1:6443".to_owned(),
         instance_id: instance_id("127.0.0.1:6443"),
+        started: START_TIME,
         backup: Some(crate::BackupSource { cluster_id: "c-1".to_owned(), ..crate::BackupSource::default() }),
     };
     Client { handler: Arc::new(handler), store }

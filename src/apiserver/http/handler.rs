@@ -31,7 +31,7 @@ use sha2::{Digest as _, Sha256};
 use std::error::Error;
 use std::fmt::Write as _;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio_util::sync::CancellationToken;
 
@@ -65,6 +65,8 @@ pub(crate) struct Handler {
     pub address: String,
     /// See [`instance_id`].
     pub instance_id: HeaderValue,
+    /// When this server started, in Unix milliseconds.
+    pub started: u64,
     /// The cluster details for backups; `None` disables backups.
     pub backup: Option<BackupSource>,
 }
@@ -309,7 +311,7 @@ impl Handler {
             )?,
             Path::StoreStatus => {
                 let status = store_status::status(&*self.api.store, &params).await?;
-                response::json(200, &master_status(&status, self.api.store.view()))
+                response::json(200, &master_status(&status, self.api.store.view(), self.started))
             }
             Path::Fairness(name) => {
                 let table = self.fairness.debug_table(&self.api.store.view(), name).ok_or_else(not_found)?;
@@ -341,21 +343,21 @@ fn without_body(mut response: HttpResponse) -> HttpResponse {
 }
 
 /// The store's status, with this master's version, levels and start time.
-fn master_status(store: &StoreStatus, view: View) -> Value {
+fn master_status(store: &StoreStatus, view: View, started: u64) -> Value {
     let mut status = json!(store);
     status["version"] = env!("CARGO_PKG_VERSION").into();
     // The level announced to the other members, which a master may hold below its binary's.
     status["level"] = level::member_level(&view, store.member).unwrap_or(level::LEVEL).into();
     status["clusterLevel"] = level::cluster_level(&view).into();
-    status["started"] = (*START_TIME).into();
+    status["started"] = started.into();
     status
 }
 
-/// When this process started serving, in Unix milliseconds.
-static START_TIME: LazyLock<u64> = LazyLock::new(|| {
+/// The current time in Unix milliseconds.
+pub(crate) fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or_default()
-});
+}
 
 fn root_paths() -> Value {
     json!({ "paths": [

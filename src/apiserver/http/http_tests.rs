@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::Params;
-use super::client::{Client, client, names, request, revision};
+use super::client::{Client, START_TIME, client, names, request, revision};
 use crate::auth::{AuthnError, UserInfo};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
@@ -39,6 +39,11 @@ async fn master_header_changes_only_on_restart() {
     let (before, after) = (client().await, client().await);
     assert_eq!(instance_id(&before).await, instance_id(&before).await);
     assert_ne!(instance_id(&before).await, instance_id(&after).await);
+}
+
+#[tokio::test]
+async fn status_reports_server_start_time() {
+    assert_eq!(client().await.get("/raftsman/v1/status").await["started"], START_TIME);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use super::body::Body;
 use super::connected::{ClientGuard, ConnectedClients};
 use super::connection_limit::ConnectionLimiter;
-use super::handler::{AuthnResult, Handler, instance_id};
+use super::handler::{AuthnResult, Handler, instance_id, unix_millis};
 use super::metrics::Metrics;
 use super::operations::{self, Operations};
 use super::response;
@@ -115,6 +115,7 @@ impl Server {
             openapi: super::openapi::OpenApi::default(),
             shutdown: CancellationToken::new(),
             instance_id: instance_id(&address),
+            started: unix_millis(),
             address,
             backup,
         };
