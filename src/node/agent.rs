@@ -332,7 +332,15 @@ impl Agent {
                 backoff.wait().await;
             }
         });
-        let stream = tokio::spawn(client.run(stop.clone()));
+        let stop_stream = stop.clone();
+        let stream = tokio::spawn(async move {
+            let (mut client, mut backoff) = (client, Backoff::new());
+            while let Err(panic) = catch_panic(client.run(stop_stream.clone())).await {
+                panic.log("", "streaming from the masters");
+                client.desired.disconnected();
+                backoff.wait().await;
+            }
+        });
         if stop.run_until_cancelled(accepted).await.is_some() {
             main_loop.run(stop.clone()).await;
         }

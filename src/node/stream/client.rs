@@ -102,7 +102,7 @@ impl Client {
     }
 
     /// Streams from one master after another until `shutdown`.
-    pub async fn run(mut self, shutdown: CancellationToken) {
+    pub async fn run(&mut self, shutdown: CancellationToken) {
         let mut index: usize = rand::rng().random_range(0..self.masters().len().max(1));
         *self.known_masters.write() = self.masters();
         // A stream that starts before the first lease renewal would have to be restarted.
