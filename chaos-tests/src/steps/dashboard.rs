@@ -37,7 +37,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     browser.open(&format!("{server}/"))?;
     browser.type_text("#token", "nobody's")?;
     browser.click("button.main")?;
-    browser.wait_for_text("form", "does not know this token")?;
+    browser.wait_for_text("form", "Invalid token")?;
     browser.run("document.querySelector('#token').select()")?;
     browser.type_text("#token", c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create token visitor"))?.trim())?;
     let start = Instant::now();
@@ -58,7 +58,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     let start = Instant::now();
     c.kill_process(&leader)?;
     // The notices about the connection, and then about the new leader, stay visible for a while.
-    browser.wait_for_text("main", " leads now: ")?;
+    browser.wait_for_text("main", " is now the leader: ")?;
     c.apply(&pod("later", "sleep 100000"))?;
     browser.wait_for_text(".table", "later")?;
     measurements.add("leader killed to dashboard showing a new pod", start.elapsed());
@@ -100,7 +100,7 @@ fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Resul
     browser.type_text("input[type=search]", "many-432")?;
     measurements.add("a filter over 5,000 pods", browser.wait_for_text("h1", "11 of 5")?);
     browser.run("location.hash = '#/?in=default'")?;
-    browser.wait_for_text(".boxes", "of them drawn").map(drop)
+    browser.wait_for_text(".boxes", "showing the first").map(drop)
 }
 
 fn check_editor(c: &Cluster, browser: &Browser) -> Result<()> {

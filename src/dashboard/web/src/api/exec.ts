@@ -49,10 +49,10 @@ export function exec(pod: string, container: string, command: string[], heard: H
     if (bytes[0] === STDOUT || bytes[0] === STDERR) heard.output(bytes.subarray(1));
     if (bytes[0] === STATUS) {
       const status = JSON.parse(new TextDecoder().decode(bytes.subarray(1))) as { status: string; message?: string };
-      said = status.status === 'Success' ? 'It has ended.' : (status.message ?? 'It has failed.');
+      said = status.status === 'Success' ? 'Session ended.' : (status.message ?? 'Command failed.');
     }
   };
-  socket.onclose = async () => heard.ended(said || (opened ? 'The connection has broken.' : await refusal(path)));
+  socket.onclose = async () => heard.ended(said || (opened ? 'Connection lost.' : await refusal(path)));
   return {
     type: (text) => send(STDIN!, text),
     resize: (columns, rows) => send(RESIZE!, JSON.stringify({ Width: columns, Height: rows })),
@@ -67,5 +67,5 @@ async function refusal(path: string): Promise<string> {
   } catch (error) {
     if (!(error instanceof Refused && error.message.includes('websocket'))) return words(error);
   }
-  return 'The master did not open the connection.';
+  return 'Failed to open a WebSocket connection to the master.';
 }

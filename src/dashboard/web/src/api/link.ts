@@ -35,9 +35,9 @@ async function ready(): Promise<void> {
 
 /** Why it cannot be used, from what it or nobody has said. */
 export function reason(error: unknown): string {
-  if (!(error instanceof Refused)) return 'does not answer';
+  if (!(error instanceof Refused)) return 'is unreachable';
   const raft = /\[-\]\w+ failed: (.*)/.exec(error.message);
-  return `answers, but cannot serve: ${raft?.[1] ?? words(error)}`;
+  return `is not ready: ${raft?.[1] ?? words(error)}`;
 }
 
 async function comeBack(): Promise<void> {

@@ -39,7 +39,7 @@ export async function request(path: string, asked: Question = {}): Promise<Respo
     answer = await fetch(path, { method: asked.method ?? 'GET', headers, body: asked.body, signal: asked.signal });
   } catch (error) {
     if (asked.signal?.aborted) throw error;
-    throw new Unreachable('it does not answer');
+    throw new Unreachable('unable to connect to the server');
   }
   heard.at = Date.now();
   const master = answer.headers.get('raftsman-master');
@@ -74,7 +74,7 @@ export async function* lines(answer: Response): AsyncGenerator<string[]> {
     }
   } catch (error) {
     if (error instanceof DOMException && error.name === 'AbortError') throw error;
-    throw new Unreachable('the connection has broken');
+    throw new Unreachable('connection lost');
   } finally {
     reader.cancel().catch(() => undefined);
   }

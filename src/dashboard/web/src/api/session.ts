@@ -42,7 +42,7 @@ export async function signIn(given: string): Promise<void> {
   } catch (error) {
     token.value = '';
     throw error instanceof Refused && error.code === 401
-      ? new Error('The server does not know this token. It may have ended, be another cluster’s, or not be copied whole.')
+      ? new Error('Invalid token. It may be expired, incomplete or issued by another cluster.')
       : error;
   }
 }

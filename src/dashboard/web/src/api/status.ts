@@ -23,7 +23,7 @@ export class Refused extends Error {
 
   static of(code: number, body: unknown): Refused {
     const status = (body ?? {}) as { reason?: string; message?: string; details?: { causes?: Cause[] } };
-    return new Refused(code, status.reason ?? '', status.message || `the server answers with code ${code}`, status.details?.causes);
+    return new Refused(code, status.reason ?? '', status.message || `the server responded with status code ${code}`, status.details?.causes);
   }
 }
 

@@ -13,18 +13,18 @@ export interface Fact {
 type Path = [name: string, ...path: string[]];
 
 const PATHS: Record<string, Path[]> = {
-  Pod: [['Address', 'status', 'podIP'], ['Service account', 'spec', 'serviceAccountName'], ['Quality of service', 'status', 'qosClass'], ['Restart policy', 'spec', 'restartPolicy']],
-  Node: [['Pod addresses', 'spec', 'podCIDR'], ['System', 'status', 'nodeInfo', 'osImage'], ['Kernel', 'status', 'nodeInfo', 'kernelVersion'], ['Runtime', 'status', 'nodeInfo', 'containerRuntimeVersion']],
-  Service: [['Type', 'spec', 'type'], ['Address', 'spec', 'clusterIP'], ['External name', 'spec', 'externalName'], ['Session affinity', 'spec', 'sessionAffinity']],
-  PersistentVolumeClaim: [['Phase', 'status', 'phase'], ['Capacity', 'status', 'capacity', 'storage'], ['Asks for', 'spec', 'resources', 'requests', 'storage']],
-  PersistentVolume: [['Phase', 'status', 'phase'], ['Capacity', 'spec', 'capacity', 'storage'], ['When released', 'spec', 'persistentVolumeReclaimPolicy']],
-  StorageClass: [['Provisioner', 'provisioner'], ['When released', 'reclaimPolicy'], ['Binds', 'volumeBindingMode']],
-  CronJob: [['Schedule', 'spec', 'schedule'], ['Time zone', 'spec', 'timeZone'], ['Suspended', 'spec', 'suspend'], ['Last run', 'status', 'lastScheduleTime']],
-  Namespace: [['Phase', 'status', 'phase']],
+  Pod: [['IP', 'status', 'podIP'], ['Service account', 'spec', 'serviceAccountName'], ['QoS class', 'status', 'qosClass'], ['Restart policy', 'spec', 'restartPolicy']],
+  Node: [['Pod CIDR', 'spec', 'podCIDR'], ['OS image', 'status', 'nodeInfo', 'osImage'], ['Kernel version', 'status', 'nodeInfo', 'kernelVersion'], ['Container runtime', 'status', 'nodeInfo', 'containerRuntimeVersion']],
+  Service: [['Type', 'spec', 'type'], ['Cluster IP', 'spec', 'clusterIP'], ['External name', 'spec', 'externalName'], ['Session affinity', 'spec', 'sessionAffinity']],
+  PersistentVolumeClaim: [['Status', 'status', 'phase'], ['Capacity', 'status', 'capacity', 'storage'], ['Requested storage', 'spec', 'resources', 'requests', 'storage']],
+  PersistentVolume: [['Status', 'status', 'phase'], ['Capacity', 'spec', 'capacity', 'storage'], ['Reclaim policy', 'spec', 'persistentVolumeReclaimPolicy']],
+  StorageClass: [['Provisioner', 'provisioner'], ['Reclaim policy', 'reclaimPolicy'], ['Volume binding mode', 'volumeBindingMode']],
+  CronJob: [['Schedule', 'spec', 'schedule'], ['Time zone', 'spec', 'timeZone'], ['Suspend', 'spec', 'suspend'], ['Last schedule', 'status', 'lastScheduleTime']],
+  Namespace: [['Status', 'status', 'phase']],
 };
 
 const PORTS = (port: unknown) =>
-  [text(port, 'name'), `${text(port, 'port')}${text(port, 'nodePort') && ` (on nodes ${text(port, 'nodePort')})`} → ${text(port, 'targetPort')}/${text(port, 'protocol')}`]
+  [text(port, 'name'), `${text(port, 'port')}${text(port, 'nodePort') && ` (node port ${text(port, 'nodePort')})`} → ${text(port, 'targetPort')}/${text(port, 'protocol')}`]
     .filter(Boolean)
     .join(': ');
 
@@ -46,14 +46,14 @@ export function factsOf(thing: Thing): Fact[] {
   const claim = at(thing, 'spec', 'claimRef');
   say('Claim', text(claim, 'name'), link('persistentvolumeclaims', text(claim, 'name'), text(claim, 'namespace')));
   const storage = text(thing, 'spec', 'storageClassName');
-  say('Class', storage, link('storageclasses.storage.k8s.io', storage));
+  say('Storage class', storage, link('storageclasses.storage.k8s.io', storage));
   if (thing.kind === 'Node') {
     const room = at(thing, 'status', 'allocatable');
-    say('Room for pods', `${text(room, 'pods')} pods, ${text(room, 'cpu')} processors, ${bytes(quantity(text(room, 'memory')))} of memory`);
+    say('Allocatable', `${text(room, 'pods')} pods, ${text(room, 'cpu')} CPU, ${bytes(quantity(text(room, 'memory')))} memory`);
     say('Addresses', list(thing, 'status', 'addresses').map((one) => text(one, 'address')).join(', '));
     say('Taints', list(thing, 'spec', 'taints').map((one) => `${text(one, 'key')}:${text(one, 'effect')}`).join(', '));
   }
-  say('Stops for', (meta as { finalizers?: string[] }).finalizers?.join(', ') ?? '');
+  say('Finalizers', (meta as { finalizers?: string[] }).finalizers?.join(', ') ?? '');
   return facts;
 }
 

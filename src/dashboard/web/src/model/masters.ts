@@ -36,7 +36,7 @@ const BEHIND = 200;
 
 /** One word or two on how a master is. */
 export function stateOf(master: Master): { well: boolean; word: string } {
-  if (master.error) return { well: false, word: 'no answer' };
+  if (master.error) return { well: false, word: 'unreachable' };
   if (!master.ready) return { well: false, word: 'not ready' };
   if ((master.lag ?? 0) > BEHIND) return { well: false, word: 'catching up' };
   return { well: true, word: 'ready' };

@@ -16,12 +16,12 @@ test('a pod says why it is not ready', () => {
   const last = { terminated: { reason: 'Error', exitCode: 3 } };
   const waiting = { waiting: { reason: 'CrashLoopBackOff', message: 'back-off 10s restarting failed container=c pod=p_x(1-2)' } };
   const crashing = pod({ containerStatuses: [{ name: 'c', state: waiting, lastState: last, restartCount: 4 }] });
-  expect(explain(crashing)).toBe('c: CrashLoopBackOff; back-off 10s; before: Error, exit code 3');
+  expect(explain(crashing)).toBe('c: CrashLoopBackOff; back-off 10s; last state: Error, exit code 3');
   expect(containers(crashing)[0]).toMatchObject({ restarts: 4, runs: false, ready: false });
   expect(explain(pod({ message: 'The node was low on memory' }))).toBe('The node was low on memory');
   const conditions = [{ type: 'PodScheduled', status: 'False', message: '0/3 nodes are available' }];
   expect(explain(pod({ conditions }))).toBe('0/3 nodes are available');
-  expect(explain({ ...pod({}), spec: { schedulerName: 'nobody' } })).toBe('It waits for a scheduler named nobody.');
+  expect(explain({ ...pod({}), spec: { schedulerName: 'nobody' } })).toBe('Waiting for scheduler nobody.');
   expect(explain(pod({ containerStatuses: [{ name: 'c', ready: true, state: { running: {} } }] }))).toBe('');
 });
 

@@ -58,7 +58,7 @@ export interface ContainerState {
 
 function ended(state: unknown): string {
   const code = text(state, 'terminated', 'exitCode');
-  const reason = text(state, 'terminated', 'reason') || 'Ended';
+  const reason = text(state, 'terminated', 'reason') || 'Terminated';
   return reason === 'Completed' ? reason : `${reason}, exit code ${code}`;
 }
 
@@ -75,7 +75,7 @@ export function containers(pod: Thing): ContainerState[] {
       const name = text(one, 'name');
       const said = list(pod, 'status', status).find((other) => text(other, 'name') === name);
       const [state, last] = [at(said, 'state'), at(said, 'lastState')];
-      const before = at(last, 'terminated') ? `before: ${[ended(last), text(last, 'terminated', 'message')].filter(Boolean).join(': ')}` : '';
+      const before = at(last, 'terminated') ? `last state: ${[ended(last), text(last, 'terminated', 'message')].filter(Boolean).join(': ')}` : '';
       const kind = Object.keys(state ?? {})[0];
       const now = { running: 'Running', waiting: text(state, 'waiting', 'reason') || 'Waiting', terminated: ended(state) }[kind ?? ''];
       return {
@@ -110,5 +110,5 @@ export function explain(pod: Thing): string {
   );
   const scheduler = text(pod, 'spec', 'schedulerName');
   const waits = !text(pod, 'spec', 'nodeName') && scheduler && scheduler !== 'default-scheduler';
-  return said.find(Boolean) || (waits ? `It waits for a scheduler named ${scheduler}.` : '');
+  return said.find(Boolean) || (waits ? `Waiting for scheduler ${scheduler}.` : '');
 }

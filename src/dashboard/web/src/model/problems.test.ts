@@ -17,14 +17,14 @@ test('masters say what is wrong with them', () => {
   const said = (...members: Master[]) => mastersProblems(masters(...members)).map((one) => one.what);
   expect(said(master(1), master(2), master(3))).toEqual([]);
   const gone = { error: 'no answer within 1 s' };
-  expect(said(master(1), master(2), master(3, gone))).toEqual(['Master m3: no answer']);
-  expect(said(master(1, gone), master(2), master(3))).toEqual(['No master leads', 'Master m1: no answer']);
+  expect(said(master(1), master(2), master(3, gone))).toEqual(['Master m3: unreachable']);
+  expect(said(master(1, gone), master(2), master(3))).toEqual(['No leader elected', 'Master m1: unreachable']);
   const few = mastersProblems(masters(master(1), master(2, gone), master(3, gone)));
-  expect(few[0]).toMatchObject({ grave: true, why: expect.stringContaining('only m1 answers, and 2 are needed') });
+  expect(few[0]).toMatchObject({ grave: true, why: expect.stringContaining('requires 2 of 3 voting masters; reachable: m1.') });
   expect(said(master(1, { certificateDays: 3 }), master(2, { lag: 5000 }), master(3, { diskFree: 1, diskTotal: 100 }))).toEqual([
-    'Master m1: its certificate ends in 3 days',
+    'Master m1: certificate expires in 3 days',
     'Master m2: catching up',
-    'Master m3: its disk is almost full',
+    'Master m3: disk is almost full',
   ]);
 });
 
@@ -34,7 +34,7 @@ test('nodes say why they are not ready', () => {
   const full = { type: 'DiskPressure', status: 'True', message: 'little is left' };
   const found = nodesProblems([node('a', ready), node('b', { type: 'Ready', status: 'Unknown', message: 'silent' }), node('c', ready, full)]);
   expect(found.map((one) => [one.what, one.why, one.grave])).toEqual([
-    ['Node b says nothing', 'silent', true],
+    ['Node b is unreachable', 'silent', true],
     ['Node c: DiskPressure', 'little is left', false],
   ]);
 });

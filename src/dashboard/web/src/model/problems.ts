@@ -32,28 +32,28 @@ export function mastersProblems(masters: Masters): Problem[] {
   const needed = Math.floor(votes.length / 2) + 1;
   if (answer.length < needed) {
     const names = answer.map((master) => master.name).join(' and ') || 'none';
-    const why = `Of the ${votes.length} masters that vote only ${names} answers, and ${needed} are needed. Nothing can be changed until then.`;
-    found.push({ key: 'quorum', grave: true, what: 'The masters have no majority', why });
+    const why = `Quorum requires ${needed} of ${votes.length} voting masters; reachable: ${names}. Writes fail until quorum is restored.`;
+    found.push({ key: 'quorum', grave: true, what: 'Quorum lost', why });
   } else if (!leaderOf(masters)) {
-    found.push({ key: 'leader', grave: true, what: 'No master leads', why: 'They are electing one: that takes less than a second.' });
+    found.push({ key: 'leader', grave: true, what: 'No leader elected', why: 'A leader election is in progress. It usually takes less than a second.' });
   }
   for (const master of members) {
     const { well, word } = stateOf(master);
     const { name } = master;
     if (!well) {
-      const behind = `It has ${master.lag} entries of the log to go.`;
+      const behind = `${master.lag} log entries behind the leader.`;
       const why = master.error || master.reason || behind;
       found.push({ key: `master ${name}`, grave: word !== 'catching up', what: `Master ${name}: ${word}`, why });
     }
     const days = master.certificateDays ?? SOON_DAYS;
     if (days < SOON_DAYS) {
-      const when = days < 0 ? 'has ended' : `ends in ${days} days`;
-      const why = '`raftsman pki issue` makes a new one.';
-      found.push({ key: `certificate ${name}`, grave: days < 0, what: `Master ${name}: its certificate ${when}`, why });
+      const when = days < 0 ? 'has expired' : `expires in ${days} days`;
+      const why = 'Run `raftsman pki issue` to issue a new certificate.';
+      found.push({ key: `certificate ${name}`, grave: days < 0, what: `Master ${name}: certificate ${when}`, why });
     }
     if (master.diskTotal && (master.diskFree ?? 0) / master.diskTotal < 0.05) {
-      const why = 'A master whose disk is full takes no more writes.';
-      found.push({ key: `disk ${name}`, grave: false, what: `Master ${name}: its disk is almost full`, why });
+      const why = 'A master with a full disk rejects writes.';
+      found.push({ key: `disk ${name}`, grave: false, what: `Master ${name}: disk is almost full`, why });
     }
   }
   return found;
@@ -66,7 +66,7 @@ export function nodesProblems(nodes: Thing[]): Problem[] {
     const conditions = (at(node, 'status', 'conditions') ?? []) as Record<string, string>[];
     const ready = conditions.find((one) => one.type === 'Ready');
     if (ready?.status !== 'True') {
-      const silent = ready?.status === 'Unknown' ? 'says nothing' : 'is not ready';
+      const silent = ready?.status === 'Unknown' ? 'is unreachable' : 'is not ready';
       return [{ key: `node ${name}`, grave: true, what: `Node ${name} ${silent}`, why: ready?.message ?? '', route }];
     }
     const others = conditions.filter((one) => one.type !== 'Ready' && one.status === 'True');

@@ -18,7 +18,7 @@ export function KindsPage() {
   return (
     <div>
       <div class="title">
-        <h1>All kinds</h1>
+        <h1>API resources</h1>
         <label class="filter">
           <span class="hidden">Filter</span>
           <input type="search" value={word} placeholder="Filter" onInput={(event) => setWord(event.currentTarget.value)} />
@@ -32,7 +32,7 @@ export function KindsPage() {
           </section>
         ))}
       </div>
-      <p class="quiet">This page is made with <a href="/dashboard/licences.txt">the work of others</a>.</p>
+      <p class="quiet"><a href="/dashboard/licences.txt">Third-party licenses</a></p>
     </div>
   );
 }

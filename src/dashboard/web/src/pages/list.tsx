@@ -20,7 +20,7 @@ export function ListPage({ kind }: { kind: Kind }) {
     return () => removeEventListener('keydown', find);
   }, []);
   const { filter } = route.value;
-  const where = scope.value && kind.namespaced ? ` in ${scope.value}` : '';
+  const where = scope.value && kind.namespaced ? ` in ${scope.value} namespace` : '';
   return (
     <div class="list">
       <div class="title">
@@ -31,7 +31,7 @@ export function ListPage({ kind }: { kind: Kind }) {
             ref={input}
             type="search"
             value={filter}
-            placeholder="Filter by any word ( / )"
+            placeholder="Filter (press /)"
             onInput={(event) => amend({ filter: event.currentTarget.value })}
             onKeyDown={(event) => event.key === 'Escape' && event.currentTarget.blur()}
           />
@@ -42,7 +42,7 @@ export function ListPage({ kind }: { kind: Kind }) {
         kind={kind}
         namespace={kind.namespaced ? scope.value : ''}
         filter={filter}
-        none={`There are none${where}.`}
+        none={`No resources found${where}.`}
         counted={(shown, all) => setCount(shown === all ? `${all}` : `${shown} of ${all}`)}
       />
     </div>

@@ -30,12 +30,12 @@ export function NewPage() {
   const place = (yaml: string) => {
     const [version, name] = [fieldOf(yaml, 'apiVersion'), fieldOf(yaml, 'kind')];
     const kind = kindOf(kinds.value, version, name);
-    if (!kind) throw new Error(`There is no kind ${name || '(kind is missing)'} in ${version || '(apiVersion is missing)'}.`);
+    if (!kind) throw new Error(`No matches for kind ${name || '(kind not set)'} in version ${version || '(apiVersion not set)'}.`);
     const namespace = kind.namespaced ? fieldOf(yaml, 'metadata', 'namespace') || scope.value || 'default' : '';
     return { kind, namespace };
   };
   const send = async (yaml: string, dry: boolean) => {
-    if (/^---\s*$/m.test(yaml.trim().replace(/^---/, ''))) throw new Error('One object at a time: `kubectl apply -f` takes many.');
+    if (/^---\s*$/m.test(yaml.trim().replace(/^---/, ''))) throw new Error('Only one resource can be created at a time. Use `kubectl apply -f` for multiple resources.');
     const { kind, namespace } = place(yaml);
     const query = new URLSearchParams({ fieldManager: 'raftsman-dashboard', fieldValidation: 'Strict', ...(dry && { dryRun: 'All' }) });
     const answer = await request(`${pathOf(kind, namespace)}?${query}`, { method: 'POST', type: YAML, accept: YAML, body: yaml });
@@ -47,8 +47,8 @@ export function NewPage() {
   };
   return (
     <div>
-      <div class="title"><h1>Create</h1></div>
-      <Draft label="A new object as YAML" value={text} change={setText} before="" send={send} done={done} save="Create" />
+      <div class="title"><h1>Create resource</h1></div>
+      <Draft label="YAML of the new resource" value={text} change={setText} before="" send={send} done={done} save="Create" />
     </div>
   );
 }

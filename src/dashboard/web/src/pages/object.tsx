@@ -26,7 +26,7 @@ export function ObjectPage({ kind }: { kind: Kind }) {
   if (live.refusal.value) return <Refusal of={live.refusal.value} what={`this ${kind.kind}`} />;
   if (!item) {
     const gone = live.state.value !== 'loading';
-    return gone ? <div class="empty"><h1>{name}</h1><p>There is no {kind.kind} of this name (any more).</p></div> : <p class="waiting">Looking…</p>;
+    return gone ? <div class="empty"><h1>{name}</h1><p>{kind.kind} not found.</p></div> : <p class="waiting">Loading…</p>;
   }
   // A list does not say it of each.
   const object: Thing = { ...item.object, kind: kind.kind };
@@ -45,11 +45,11 @@ export function ObjectPage({ kind }: { kind: Kind }) {
         <Actions kind={kind} object={object} />
       </div>
       <p class="quiet">
-        Made <Age time={item.meta.creationTimestamp} /> ago
+        Created <Age time={item.meta.creationTimestamp} /> ago
         {owner && <> by {above ? <a href={to({ page: idOf(above), namespace: above.namespaced ? namespace : '', name: owner.name })}>{owner.kind} {owner.name}</a> : `${owner.kind} ${owner.name}`}</>}
-        {item.meta.deletionTimestamp && <strong>; it is being deleted</strong>}
+        {item.meta.deletionTimestamp && <strong>; Terminating</strong>}
       </p>
-      <nav class="tabs" aria-label={`Parts of ${name}`}>
+      <nav class="tabs" aria-label={`Tabs for ${name}`}>
         {tabs.map(([part, title]) => (
           <a key={part} href={to({ page: id, namespace, name, tab: part })} aria-current={tab === part ? 'page' : undefined}>{title}</a>
         ))}

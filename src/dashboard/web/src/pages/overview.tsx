@@ -45,13 +45,13 @@ export function Overview() {
   return (
     <div class="overview">
       <h1 class="hidden">Overview</h1>
-      {!known && <p class="waiting">Looking at the cluster…</p>}
+      {!known && <p class="waiting">Loading…</p>}
       {known && sees && <Problems all={problems} well={summary(things.length, all)} />}
       <MastersPart />
       <section aria-labelledby="nodes-title">
-        <h2 id="nodes-title">Nodes and their pods</h2>
+        <h2 id="nodes-title">Nodes and pods</h2>
         <Refusal of={nodes.refusal.value} what="nodes" />
-        <Refusal of={pods.refusal.value} what="pods of all namespaces: choose one above" />
+        <Refusal of={pods.refusal.value} what="pods in all namespaces; select a namespace above" />
         <div class="boxes">
           {[...names, ...others].map((name) => (
             <NodeBox key={name} name={name} node={nodes.rows.get(name)?.object} seen={!nodes.refusal.value} pods={placed.get(name) ?? NONE} />
@@ -86,7 +86,7 @@ function summary(nodes: number, pods: PodRow[]): string {
 const SHOWN = 8;
 
 function Problems({ all, well }: { all: Problem[]; well: string }) {
-  if (!all.length) return <p class="well"><Mark tone="good" /> All is well: {well}.</p>;
+  if (!all.length) return <p class="well"><Mark tone="good" /> No problems detected: {well}.</p>;
   const entry = (one: Problem) => (
     <li key={one.key}>
       <Mark tone={one.grave ? 'bad' : 'wait'} />
@@ -98,7 +98,7 @@ function Problems({ all, well }: { all: Problem[]; well: string }) {
   );
   return (
     <section class="problems" aria-labelledby="problems-title">
-      <h2 id="problems-title">Not well</h2>
+      <h2 id="problems-title">Problems</h2>
       <ul>{all.slice(0, SHOWN).map(entry)}</ul>
       {all.length > SHOWN && (
         <details><summary>{all.length - SHOWN} more</summary><ul>{all.slice(SHOWN, 200).map(entry)}</ul></details>

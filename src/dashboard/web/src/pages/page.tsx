@@ -30,7 +30,7 @@ async function begin(): Promise<void> {
 
 export function Page() {
   useEffect(() => void begin(), []);
-  if (user.value === undefined) return <><Banner /><p class="waiting">Asking the master who you are…</p></>;
+  if (user.value === undefined) return <><Banner /><p class="waiting">Authenticating…</p></>;
   return user.value === null ? <SignIn /> : <SignedIn />;
 }
 
@@ -55,7 +55,7 @@ function SignedIn() {
   }, [place]);
   return (
     <>
-      <a class="skip" href="#main" onClick={(event) => { event.preventDefault(); main.current?.focus(); }}>Skip to the content</a>
+      <a class="skip" href="#main" onClick={(event) => { event.preventDefault(); main.current?.focus(); }}>Skip to content</a>
       <Header />
       <Menu />
       <main id="main" tabIndex={-1} ref={main}>
@@ -73,7 +73,7 @@ function Shown() {
   if (page === 'new') return <NewPage />;
   const kind = kindNamed(page);
   if (!kind) {
-    return kinds.value.length ? <p class="empty">This cluster has no kind “{page}”, or you may not see it.</p> : <p class="waiting">Looking…</p>;
+    return kinds.value.length ? <p class="empty">The server doesn’t have a resource type “{page}”, or you don’t have permission to view it.</p> : <p class="waiting">Loading…</p>;
   }
   return name ? <ObjectPage kind={kind} /> : <ListPage kind={kind} />;
 }
@@ -85,9 +85,9 @@ function Contained({ children }: { children: preact.ComponentChildren }) {
   if (!error) return <>{children}</>;
   return (
     <div class="refused" role="alert">
-      <h1>This page has failed</h1>
+      <h1>Failed to display this page</h1>
       <p>{words(error)}</p>
-      <button type="button" onClick={() => { again(); redraw((times) => times + 1); }}>Try again</button>
+      <button type="button" onClick={() => { again(); redraw((times) => times + 1); }}>Retry</button>
     </div>
   );
 }

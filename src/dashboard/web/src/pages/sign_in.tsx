@@ -19,7 +19,7 @@ export function SignIn() {
     <main class="sign-in">
       <Brand />
       <form onSubmit={submit}>
-        <label for="token">Token</label>
+        <label for="token">Bearer token</label>
         <input
           id="token"
           type="password"
@@ -34,16 +34,16 @@ export function SignIn() {
         />
         <p id="token-why" class="bad" role="alert">{state.why}</p>
         <button class="main" disabled={state.busy || !token.trim()}>{state.busy ? 'Signing in…' : 'Sign in'}</button>
-        <p id="token-kept" class="quiet">It is kept in this tab only, and gone when you close it. You see and change what its owner may.</p>
+        <p id="token-kept" class="quiet">The token is stored in this tab only, until you close it. Its RBAC permissions determine what you can view and edit.</p>
       </form>
       <details>
-        <summary>Where do I get a token?</summary>
-        <p>Whoever may create service accounts makes one. <code>view</code> only looks; <code>edit</code> and <code>cluster-admin</code> may more.</p>
+        <summary>How to create a token</summary>
+        <p>Create a service account and bind a ClusterRole to it. <code>view</code> is read-only; <code>edit</code> and <code>cluster-admin</code> also allow changes.</p>
         <pre>{COMMANDS}</pre>
       </details>
       <details>
-        <summary>Without a token</summary>
-        <p>Run <code>kubectl proxy</code> and open <code>http://127.0.0.1:8001/</code> on the same machine: you are who your kubeconfig says. Or import its client certificate into the browser, and open this page again.</p>
+        <summary>Sign in without a token</summary>
+        <p>Run <code>kubectl proxy</code> and open <code>http://127.0.0.1:8001/</code> on the same machine to use the credentials in your kubeconfig. Alternatively, import its client certificate into the browser and reload this page.</p>
       </details>
     </main>
   );

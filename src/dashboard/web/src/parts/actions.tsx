@@ -33,20 +33,20 @@ export function Actions({ kind, object }: { kind: Kind; object: Thing }) {
     <div class="actions">
       {kind.parts.includes('scale') && !Number.isNaN(replicas) && (
         <span class="scale" role="group" aria-label="Replicas">
-          <button type="button" aria-label="One replica less" disabled={!replicas} onClick={() => scale(-1)}>−</button>
+          <button type="button" aria-label="Scale down" disabled={!replicas} onClick={() => scale(-1)}>−</button>
           <output>{replicas}</output>
-          <button type="button" aria-label="One replica more" onClick={() => scale(1)}>+</button>
+          <button type="button" aria-label="Scale up" onClick={() => scale(1)}>+</button>
         </span>
       )}
-      {restarts && <button type="button" onClick={restart}>Restart pods</button>}
-      {kind.kind === 'Node' && <button type="button" onClick={() => patch({ spec: { unschedulable: closed ? null : true } })}>{closed ? 'Take new pods' : 'Take no new pods'}</button>}
+      {restarts && <button type="button" onClick={restart}>Restart</button>}
+      {kind.kind === 'Node' && <button type="button" onClick={() => patch({ spec: { unschedulable: closed ? null : true } })}>{closed ? 'Uncordon' : 'Cordon'}</button>}
       {kind.verbs.includes('delete') && <button type="button" class="danger" onClick={() => dialog.current?.showModal()}>Delete…</button>}
       {why && <p class="bad" role="alert">{why}</p>}
       <dialog ref={dialog} aria-labelledby="delete-title">
         <h2 id="delete-title">Delete {kind.kind} {name}?</h2>
-        <p>{namespace && `It is in ${namespace}. `}What belongs to it goes too. There is no way back.</p>
+        <p>{namespace && `Namespace: ${namespace}. `}Dependent resources are also deleted. This cannot be undone.</p>
         <form method="dialog" class="buttons">
-          <button autofocus>Keep it</button>
+          <button autofocus>Cancel</button>
           <button type="button" class="danger" onClick={remove}>Delete</button>
         </form>
       </dialog>

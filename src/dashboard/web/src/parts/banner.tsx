@@ -30,15 +30,15 @@ function Lost() {
     <div class="banner" role="alert">
       <strong>{answeringName() || 'The master'} {loss.value?.why}</strong>
       <p>
-        {known ? `What you see is from ${new Date(heard.at).toLocaleTimeString()}. ` : ''}
-        The page goes on by itself as soon as it can (for {span(now.value - since)} now).
+        {known ? `Last updated at ${new Date(heard.at).toLocaleTimeString()}. ` : ''}
+        Reconnecting automatically (disconnected for {span(now.value - since)}).
       </p>
       {others.length > 0 && (
         <p>
-          Or go on at{' '}
-          {virtual && location.host !== virtual && <><a href={`https://${virtual}/${location.hash}`}>whoever leads</a>, </>}
+          You can also connect to{' '}
+          {virtual && location.host !== virtual && <><a href={`https://${virtual}/${location.hash}`}>the current leader</a>, </>}
           {others.map((master, at) => <>{at > 0 && ', '}<a href={`${origin(master, location)}/${location.hash}`}>{master.name}</a></>)}.
-          {' '}Your browser may ask whether to trust it, and you sign in there anew.
+          {' '}Your browser may show a certificate warning, and you must sign in again.
         </p>
       )}
     </div>
@@ -55,8 +55,8 @@ function News() {
   useEffect(() => {
     const last = before.current;
     const said = [];
-    if (leader && last.leads && leader !== last.leads) said.push(`${leader} leads now: ${masters.value?.leaderChange?.why ?? `${last.leads} does no more`}.`);
-    if (last.answers && answers && answers !== last.answers) said.push(`${answers} answers now, in the place of ${last.answers}.`);
+    if (leader && last.leads && leader !== last.leads) said.push(`${leader} is now the leader: ${masters.value?.leaderChange?.why ?? `${last.leads} lost leadership`}.`);
+    if (last.answers && answers && answers !== last.answers) said.push(`Now connected to ${answers} instead of ${last.answers}.`);
     before.current = { answers: answers || last.answers, leads: leader || last.leads };
     if (!said.length) return;
     setNews(said.join(' '));

@@ -11,10 +11,10 @@ export function Containers({ pod }: { pod: Thing }) {
           <li key={one.name}>
             <Mark tone={one.ready ? 'good' : one.state === 'Completed' ? 'off' : one.runs || one.state === 'ContainerCreating' ? 'wait' : 'bad'} />
             <div>
-              <strong>{one.name}</strong> <span class="quiet">{one.init ? 'runs first, ' : ''}{one.image}</span>
+              <strong>{one.name}</strong> <span class="quiet">{one.init ? 'init container, ' : ''}{one.image}</span>
               <p>
                 {one.state}{one.runs && !one.ready && !one.init && ', not ready'}
-                {one.restarts > 0 && `, started again ${one.restarts} times`}
+                {one.restarts > 0 && `, restart count ${one.restarts}`}
                 {one.why && `: ${one.why}`}
               </p>
             </div>

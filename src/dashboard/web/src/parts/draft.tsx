@@ -64,10 +64,10 @@ export function Draft({ label, value, change, before, send, done, save }: Props)
       <Editor label={label} value={value} change={change} hints={(path, begun, inValue) => (root ? hints(schemas, root, path, begun, inValue) : [])} />
       <div class="buttons">
         <button type="button" class="main" disabled={busy || value === before || !value.trim()} onClick={keep}>{save}</button>
-        {value !== before && before && <button type="button" onClick={() => change(before)}>Undo all</button>}
+        {value !== before && before && <button type="button" onClick={() => change(before)}>Discard changes</button>}
       </div>
       <div class="verdict" role="status">
-        {value === before && <p class="quiet">Ctrl+Space suggests what may be written. The server tries each change before you save it.</p>}
+        {value === before && <p class="quiet">Press Ctrl+Space for suggestions. Changes are validated with a server-side dry run before you save.</p>}
         {verdict && 'error' in verdict && <Fault error={verdict.error} />}
         {verdict && 'lines' in verdict && <Outcome lines={verdict.lines} />}
       </div>
@@ -79,17 +79,17 @@ function Fault({ error }: { error: unknown }) {
   const causes = error instanceof Refused ? error.causes.filter((cause) => cause.field) : [];
   return (
     <div class="bad">
-      <strong>The server would refuse this.</strong>
+      <strong>Validation failed.</strong>
       {causes.length > 1 ? <ul>{causes.map((cause) => <li key={cause.field}><code>{cause.field}</code>: {cause.message}</li>)}</ul> : <p>{words(error)}</p>}
     </div>
   );
 }
 
 function Outcome({ lines }: { lines: (Line | null)[] }) {
-  if (!lines.length) return <p>The server takes it, and nothing would change.</p>;
+  if (!lines.length) return <p>Dry run succeeded. No changes.</p>;
   return (
     <details open>
-      <summary>The server takes it. This would change:</summary>
+      <summary>Dry run succeeded. Changes:</summary>
       <pre class="diff">{lines.map((line, at) => (line ? <span key={at} class={{ '+': 'come', '-': 'go', ' ': '' }[line.sign]}>{line.sign} {line.text}{'\n'}</span> : <i key={at}>⋯{'\n'}</i>))}</pre>
     </details>
   );

@@ -14,7 +14,7 @@ export function Events({ of }: { of: Thing }) {
   void live.changes.value;
   const all = [...live.rows.values()].map((item) => item.object).sort((a, b) => lastSeen(b) - lastSeen(a));
   if (live.refusal.value) return <Refusal of={live.refusal.value} what="events" />;
-  if (!all.length) return <p class="empty">{live.state.value === 'loading' ? 'Looking…' : 'Nothing was said about it within the last hour.'}</p>;
+  if (!all.length) return <p class="empty">{live.state.value === 'loading' ? 'Loading…' : 'No events found in the last hour.'}</p>;
   return (
     <ul class="events">
       {all.map((event) => {

@@ -33,7 +33,7 @@ function Scope() {
     return (
       <label class="scope">
         <span>Namespace</span>
-        <input aria-label="Namespace" value={scope.value} placeholder="all" onChange={(event) => choose(event.currentTarget.value.trim())} />
+        <input aria-label="Namespace" value={scope.value} placeholder="All namespaces" onChange={(event) => choose(event.currentTarget.value.trim())} />
       </label>
     );
   }
@@ -41,7 +41,7 @@ function Scope() {
     <label class="scope">
       <span>Namespace</span>
       <select aria-label="Namespace" value={scope.value} onChange={(event) => choose(event.currentTarget.value)}>
-        <option value="">all</option>
+        <option value="">All namespaces</option>
         {scope.value && !names.includes(scope.value) && <option value={scope.value}>{scope.value}</option>}
         {names.map((name) => <option key={name} value={name}>{name}</option>)}
       </select>

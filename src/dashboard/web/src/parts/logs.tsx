@@ -67,7 +67,7 @@ export function Logs({ pod }: { pod: Thing }) {
         });
         const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}/log?${query}`;
         try {
-          say(follows ? 'Following.' : '');
+          say(follows ? 'Following logs.' : '');
           const answer = await request(path, { accept: '*/*', signal: whileHeard(stop.signal) });
           for await (const some of lines(answer)) add(reader.read(some));
           if (!follows) return;
@@ -76,7 +76,7 @@ export function Logs({ pod }: { pod: Thing }) {
           if (error instanceof Refused && !error.passes) return say(words(error));
         }
         if (stop.signal.aborted) return;
-        say('The connection has broken; the log goes on from here when it is back.');
+        say('Connection lost. The log resumes after reconnecting.');
         await recovered();
       }
     };
@@ -88,12 +88,12 @@ export function Logs({ pod }: { pod: Thing }) {
     <div class="logs">
       <div class="tools">
         {all.length > 1 && <ContainerChoice all={all} value={chosen} choose={choose} />}
-        <input type="search" aria-label="Only lines with" placeholder="Only lines with" value={word} onInput={(event) => setWord(event.currentTarget.value)} />
-        <label><input type="checkbox" checked={times} onChange={() => setTimes(!times)} /> Times</label>
-        {!!container?.restarts && <label><input type="checkbox" checked={before} onChange={() => setBefore(!before)} /> Of the run before</label>}
+        <input type="search" aria-label="Filter logs" placeholder="Filter logs" value={word} onInput={(event) => setWord(event.currentTarget.value)} />
+        <label><input type="checkbox" checked={times} onChange={() => setTimes(!times)} /> Show timestamps</label>
+        {!!container?.restarts && <label><input type="checkbox" checked={before} onChange={() => setBefore(!before)} /> Show previous logs</label>}
         <span class="quiet" role="status">{said}</span>
       </div>
-      <pre ref={box} tabIndex={0} aria-label={`Log of ${chosen}`} />
+      <pre ref={box} tabIndex={0} aria-label={`Logs from ${chosen}`} />
     </div>
   );
 }

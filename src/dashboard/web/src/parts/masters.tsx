@@ -10,7 +10,7 @@ export function MastersPart() {
   return (
     <section aria-labelledby="masters-title">
       <h2 id="masters-title">Masters</h2>
-      <Refusal of={mastersRefused.value} what="the masters" />
+      <Refusal of={mastersRefused.value} what="masters" />
       {known && (
         <>
           <Leadership of={known} />
@@ -23,11 +23,11 @@ export function MastersPart() {
 
 function Leadership({ of }: { of: Masters }) {
   const leader = leaderOf(of);
-  if (!leader) return <p class="leadership">No master leads now (term {of.term}).</p>;
+  if (!leader) return <p class="leadership">No leader elected (term {of.term}).</p>;
   const change = of.leaderChange;
   return (
     <p class="leadership">
-      <strong>{leader.name}</strong> {change ? `has led for ${span(change.agoMillis)}` : 'leads'}, in term {of.term}
+      <strong>{leader.name}</strong> {change ? `has been the leader for ${span(change.agoMillis)}` : 'is the leader'} (term {of.term})
       {change ? `: ${change.why}.` : '.'}
     </p>
   );
@@ -36,7 +36,7 @@ function Leadership({ of }: { of: Masters }) {
 function Card({ of, leads }: { of: Master; leads: boolean }) {
   const { well, word } = stateOf(of);
   const facts: [string, string | undefined][] = [
-    ['Behind', of.lag === undefined || of.lag === null ? undefined : of.lag === 1 ? '1 entry' : `${of.lag} entries`],
+    ['Lag', of.lag === undefined || of.lag === null ? undefined : of.lag === 1 ? '1 entry' : `${of.lag} entries`],
     ['Revision', of.revision?.toLocaleString('en')],
     ['Disk free', of.diskFree === undefined ? undefined : bytes(of.diskFree)],
     ['Version', of.version && `v${of.version}`],

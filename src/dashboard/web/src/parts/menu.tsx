@@ -11,10 +11,10 @@ const SECTIONS: [string, [string, string][]][] = [
     ['jobs.batch', 'Jobs'],
     ['cronjobs.batch', 'CronJobs'],
   ]],
-  ['Network', [['services', 'Services'], ['ingresses.networking.k8s.io', 'Ingresses'], ['networkpolicies.networking.k8s.io', 'Policies']]],
-  ['Storage', [['persistentvolumeclaims', 'Claims'], ['persistentvolumes', 'Volumes'], ['storageclasses.storage.k8s.io', 'Classes']]],
+  ['Network', [['services', 'Services'], ['ingresses.networking.k8s.io', 'Ingresses'], ['networkpolicies.networking.k8s.io', 'NetworkPolicies']]],
+  ['Storage', [['persistentvolumeclaims', 'PersistentVolumeClaims'], ['persistentvolumes', 'PersistentVolumes'], ['storageclasses.storage.k8s.io', 'StorageClasses']]],
   ['Configuration', [['configmaps', 'ConfigMaps'], ['secrets', 'Secrets']]],
-  ['More', [['events', 'Events'], ['namespaces', 'Namespaces'], ['kinds', 'All kinds'], ['new', 'Create…']]],
+  ['Cluster', [['events', 'Events'], ['namespaces', 'Namespaces'], ['kinds', 'API resources'], ['new', 'Create…']]],
 ];
 
 /** What the collection of a kind is called. */
@@ -38,6 +38,6 @@ export function Menu() {
       </ul>
     </div>
   ));
-  if (!narrow.value) return <nav aria-label="Kinds">{links}</nav>;
-  return <nav aria-label="Kinds"><details ref={fold}><summary>{titleOf(page) ?? page}</summary><div class="sections">{links}</div></details></nav>;
+  if (!narrow.value) return <nav aria-label="Resources">{links}</nav>;
+  return <nav aria-label="Resources"><details ref={fold}><summary>{titleOf(page) ?? page}</summary><div class="sections">{links}</div></details></nav>;
 }

@@ -7,7 +7,7 @@ import type { Health, PodRow } from '../model/pod';
 import { go, to } from '../state';
 import { Mark } from './mark';
 
-const WORDS: Record<Health, string> = { ready: 'ready', starting: 'not ready yet', failing: 'failing', done: 'finished' };
+const WORDS: Record<Health, string> = { ready: 'ready', starting: 'not ready', failing: 'failing', done: 'completed' };
 
 interface Props {
   /** Empty: of pods that are on none. */
@@ -31,7 +31,7 @@ export function NodeBox({ name, node, seen, pods }: Props) {
   const one = sorted[pointed];
   return (
     <article class={`node ${name ? '' : 'unplaced'}`}>
-      <h3>{name ? <a href={to({ page: 'nodes', name })}>{name}</a> : 'On no node yet'}</h3>
+      <h3>{name ? <a href={to({ page: 'nodes', name })}>{name}</a> : 'Unscheduled'}</h3>
       {seen && <State node={node} />}
       <svg
         width={picture.columns * picture.cell}
@@ -46,7 +46,7 @@ export function NodeBox({ name, node, seen, pods }: Props) {
       </svg>
       <p class="caption">
         {one ? `${one.row.meta.name}: ${one.status}, ${one.ready} ready` : <a href={to({ page: 'pods', filter: name || '<none>' })}>{counts || 'no pods'}</a>}
-        {!one && sorted.length > MOST && `, ${MOST} of them drawn`}
+        {!one && sorted.length > MOST && `, showing the first ${MOST}`}
       </p>
     </article>
   );
@@ -58,11 +58,11 @@ function counted(pods: PodRow[]): string {
 }
 
 function State({ node }: { node?: Thing }) {
-  if (!node) return <p class="state"><Mark tone="off" /> there is no such node (any more)</p>;
+  if (!node) return <p class="state"><Mark tone="off" /> Node not found</p>;
   const ready = list(node, 'status', 'conditions').find((one) => text(one, 'type') === 'Ready');
   const well = text(ready, 'status') === 'True';
   const closed = at(node, 'spec', 'unschedulable') === true;
-  const word = [well ? 'ready' : text(ready, 'status') === 'Unknown' ? 'silent' : 'not ready', closed && 'takes no new pods'];
+  const word = [well ? 'Ready' : text(ready, 'status') === 'Unknown' ? 'Unknown' : 'NotReady', closed && 'SchedulingDisabled'];
   return <p class="state"><Mark tone={!well ? 'bad' : closed ? 'wait' : 'good'} /> {word.filter(Boolean).join(', ')}</p>;
 }
 
@@ -70,9 +70,9 @@ export function Legend() {
   return (
     <p class="legend" aria-hidden="true">
       <span><Mark tone="good" /> ready</span>
-      <span><Mark tone="wait" /> not ready yet</span>
+      <span><Mark tone="wait" /> not ready</span>
       <span><Mark tone="bad" /> failing</span>
-      <span><Mark tone="off" /> finished</span>
+      <span><Mark tone="off" /> completed</span>
     </p>
   );
 }

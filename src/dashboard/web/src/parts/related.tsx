@@ -14,17 +14,17 @@ export function Related({ id, object }: { id: string; object: Thing }) {
   const jobs = kindNamed('jobs.batch');
   if (!pods) return null;
   if (id === 'nodes') {
-    return <Section title="Pods"><Rows kind={pods} namespace="" query={{ fieldSelector: `spec.nodeName=${name}` }} inline none="There are none on it." /></Section>;
+    return <Section title="Pods"><Rows kind={pods} namespace="" query={{ fieldSelector: `spec.nodeName=${name}` }} inline none="No pods found on this node." /></Section>;
   }
   if (id === 'cronjobs.batch' && jobs) {
-    return <Section title="Jobs of this namespace"><Rows kind={jobs} namespace={namespace} filter={name} inline none="It has made none yet." /></Section>;
+    return <Section title="Jobs"><Rows kind={jobs} namespace={namespace} filter={name} inline none="No jobs found." /></Section>;
   }
   const selector = selectorText((object.spec as { selector?: unknown } | undefined)?.selector);
   const selects = /^(services|replicationcontrollers|jobs\.batch|\w+\.apps)$/.test(id);
   return (
     <>
       {id === 'services' && <Endpoints namespace={namespace} service={name} />}
-      {selects && selector && <Section title="Pods"><Rows kind={pods} namespace={namespace} query={{ labelSelector: selector }} inline none="None has its labels." /></Section>}
+      {selects && selector && <Section title="Pods"><Rows kind={pods} namespace={namespace} query={{ labelSelector: selector }} inline none="No pods match the selector." /></Section>}
     </>
   );
 }
@@ -50,8 +50,8 @@ function Endpoints({ namespace, service }: { namespace: string; service: string 
   });
   return (
     <Section title="Endpoints">
-      <Refusal of={live.refusal.value} what="its endpoints" />
-      {!all.length && live.state.value === 'live' && <p class="empty">It has none: who connects to it is refused.</p>}
+      <Refusal of={live.refusal.value} what="endpoints" />
+      {!all.length && live.state.value === 'live' && <p class="empty">No endpoints found. Connections to this Service are refused.</p>}
       <ul class="endpoints">
         {all.map((one) => (
           <li key={one.address + one.ports}>

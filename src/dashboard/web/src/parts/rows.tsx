@@ -34,9 +34,9 @@ export function Rows({ kind, namespace, query, filter = '', inline, none, counte
   useEffect(() => (known ? counted?.(rows.length, size) : undefined), [known, rows.length, size]);
   const pod = podReader(columns);
   const tone = idOf(kind) === 'pods' ? (row: Row) => TONES[pod(row).health]! : undefined;
-  if (live.refusal.value) return <Refusal of={live.refusal.value} what={`${kind.plural}${kind.namespaced && !namespace ? ' of all namespaces: choose one above' : ''}`} />;
-  if (live.state.value === 'loading' && !rows.length) return <p class="waiting">Looking…</p>;
-  if (!rows.length) return <p class="empty">{live.rows.size ? 'None has all these words.' : none}</p>;
+  if (live.refusal.value) return <Refusal of={live.refusal.value} what={`${kind.plural}${kind.namespaced && !namespace ? ' in all namespaces; select a namespace above' : ''}`} />;
+  if (live.state.value === 'loading' && !rows.length) return <p class="waiting">Loading…</p>;
+  if (!rows.length) return <p class="empty">{live.rows.size ? 'No resources match the filter.' : none}</p>;
   return (
     <Table
       label={kind.kind}

@@ -33,19 +33,19 @@ export function Shell({ pod }: { pod: Thing }) {
           return session;
         });
       })
-      .catch(() => setEnded('The terminal cannot be loaded: this page is of another version than its master. Reload it.'));
+      .catch(() => setEnded('Failed to load the terminal: the dashboard version differs from the master’s. Reload the page.'));
     return () => {
       left = true;
       close?.();
     };
   }, [uid, chosen, round]);
 
-  if (!chosen) return <p class="empty">None of its containers runs.</p>;
+  if (!chosen) return <p class="empty">This pod has no running containers.</p>;
   return (
     <div class="shell">
       <div class="tools">
         {running.length > 1 && <ContainerChoice all={running} value={chosen} choose={choose} />}
-        {ended && <span role="alert">{ended} <button type="button" onClick={() => again(round + 1)}>Open it again</button></span>}
+        {ended && <span role="alert">{ended} <button type="button" onClick={() => again(round + 1)}>Reconnect</button></span>}
       </div>
       <div class="screen" ref={box} key={`${chosen} ${round}`} />
     </div>

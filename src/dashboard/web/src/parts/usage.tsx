@@ -32,7 +32,7 @@ export function Usage({ of }: { of: Thing }) {
       if (document.hidden) return;
       json<Metrics>(`/apis/metrics.k8s.io/v1beta1/${within}/${encodeURIComponent(name)}?past=true`)
         .then((found) => { setMetrics(found); setWhy(''); })
-        .catch((error: unknown) => setWhy(error instanceof Refused && error.code === 404 ? 'Nothing is known of it: it does not run.' : words(error)));
+        .catch((error: unknown) => setWhy(error instanceof Refused && error.code === 404 ? 'Metrics not available: the resource is not running.' : words(error)));
     };
     ask();
     const timer = setInterval(ask, PACE);
@@ -46,12 +46,12 @@ export function Usage({ of }: { of: Thing }) {
   ];
   return (
     <section>
-      <h2>Used in the last hour</h2>
-      {!metrics && <p class="empty">{why || 'Measuring…'}</p>}
+      <h2>Resource usage (last hour)</h2>
+      {!metrics && <p class="empty">{why || 'Loading…'}</p>}
       {metrics && (
         <div class="charts">
-          <Chart title="Processors" points={series('cpu')} say={cores} />
-          <Chart title="Memory" points={series('memory')} say={bytes} />
+          <Chart title="CPU usage" points={series('cpu')} say={cores} />
+          <Chart title="Memory usage" points={series('memory')} say={bytes} />
         </div>
       )}
     </section>
@@ -67,12 +67,12 @@ function Chart({ title, points, say }: { title: string; points: Point[]; say: (v
   const path = line(points, top, last?.time ?? 0, WIDTH, HEIGHT);
   return (
     <figure>
-      <figcaption>{title} <strong>{say(last?.value ?? 0)}</strong> <span class="quiet">now, {say(highest)} at most</span></figcaption>
-      <svg viewBox={`0 -4 ${WIDTH} ${HEIGHT + 8}`} preserveAspectRatio="none" role="img" aria-label={`${title}: ${say(last?.value ?? 0)} now, at most ${say(highest)} within the last hour`}>
+      <figcaption>{title} <strong>{say(last?.value ?? 0)}</strong> <span class="quiet">current, {say(highest)} peak</span></figcaption>
+      <svg viewBox={`0 -4 ${WIDTH} ${HEIGHT + 8}`} preserveAspectRatio="none" role="img" aria-label={`${title}: ${say(last?.value ?? 0)} current, ${say(highest)} peak in the last hour`}>
         <path class="grid" d={`M0 0H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT}H${WIDTH}`} />
         <path class="line" d={points.length > 1 ? path : `M${WIDTH - 2} ${HEIGHT * (1 - (last?.value ?? 0) / top)}h2`} />
       </svg>
-      <p class="quiet axis"><span>an hour ago</span><span>top: {say(top)}</span><span>now</span></p>
+      <p class="quiet axis"><span>1 hour ago</span><span>scale: 0 to {say(top)}</span><span>now</span></p>
     </figure>
   );
 }

@@ -10,7 +10,7 @@ export function Why({ pod }: { pod: string }) {
   useEffect(() => {
     const [namespace = '', name = ''] = pod.split('/').map(encodeURIComponent);
     json<Thing>(`/api/v1/namespaces/${namespace}/pods/${name}`)
-      .then((found) => setWhy(explain(found) || 'It does not say why.'))
+      .then((found) => setWhy(explain(found) || 'No reason reported.'))
       // It has gone meanwhile, or the banner says what is wrong.
       .catch(() => setWhy(''));
   }, [pod]);

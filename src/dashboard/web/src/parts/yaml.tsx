@@ -47,16 +47,16 @@ export function Yaml({ kind, object }: { kind: Kind; object: Thing }) {
     setBase(yaml);
     setText(yaml);
   };
-  if (!base) return <p class={why ? 'bad' : 'waiting'}>{why || 'Looking…'}</p>;
+  if (!base) return <p class={why ? 'bad' : 'waiting'}>{why || 'Loading…'}</p>;
   return (
     <>
       {text !== base && read !== state && (
         <div class="banner calm" role="status">
-          {name} has changed since you began. <button type="button" onClick={() => again(round + 1)}>Drop my changes and show it</button>
+          {name} has been modified since you started editing. <button type="button" onClick={() => again(round + 1)}>Discard changes and reload</button>
         </div>
       )}
-      {kind.kind === 'Secret' && <p class="quiet">Values below <code>data</code> are in base64; below <code>stringData</code> you can write them as they are.</p>}
-      <Draft label={`${kind.kind} ${name} as YAML`} value={text} change={setText} before={base} send={send} done={done} save="Save" />
+      {kind.kind === 'Secret' && <p class="quiet">Values in <code>data</code> are base64-encoded. Use <code>stringData</code> for plain text.</p>}
+      <Draft label={`YAML of ${kind.kind} ${name}`} value={text} change={setText} before={base} send={send} done={done} save="Save" />
     </>
   );
 }
