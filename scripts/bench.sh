@@ -21,7 +21,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 profile=${PROFILE:-dev}
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "what is to be measured? api, fairness, scheduler, pods, policies, proxy, store, failover, quiet, recovery or etcd"
+[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, pods, policies, proxy, store, failover, quiet, recovery or etcd"
 command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.89 or later (https://rustup.rs)"
 command -v setpriv >/dev/null || fail "setpriv is missing: install util-linux"
 
@@ -38,7 +38,7 @@ if [ "$1" = etcd ]; then
     cache=$HOME/.cache/raftsman/etcd
     etcd=$cache/usr/bin/etcd
     if [ ! -x "$etcd" ]; then
-      command -v apt-get >/dev/null || fail "etcd is missing, and this is no Debian to fetch its package etcd-server from"
+      command -v apt-get >/dev/null || fail "etcd is missing, and apt-get is not available to download the etcd-server package"
       mkdir -p "$cache"
       (cd "$cache" && { apt-get download -qq etcd-server 2>/dev/null || { apt-get update -qq && apt-get download -qq etcd-server; }; })
       dpkg-deb -x "$cache"/etcd-server_*.deb "$cache"

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Faults until something breaks or the time is over. As root: the cluster is one of real processes on this machine.
+# Injects faults until an invariant is violated or the time limit is reached. Run as root: it starts a local cluster.
 #
-#   scripts/chaos.sh --minutes N [--scenario NAME] [--seed S]    a cluster of its own, faults, workloads, a report
-#   scripts/chaos.sh --replay FILE                               what a written schedule says
-#   scripts/chaos.sh --list                                      the scenarios; --scenario all runs each of them once
-#   scripts/chaos.sh --summary DIR...                            a table of the runs that left their reports below DIR
-#   scripts/chaos.sh --sim --minutes N | --seed S | --seeds A..B the deterministic simulation of the store
+#   scripts/chaos.sh --minutes N [--scenario NAME] [--seed S]    run faults and workloads on a new cluster and write a report
+#   scripts/chaos.sh --replay FILE                               replay a saved fault schedule
+#   scripts/chaos.sh --list                                      list the scenarios; --scenario all runs each of them once
+#   scripts/chaos.sh --summary DIR...                            print a table of the runs whose reports are under DIR
+#   scripts/chaos.sh --sim --minutes N | --seed S | --seeds A..B run the deterministic simulation of the store
 #
-# The report is report.html below --out DIR (default /tmp/raftsman-chaos), with record.json for the table. The exit code is
+# The report is report.html under --out DIR (default /tmp/raftsman-chaos); --summary reads record.json. The exit code is
 # 0 if every invariant holds.
 set -euo pipefail
 here=$PWD
@@ -33,7 +33,7 @@ if [ "$1" = --sim ]; then
   exec "$CARGO_TARGET_DIR/debug/raftsman-sim" "$@"
 fi
 install_packages "${chaos_packages[@]}"
-install_kubectl || { echo "chaos.sh: kubectl is missing: one of the workloads is a user with it" >&2; exit 1; }
+install_kubectl || { echo "chaos.sh: kubectl is missing: one of the workloads requires it" >&2; exit 1; }
 images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 [ -f "$images/busybox.tar" ] || scripts/images.sh "$images"
 export RAFTSMAN=${RAFTSMAN:-$CARGO_TARGET_DIR/debug/raftsman} RAFTSMAN_IMAGES=$images

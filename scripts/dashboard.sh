@@ -10,6 +10,6 @@ npx tsc --noEmit
 npx vitest run
 npx vite build --logLevel=warn --outDir "$built/built" --emptyOutDir
 diff -r "$built/built" ../built || {
-  echo "src/dashboard/built is not what src/dashboard/web gives: run \`npm run build\` there and commit both" >&2
+  echo "src/dashboard/built is out of date: run \`npm run build\` in src/dashboard/web and commit the result" >&2
   exit 1
 }

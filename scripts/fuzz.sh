@@ -15,7 +15,7 @@ esac
 targets=("$@")
 [ $# -gt 0 ] || mapfile -t targets < <(ls seeds)
 for target in "${targets[@]}"; do
-  [ -d "seeds/$target" ] || { echo "no fuzz target $target; there are: $(cd seeds && echo *)" >&2 && exit 2; }
+  [ -d "seeds/$target" ] || { echo "unknown fuzz target $target; available targets: $(cd seeds && echo *)" >&2 && exit 2; }
 done
 
 . ../../scripts/packages.sh

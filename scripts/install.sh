@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Installs raftsman on this machine, replaces it by another version, or removes it. What runs is left alone: pods, and the host's
-# process too, which `raftsman upgrade` or `systemctl restart raftsman` starts anew with the new program.
+# Installs, upgrades or removes raftsman on this machine. An upgrade restarts neither pods nor the raftsman process:
+# run `raftsman upgrade` or `systemctl restart raftsman` to start the new binary.
 #
-#   scripts/install.sh FROM         FROM: the built program, an archive of scripts/package.sh, or the URL of one
-#     --sha256 HEX                  what the file must be; without it FROM.sha256 says so, and must be there for a URL
-#   scripts/install.sh --uninstall  removes all of it but the data: /etc/raftsman and /var/lib/raftsman
-#     --root DIR                    into (or out of) this directory, and nothing is started
-#     --prefix DIR                  where program, completions and manual pages go [default: /usr/local]
+#   scripts/install.sh FROM         FROM: a binary, an archive from scripts/package.sh, or the URL of either
+#     --sha256 HEX                  expected checksum [default: read from FROM.sha256]; a URL requires a checksum
+#   scripts/install.sh --uninstall  remove everything except the data in /etc/raftsman and /var/lib/raftsman
+#     --root DIR                    install into (or uninstall from) this directory, and start no service
+#     --prefix DIR                  prefix for the binary, shell completions and man pages [default: /usr/local]
 #
-# It needs nothing beside it: curl -fsSL https://example.com/install.sh | bash -s -- https://example.com/raftsman-0.1.0-linux-amd64.tar.gz
+# Standalone use: curl -fsSL https://example.com/install.sh | bash -s -- https://example.com/raftsman-0.1.0-linux-amd64.tar.gz
 set -euo pipefail
 
 fail() { echo "install.sh: $*" >&2; exit 1; }
@@ -22,14 +22,14 @@ unit() {
       return
     fi
   done
-  fail "raftsman.service is missing: it belongs beside the program or beside install.sh"
+  fail "raftsman.service is missing: expected it in the archive or next to install.sh"
 }
 
 # verify FILE SAYS: the file is what its checksum says; SAYS is a file with it, if there is one.
 verify() {
   local wanted=$sha256
   [ -n "$wanted" ] || wanted=$(awk 'NR == 1 { print $1 }' "$2")
-  [ "$(sha256sum "$1" | cut -d' ' -f1)" = "$wanted" ] || fail "$from is not what its checksum says ($wanted): fetch it again"
+  [ "$(sha256sum "$1" | cut -d' ' -f1)" = "$wanted" ] || fail "checksum mismatch for $from (expected $wanted): download it again"
 }
 
 # fetch URL FILE
@@ -39,7 +39,7 @@ fetch() {
   elif command -v wget >/dev/null; then
     wget -q -O "$2" "$1"
   else
-    fail "neither curl nor wget is there: install one, or fetch $from yourself and name the file"
+    fail "curl or wget is required: install one, or download $from and pass the file's path"
   fi
 }
 
@@ -49,22 +49,22 @@ obtain() {
   case $from in
   *://*)
     file=$1/fetched
-    fetch "$from" "$file" || fail "$from cannot be fetched"
-    [ -n "$sha256" ] || fetch "$from.sha256" "$1/sha256" || fail "there is no checksum at $from.sha256: say --sha256 HEX"
+    fetch "$from" "$file" || fail "failed to download $from"
+    [ -n "$sha256" ] || fetch "$from.sha256" "$1/sha256" || fail "failed to download the checksum $from.sha256: pass --sha256 HEX"
     verify "$file" "$1/sha256"
     ;;
   *)
-    [ -f "$file" ] || fail "there is no file $file"
+    [ -f "$file" ] || fail "file not found: $file"
     if [ -n "$sha256" ] || [ -f "$file.sha256" ]; then verify "$file" "$file.sha256"; fi
     ;;
   esac
   if head -c 4 "$file" | grep -aq ELF; then
     install -m 0755 "$file" "$1/raftsman"
   else
-    tar -xzf "$file" -C "$1" --strip-components=1 --no-same-owner 2>/dev/null || fail "$from is neither a program nor an archive of scripts/package.sh"
-    [ -f "$1/raftsman" ] || fail "$from has no program raftsman in it"
+    tar -xzf "$file" -C "$1" --strip-components=1 --no-same-owner 2>/dev/null || fail "$from is neither a binary nor an archive from scripts/package.sh"
+    [ -f "$1/raftsman" ] || fail "$from does not contain a raftsman binary"
   fi
-  "$1/raftsman" --version >/dev/null || fail "$from does not run here: is it for $(uname -m)?"
+  "$1/raftsman" --version >/dev/null || fail "$from does not run on this machine: check that it is built for $(uname -m)"
 }
 
 # place FROM TO: by another name first, for a running program can be replaced, but not overwritten.
@@ -108,11 +108,11 @@ next() {
   [ -z "$root" ] || return 0
   echo "$("$prefix/bin/raftsman" --version) is installed."
   if [ ! -f /etc/raftsman/config.yaml ]; then
-    echo "Now either: raftsman up    # a whole cluster on this machine"
-    echo "or put this host's directory of \`raftsman pki init\` at /etc/raftsman, then: systemctl start raftsman"
+    echo "To start a local cluster, run: raftsman up"
+    echo "To run a cluster host, copy its directory from \`raftsman pki init\` to /etc/raftsman, then run: systemctl start raftsman"
   elif ! managed; then
-    echo "This machine does not run systemd: have its service manager start \"raftsman serve --config /etc/raftsman/config.yaml\","
-    echo "and stop that one process only: pods outlive it."
+    echo "This machine does not run systemd: configure its service manager to start \"raftsman serve --config /etc/raftsman/config.yaml\","
+    echo "and to stop only that process, so that pods keep running."
   fi
 }
 
@@ -127,7 +127,7 @@ remove() {
     rmdir "$dir" "$(dirname "$dir")" 2>/dev/null || true
   done
   if managed; then systemctl daemon-reload; fi
-  [ -n "$root" ] || echo "raftsman is removed. Its data stays in /etc/raftsman and /var/lib/raftsman, and pods that ran here run on until this machine restarts."
+  [ -n "$root" ] || echo "raftsman was removed. Its data remains in /etc/raftsman and /var/lib/raftsman, and pods keep running until this machine reboots."
 }
 
 main() {
@@ -142,9 +142,9 @@ main() {
       shift 2
       continue
       ;;
-    -*) fail "unknown flag $1; --help lists what there is" ;;
+    -*) fail "unknown flag $1; see --help" ;;
     esac
-    [ -z "$from" ] || fail "name one program, archive or URL, not $from and $1"
+    [ -z "$from" ] || fail "expected one binary, archive or URL, got $from and $1"
     from=$1
     shift
   done
@@ -162,7 +162,7 @@ main() {
   case $action in
   remove) [ -z "$from" ] || fail "--uninstall takes no file"; remove ;;
   put)
-    [ -n "$from" ] || fail "name the built program, an archive or its URL: scripts/install.sh FROM"
+    [ -n "$from" ] || fail "specify a binary, an archive or a URL: scripts/install.sh FROM"
     put
     next
     ;;

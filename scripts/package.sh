@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Makes what raftsman is given away as, for this machine's processor:
+# Builds the release packages for this machine's CPU architecture:
 #
 #   raftsman_VERSION_ARCH.deb             for Debian 12, Ubuntu 22.04 and later
-#   raftsman-VERSION-linux-ARCH.tar.gz    for any Linux from 5.12 on, with install.sh in it
-#   install.sh                            installs either a program, such an archive, or one from a URL
+#   raftsman-VERSION-linux-ARCH.tar.gz    for Linux 5.12 or later; includes install.sh
+#   install.sh                            installs a binary or an archive, from a file or a URL
 #
-#   scripts/package.sh [--out DIR]        builds the optimized program first, linked statically: it needs no library of the machine's
-#     --program FILE                      packs this one instead, with the libraries that it needs
-#     --out DIR                           where the files go, each with its checksum beside it [default: dist]
+#   scripts/package.sh [--out DIR]        build an optimized, statically linked binary and package it
+#     --program FILE                      package this binary instead; the .deb depends on its shared libraries
+#     --out DIR                           output directory for the packages and their checksums [default: dist]
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 program='' out=dist
@@ -18,12 +18,12 @@ while [ $# -gt 0 ]; do
   case $1 in
   -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; exit ;;
   --program | --out) [ $# -gt 1 ] || fail "$1 needs a value" ;;
-  *) fail "unknown argument $1; --help lists what there is" ;;
+  *) fail "unknown argument $1; see --help" ;;
   esac
   case $1 in --program) program=$2 ;; --out) out=$2 ;; esac
   shift 2
 done
-[ -z "$program" ] || [ -x "$program" ] || fail "there is no program $program"
+[ -z "$program" ] || [ -x "$program" ] || fail "$program is not an executable file"
 mkdir -p "$out"
 out=$(cd "$out" && pwd)
 work=$(mktemp -d)
@@ -43,12 +43,12 @@ build() {
   # shellcheck source=rust.sh
   . "$here/rust.sh"
   if [ "$(id -u)" = 0 ]; then install_packages "${build_packages[@]}"; fi
-  install_rust || fail "Rust $minimum_rust or later is needed: install it as https://rustup.rs says"
+  install_rust || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
   export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
   target=$(rustc -vV | sed -n 's/^host: //p')
   # shellcheck source=rocksdb.sh
   . "$here/rocksdb.sh"
-  use_rocksdb || fail "RocksDB could not be built, see above"
+  use_rocksdb || fail "failed to build RocksDB; see the output above"
   # RocksDB asks for the C++ library as a shared one: the linker is to find the static one first.
   archives=$CARGO_TARGET_DIR/$target/archives
   mkdir -p "$archives"
@@ -56,7 +56,7 @@ build() {
   # With a target of its own, build scripts and macros are not linked like that.
   (cd "$here/.." && RUSTFLAGS="-C link-arg=-fuse-ld=mold -C target-feature=+crt-static" \
     cargo rustc --locked --profile dist --target "$target" --package raftsman --bin raftsman -- -L "native=$archives") ||
-    fail "the build failed, see above"
+    fail "the build failed; see the output above"
   program=$CARGO_TARGET_DIR/$target/dist/raftsman
 }
 [ -n "$program" ] || build
@@ -98,9 +98,9 @@ debian_package() {
     printf 'Installed-Size: %s\n' "$(du -sk --exclude=DEBIAN "$root" | cut -f1)"
     depends
     printf 'Suggests: kubectl\n'
-    printf 'Description: Kubernetes in one binary, highly available from the inside\n'
+    printf 'Description: Kubernetes in one binary, with built-in high availability\n'
     printf ' Masters replicate every object by Raft, and nodes run containers directly: no etcd,\n'
-    printf ' no container engine and no network plugins. This package is either, and both.\n'
+    printf ' no container engine and no network plugins. This package provides both roles.\n'
   } >"$root/DEBIAN/control"
   dpkg-deb --root-owner-group -Zzstd -z9 --build "$root" "$out/raftsman_${version}_$architecture.deb" >/dev/null
   sum "raftsman_${version}_$architecture.deb"

@@ -4,7 +4,7 @@
 #   scripts/package_test.sh PROGRAM
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-program=${1:?which program?}
+program=${1:?usage: scripts/package_test.sh PROGRAM}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -16,8 +16,8 @@ whole() {
   for file in "$2/bin/raftsman" "$3/raftsman.service" "$2/share/man/man1/raftsman.1" "$2/share/bash-completion/completions/raftsman" "$2/share/fish/vendor_completions.d/raftsman.fish"; do
     compgen -G "$1$file*" >/dev/null || fail "$file is missing in $1"
   done
-  grep -q "^ExecStart=$2/bin/raftsman serve " "$1$3/raftsman.service" || fail "the unit starts another program"
-  [ "$("$1$2/bin/raftsman" --version)" = "$("$program" --version)" ] || fail "the program is not the one that was packed"
+  grep -q "^ExecStart=$2/bin/raftsman serve " "$1$3/raftsman.service" || fail "the systemd unit starts the wrong binary"
+  [ "$("$1$2/bin/raftsman" --version)" = "$("$program" --version)" ] || fail "the installed binary's version differs from the packaged one"
   [[ $(readelf --section-headers --wide "$1$2/bin/raftsman") == *.symtab* ]] || fail "the binary has no symbol table"
 }
 
@@ -25,8 +25,8 @@ whole() {
 bare() {
   local rest
   rest=$(find "$1" \( -type f -o -type l \) -not -path "$1/var/lib/dpkg/*" -not -path "$1$2")
-  [ -z "$rest" ] || fail "removing it has left: $rest"
-  [ -f "$1$2" ] || fail "removing it took $2 along"
+  [ -z "$rest" ] || fail "files remain after uninstalling: $rest"
+  [ -f "$1$2" ] || fail "uninstalling deleted $2"
 }
 
 "$here/package.sh" --program "$program" --out "$work/dist" >/dev/null
@@ -48,9 +48,9 @@ bare "$root" "$data"
 # What is not what it should be is not installed.
 cp "$archive" "$work/changed.tar.gz"
 sed 's/^./x/' "$archive.sha256" >"$work/changed.tar.gz.sha256"
-! "$here/install.sh" --root "$work/none" "$work/changed.tar.gz" 2>"$work/said" || fail "a wrong checksum was not noticed"
-grep -q 'not what its checksum says' "$work/said" || fail "a wrong checksum is not what it spoke of: $(cat "$work/said")"
-[ ! -e "$work/none" ] || fail "something was installed in spite of its checksum"
+! "$here/install.sh" --root "$work/none" "$work/changed.tar.gz" 2>"$work/said" || fail "a checksum mismatch was not detected"
+grep -q 'checksum mismatch' "$work/said" || fail "expected a checksum error, got: $(cat "$work/said")"
+[ ! -e "$work/none" ] || fail "files were installed despite a checksum mismatch"
 
 root=$work/debian
 mkdir -p "$root/var/lib/dpkg/"{info,updates} "$root/var/lib/raftsman/raft"
@@ -64,7 +64,7 @@ debian --install "$work"/dist/raftsman_*.deb
 debian --remove raftsman
 bare "$root" "$data"
 # Installed again it is a new one, and its service is switched on.
-! grep -q '^Package: raftsman$' "$root/var/lib/dpkg/status" || fail "dpkg remembers the package after its removal"
+! grep -q '^Package: raftsman$' "$root/var/lib/dpkg/status" || fail "dpkg still lists the package after its removal"
 
 # takes_over STATE [OLD]: what systemd is told when the package takes the place of an installation of install.sh whose service is on
 # or off; OLD: the package was there before. In a mount namespace of its own, where nothing of this machine can be removed.
@@ -81,6 +81,6 @@ takes_over() {
     echo $(cat /run/said)' _ "$here" "$1" "${2:-}"
 }
 for old in '' 0.0.1; do
-  [[ $(takes_over on "$old") == *enable\ * ]] || fail "the service is off after the package has taken it over (from \"$old\")"
-  [[ $(takes_over off "$old") != *enable\ * ]] || fail "the service is on, which was off before the package took it over (from \"$old\")"
+  [[ $(takes_over on "$old") == *enable\ * ]] || fail "the package disabled a service that was enabled (previous version \"$old\")"
+  [[ $(takes_over off "$old") != *enable\ * ]] || fail "the package enabled a service that was disabled (previous version \"$old\")"
 done

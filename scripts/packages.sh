@@ -17,7 +17,7 @@ install_packages() {
     dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")
   done
   [ ${#missing[@]} -gt 0 ] || return 0
-  command -v apt-get >/dev/null || { echo "missing: ${missing[*]} (this is no Debian: install them by hand)" >&2; return 1; }
+  command -v apt-get >/dev/null || { echo "missing packages: ${missing[*]} (apt-get not found: install them manually)" >&2; return 1; }
   echo "installing ${missing[*]}"
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
@@ -38,7 +38,7 @@ install_kubectl() {
   if command -v kubectl >/dev/null; then
     version=$(kubectl_version)
     dpkg --compare-versions "$version" lt "$kubectl_oldest" || return 0
-    echo "$(command -v kubectl) is version $version, and its exec and cp do not speak WebSocket: put kubectl $kubectl_oldest or later before it on the PATH" >&2
+    echo "$(command -v kubectl) is version $version, which does not use WebSocket for exec and cp: put kubectl $kubectl_oldest or later first in PATH" >&2
     return 1
   fi
   for package in kubectl kubernetes-client; do
@@ -59,6 +59,6 @@ install_kubectl() {
     return
   fi
   rm "$file"
-  echo "kubectl is missing, no package of it is known to apt, and https://dl.k8s.io cannot be reached: put one ($kubectl_oldest or later) on the PATH" >&2
+  echo "kubectl is missing and could not be installed from apt or https://dl.k8s.io: add kubectl $kubectl_oldest or later to PATH" >&2
   return 1
 }

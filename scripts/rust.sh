@@ -23,11 +23,11 @@ install_rust() {
     if command -v rustup >/dev/null; then
       rustup -q toolchain install stable --profile minimal >/dev/null && rustup -q default stable >/dev/null || return
     elif ! curl --proto '=https' --tlsv1.2 -sSf --retry 3 https://sh.rustup.rs | sh -s -- -q -y --profile minimal >/dev/null; then
-      echo "rustup could not be fetched from https://sh.rustup.rs" >&2
+      echo "failed to download rustup from https://sh.rustup.rs" >&2
       return 1
     fi
     if ! rust_is_new_enough; then
-      echo "there is $(cargo --version 2>/dev/null || echo no cargo), Rust $minimum_rust or later is needed" >&2
+      echo "Rust $minimum_rust or later is required; found $(cargo --version 2>/dev/null || echo no cargo)" >&2
       return 1
     fi
   fi

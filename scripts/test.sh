@@ -14,8 +14,8 @@ what=${1:-all}
 [ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
 
 fail() { echo "test.sh: $*" >&2; exit 1; }
-[ "$(id -u)" = 0 ] || fail "must run as root: the tests make namespaces, mounts and cgroups"
-case $what in all | unit) ;; *) fail "unknown argument $what; there are: all (without any) and unit" ;; esac
+[ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
+case $what in all | unit) ;; *) fail "unknown argument $what; expected all (default) or unit" ;; esac
 
 step() { printf '\n== %s (%s s)\n' "$1" "$SECONDS"; }
 
@@ -23,7 +23,7 @@ step() { printf '\n== %s (%s s)\n' "$1" "$SECONDS"; }
 left() {
   local name=$1 path
   # It ends with 1 when there is nothing.
-  pgrep -af "raftsman .*/var/lib/raftsman/$name/" || [ $? -eq 1 ] || echo "unknown processes"
+  pgrep -af "raftsman .*/var/lib/raftsman/$name/" || [ $? -eq 1 ] || echo "failed to list processes"
   # At any depth, while those of others may go: find would fail then.
   shopt -s globstar
   for path in "/var/lib/raftsman/$name" "/run/raftsman-promises/var~lib~raftsman~$name~"* "/run/raftsman.forward/$name" \
@@ -31,16 +31,16 @@ left() {
     if [ -e "$path" ]; then echo "$path"; fi
   done
   awk -v below="/var/lib/raftsman/$name" '$5 == below || index($5, below "/") == 1 { print "mount " $5 }' /proc/self/mountinfo ||
-    echo "unknown mounts"
-  ip -o link | awk -F': ' -v name="$name-" 'index($2, name) == 1 { print "link " $2 }' || echo "unknown links"
-  nft list tables | awk -v name="$name" '$3 == "raftsman-" name || $3 == "chaos_" name' || echo "unknown tables"
+    echo "failed to list mounts"
+  ip -o link | awk -F': ' -v name="$name-" 'index($2, name) == 1 { print "link " $2 }' || echo "failed to list links"
+  nft list tables | awk -v name="$name" '$3 == "raftsman-" name || $3 == "chaos_" name' || echo "failed to list nftables tables"
 }
 
 # gone NAME: its `down` has left nothing.
 gone() {
   local rest
   rest=$(left "$1")
-  [ -z "$rest" ] || fail "raftsman down --name $1 has left: $rest"
+  [ -z "$rest" ] || fail "raftsman down --name $1 left resources behind: $rest"
 }
 
 step packages
@@ -48,9 +48,9 @@ step packages
 . scripts/rust.sh
 . scripts/rocksdb.sh
 install_packages "${build_packages[@]}" "${test_packages[@]}" "${chaos_packages[@]}"
-install_rust clippy rustfmt || fail "Rust $minimum_rust or later is needed: install it as https://rustup.rs says"
-install_kubectl || fail "the end-to-end tests are driven by kubectl"
-install_nextest || fail "cargo-nextest is missing: https://nexte.st says how to install it"
+install_rust clippy rustfmt || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
+install_kubectl || fail "the end-to-end tests require kubectl"
+install_nextest || fail "cargo-nextest is required: see https://nexte.st"
 
 step format
 cargo fmt --all --check
@@ -118,7 +118,7 @@ images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 [ "$what" = unit ] || aside images scripts/images.sh "$images"
 
 step build
-use_rocksdb || fail "RocksDB could not be built, see above"
+use_rocksdb || fail "failed to build RocksDB; see the output above"
 cargo build --locked --workspace --all-targets
 
 export RAFTSMAN=$CARGO_TARGET_DIR/debug/raftsman
@@ -140,16 +140,16 @@ beside() {
   "$RAFTSMAN" down --name e2e-fence && gone e2e-fence
 }
 
-step "unit and room tests"
+step "unit and integration tests"
 cargo nextest run --locked --workspace --no-fail-fast
 
 # Vite needs a newer one than Debian 12 has.
 page=
 if command -v npm >/dev/null && node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
-  page="the dashboard's sources"
+  page="dashboard checks"
   aside "$page" scripts/dashboard.sh
 else
-  echo "The dashboard's sources are not checked: that needs npm with Node.js 20 or later."
+  echo "Skipping the dashboard checks: they require npm and Node.js 20 or later."
 fi
 # Not before: nextest waits for whoever builds, and the tests compute most of the time.
 aside lints cargo clippy --locked --workspace --all-targets -- -D warnings
@@ -185,13 +185,13 @@ second=$!
 sleep 10
 for host in m1 n1; do
   pid=$(cat /var/lib/raftsman/e2e/$host/pid)
-  echo "figure  resident memory of $host at rest: $(awk '/VmRSS/ {print $2 " " $3}' "/proc/$pid/status")"
+  echo "figure  resident memory of $host when idle: $(awk '/VmRSS/ {print $2 " " $3}' "/proc/$pid/status")"
 done
 
 begin=$(date +%s%N)
 said=$outputs/up
 "$RAFTSMAN" up --name e2e --image-dir "$images" --sample | tee "$said"
-echo "figure  up again to the sample's first answer: $((($(date +%s%N) - begin) / 1000000)) ms"
+echo "figure  second up to the sample's first response: $((($(date +%s%N) - begin) / 1000000)) ms"
 expect() { grep -Eq "$1" "$said" || fail "up did not print $2"; }
 expect '^MASTER +ADDRESS' "the table of masters"
 for host in m1 m2 m3; do expect "^$host +[0-9.]+ .* yes " "$host as ready"; done
