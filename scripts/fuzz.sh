@@ -18,9 +18,12 @@ for target in "${targets[@]}"; do
   [ -d "seeds/$target" ] || { echo "unknown fuzz target $target; available targets: $(cd seeds && echo *)" >&2 && exit 2; }
 done
 
+# shellcheck source=packages.sh
 . ../../scripts/packages.sh
+# shellcheck source=rust.sh
 . ../../scripts/rust.sh
 install_packages g++
+# shellcheck disable=SC2119 # Its arguments are optional components.
 install_rust
 # The same versions as the product's.
 cp ../../Cargo.lock .

@@ -57,6 +57,7 @@ cargo fmt --all --check
 for script in scripts/*.sh .ci/run scripts/images/*/files/usr/local/bin/*; do
   bash -n "$script"
 done
+scripts/lint.sh
 if command -v cargo-deny >/dev/null; then
   cargo-deny --locked check --hide-inclusion-graph licenses bans sources
 else

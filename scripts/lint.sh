@@ -1,0 +1,100 @@
+#!/usr/bin/env bash
+# Lints every shell, Python and TypeScript file that is not listed in scripts/lint/exempt.txt.
+#
+#   shell         ShellCheck
+#   Python        ruff; mypy, except on tests
+#   TypeScript    eslint and tsc; skipped without npm and Node.js 20 or later
+#
+# A language's tools are installed only if it has a file to lint. Installing a Debian package requires root.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+. scripts/packages.sh
+
+dashboard=src/dashboard/web
+failed=()
+
+# Uses find, not git, because a source archive has no repository.
+list_files() {
+  find . \( -name .git -o -name node_modules -o -name .venv -o -path ./dist -o -name target \
+    -o -path ./chaos-tests/fuzz/corpus -o -path ./chaos-tests/fuzz/artifacts \) -prune -o -type f -printf '%P\n' |
+    grep -vxFf scripts/lint/exempt.txt | sort
+}
+
+# run NAME COMMAND...: records a failure and continues, so that one run reports all findings.
+run() {
+  echo "running $1"
+  "${@:2}" || failed+=("$1")
+}
+
+lint_shell() {
+  command -v shellcheck >/dev/null || install_packages shellcheck
+  run shellcheck shellcheck --external-sources --source-path=SCRIPTDIR "$@"
+}
+
+lint_python() {
+  local venv=$HOME/.cache/raftsman/lint-venv file sources=()
+  if [ ! -x "$venv/bin/pip" ]; then
+    install_packages python3-venv ca-certificates
+    /usr/bin/python3 -m venv "$venv"
+  fi
+  "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement scripts/lint/requirements.txt
+  run ruff "$venv/bin/ruff" check --no-cache "$@"
+  for file in "$@"; do
+    case /$file in
+    /chaos-tests/* | */tests/* | */test_*.py | *_test.py | */conftest.py) ;;
+    *) sources+=("$file") ;;
+    esac
+  done
+  [ ${#sources[@]} -gt 0 ] || return 0
+  # --follow-imports=silent hides errors in exempt files. --explicit-package-bases keeps scripts/types.py from shadowing the
+  # standard library's module.
+  run mypy "$venv/bin/mypy" --strict --follow-imports=silent --ignore-missing-imports --explicit-package-bases \
+    --cache-dir=/dev/null "${sources[@]}"
+}
+
+lint_typescript() {
+  local tools=scripts/lint/node_modules file in_dashboard='' standalone=()
+  if ! command -v npm >/dev/null || ! node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
+    echo "Skipping eslint and tsc: they require npm and Node.js 20 or later."
+    return
+  fi
+  npm ci --prefix scripts/lint --no-audit --no-fund --loglevel=error
+  run eslint "$tools/.bin/eslint" --config scripts/lint/eslint.config.mjs --max-warnings 0 "$@"
+  for file in "$@"; do
+    if [[ $file == "$dashboard"/* ]]; then in_dashboard=yes; else standalone+=("$file"); fi
+  done
+  if [ -n "$in_dashboard" ]; then
+    npm ci --prefix "$dashboard" --no-audit --no-fund --loglevel=error
+    run "tsc (dashboard)" npm run --prefix "$dashboard" --silent check
+  fi
+  if [ ${#standalone[@]} -gt 0 ]; then
+    run tsc "$tools/.bin/tsc" --noEmit --strict --skipLibCheck --module preserve --jsx preserve \
+      --typeRoots "$tools/@types" --types node "${standalone[@]}"
+  fi
+}
+
+files=$(list_files)
+shell=() python=() typescript=()
+while IFS= read -r file; do
+  case ${file##*/} in
+  *.sh | *.bash) shell+=("$file") ;;
+  *.py) python+=("$file") ;;
+  *.ts | *.tsx | *.mts | *.cts) typescript+=("$file") ;;
+  *.*) ;;
+  *)
+    # Without an extension, the shebang determines the language.
+    IFS= read -r -n 100 shebang <"$file" || true
+    if [[ $shebang =~ ^#!.*[/\ ](ba|da)?sh( |$) ]]; then
+      shell+=("$file")
+    elif [[ $shebang =~ ^#!.*python ]]; then
+      python+=("$file")
+    fi
+    ;;
+  esac
+done <<<"$files"
+
+echo "files to lint: ${#shell[@]} shell, ${#python[@]} Python, ${#typescript[@]} TypeScript"
+[ ${#shell[@]} -eq 0 ] || lint_shell "${shell[@]}"
+[ ${#python[@]} -eq 0 ] || lint_python "${python[@]}"
+[ ${#typescript[@]} -eq 0 ] || lint_typescript "${typescript[@]}"
+[ ${#failed[@]} -eq 0 ] || { echo "lint.sh: failed: ${failed[*]}" >&2; exit 1; }
